@@ -30,7 +30,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use clap::Parser as _;
 use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
-use ullage_integration::daemon::showing_logs_of_failures;
+use ullage_integration::daemon::with_logs_on_failure;
 use ullage_integration::process::disk_bytes;
 
 use arguments::{Cli, Commands, Endpoints, Lines, Only, Output};
@@ -48,7 +48,7 @@ use workload::{Spec, Workload, format_size};
 
 fn main() -> anyhow::Result<()> {
     let command = Cli::parse().command;
-    showing_logs_of_failures(|| run(command))
+    with_logs_on_failure(|| run(command))
 }
 
 fn run(command: Commands) -> anyhow::Result<()> {

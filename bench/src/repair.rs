@@ -139,7 +139,7 @@ pub async fn measure(directory: &Path, bytes: u64, quiet: Duration) -> anyhow::R
         let content = Content::new(1, &key, OBJECT_BYTES);
         s3.put(BUCKET, &key, Body::Content(content)).await?;
     }
-    admin.wait_until_well(REPAIR_TIMEOUT).await?;
+    admin.wait_until_replicated(REPAIR_TIMEOUT).await?;
     let clients = Clients::start(&s3, 1);
     tokio::time::sleep(quiet).await;
     let quiet = clients.finish().await?;

@@ -1,7 +1,8 @@
 //! Runs `ullage admin`, and calls the admin API directly.
 //!
-//! The structs here deliberately restate the output of `--json`: they ignore unknown fields but fail on a missing one, so the
-//! tests notice a renamed field. [`Admin::call`] shares the gateway's types and cannot, so it is for setting up and polling.
+//! The structs here deliberately duplicate the schema of the `--json` output. They ignore unknown fields but
+//! fail on a missing one, so the tests detect a renamed field. [`Admin::call`] shares the gateway's types and
+//! cannot detect one, so use it only for setup and polling.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -22,10 +23,10 @@ use crate::s3::{Request, S3};
 use crate::settle;
 use crate::standalone::Standalone;
 
-/// The placement class of objects that name none.
+/// The placement class of objects that do not specify one.
 pub const DEFAULT_CLASS: &str = "STANDARD";
 
-/// An identifier as the admin API prints it, a string or a number; opaque to the tests.
+/// An identifier from the admin API, which prints it as a string or a number. The tests treat it as opaque.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id(pub String);
 
@@ -50,46 +51,45 @@ impl<'de> Deserialize<'de> for Id {
     }
 }
 
-/// Bytes of room by state.
+/// Space by state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct Room {
-    /// Not given to anybody.
+pub struct SpaceUsage {
+    /// Not allocated.
     pub free: u64,
     /// Locked by leases.
     pub leased: u64,
-    /// Taken by chunks.
+    /// Occupied by chunks.
     pub used: u64,
-    /// Given up, not yet acknowledged as erased.
+    /// No longer needed, but the vendor has not yet confirmed its deletion.
     pub erasing: u64,
 }
 
-/// `status`.
+/// The output of `status`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Status {
-    /// Room of all vendors together.
-    pub room: Room,
+    /// The total over all vendors.
+    pub room: SpaceUsage,
     /// Number of open leases.
     pub leases: u64,
     /// Number of open sessions.
     pub sessions: u64,
-    /// Number of blobs and manifests in the release queue.
+    /// Number of blobs and manifests in the garbage queue.
     pub release_queue: u64,
-    /// All in one sentence.
+    /// A one-sentence summary.
     #[serde(default)]
     pub summary: String,
-    /// Whether all is well.
     #[serde(default)]
     pub healthy: bool,
-    /// Chunks by how they do, once they are counted.
+    /// `None` until the leader has counted the chunks.
     #[serde(default)]
-    pub chunks: Option<Chunks>,
-    /// The most severe first.
+    pub chunks: Option<ChunkCounts>,
+    /// Sorted by severity, most severe first.
     #[serde(default)]
     pub findings: Vec<Finding>,
 }
 
 impl Status {
-    /// The first finding with this code.
+    /// Returns the first finding with this code.
     #[must_use]
     pub fn finding(&self, code: &str) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.code == code)
@@ -99,56 +99,52 @@ impl Status {
 /// A health finding in `status`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Finding {
-    /// Its kind.
     pub code: String,
     /// `info`, `warning` or `critical`.
     pub severity: String,
     /// Whether it makes the store unhealthy.
     pub unhealthy: bool,
-    /// What it is about.
     pub subject: Subject,
-    /// What is wrong.
     pub cause: String,
-    /// What to do.
     pub next_step: String,
 }
 
-/// What a finding is about.
+/// The component that a finding refers to.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Subject {
     /// `cluster`, `vendor`, `device`, `metadata_node`, `class` or `target`.
     pub kind: String,
     /// For a device, the name of its vendor.
     pub name: String,
-    /// Only for a device.
+    /// Set only for a device.
     pub device: Option<Id>,
 }
 
-/// Numbers of chunks in `status`.
+/// The chunk counts in `status`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
-pub struct Chunks {
-    /// With all their copies.
+pub struct ChunkCounts {
+    /// Fully replicated.
     pub full: u64,
-    /// A copy short.
+    /// Under-replicated.
     pub degraded: u64,
-    /// With one copy left.
+    /// Only one copy is left.
     pub last: u64,
-    /// Without one.
+    /// No copy is left.
     pub lost: u64,
-    /// With copies that are to lie elsewhere.
+    /// Some copies have to be moved to other vendors.
     pub moving: u64,
-    /// With all copies on vendors or devices that are offline.
+    /// All copies are on vendors or devices that are offline.
     #[serde(default)]
     pub unreadable: u64,
-    /// Whether the leader is still counting those.
+    /// Whether the leader is still counting unreadable chunks.
     #[serde(default)]
     pub unreadable_is_lower_bound: bool,
 }
 
-impl Chunks {
-    /// Whether every chunk has its copies, where they should be.
+impl ChunkCounts {
+    /// Returns whether every chunk is fully replicated and correctly placed.
     #[must_use]
-    pub fn are_well(&self) -> bool {
+    pub fn are_healthy(&self) -> bool {
         self.degraded + self.last + self.lost + self.moving == 0
     }
 }
@@ -156,66 +152,57 @@ impl Chunks {
 /// One row of `vendor list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Vendor {
-    /// Its id.
     pub vendor: Id,
-    /// Its name.
     pub name: String,
     /// `alive`, `stale`, `dead`, `revoked`.
     pub state: String,
     /// `stay`, `drain`, `maintenance`, `given up`, `removed`.
     #[serde(default)]
     pub plan: String,
-    /// Its room.
-    pub room: Room,
-    /// Its devices.
+    pub room: SpaceUsage,
     pub devices: Vec<Device>,
 }
 
 /// A device in `vendor list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Device {
-    /// Its id.
     pub device: Id,
-    /// The directory.
+    /// The device's directory.
     pub path: String,
     /// `ready`, `read-only`, `gone`.
     pub state: String,
 }
 
-/// `fat show BUCKET/KEY`.
+/// The output of `fat show BUCKET/KEY`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FatObject {
     /// Plaintext length in bytes.
     pub length: u64,
-    /// Whether the bytes are kept in the FAT itself.
+    /// Whether the data is stored inline in the FAT.
     pub inline: bool,
-    /// The placement class.
     pub class: String,
-    /// Its chunks in order; empty if inline.
+    /// In object order. Empty for an inline object.
     pub chunks: Vec<FatChunk>,
 }
 
 /// A chunk in `fat show`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FatChunk {
-    /// Its id.
     pub chunk: Id,
     /// Offset of its first plaintext byte in the object.
     pub offset: u64,
     /// Plaintext length in bytes.
     pub length: u64,
-    /// Where it is.
     pub copies: Vec<FatCopy>,
 }
 
 /// A copy in `fat show`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct FatCopy {
-    /// The vendor's id.
     pub vendor: Id,
-    /// The lease under which it was placed.
+    /// The lease under which the copy was placed.
     pub lease: Id,
-    /// Number of pieces that the vendor cut it into.
+    /// Number of pieces that the vendor split the copy into.
     pub pieces: u64,
     /// `good`, `bad`, `missing`.
     pub state: String,
@@ -224,100 +211,91 @@ pub struct FatCopy {
 /// One row of `lease list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Lease {
-    /// Its id.
     pub lease: Id,
-    /// The session that holds it.
+    /// The session that holds the lease.
     pub session: Id,
     /// `open`, `closing`.
     pub state: String,
 }
 
-/// A copy as the FAT (`fat copies VENDOR`) or the vendor's own table (`vendor local-fat VENDOR`) lists it.
+/// A copy as listed by the FAT (`fat copies VENDOR`) or by the vendor's local FAT (`vendor local-fat
+/// VENDOR`).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 pub struct Copy {
-    /// The chunk's id.
     pub chunk: Id,
-    /// The lease under which it was placed.
+    /// The lease under which the copy was placed.
     pub lease: Id,
 }
 
-/// `bucket show BUCKET`.
+/// The output of `bucket show BUCKET`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Bucket {
-    /// Versions of objects that it holds.
+    /// Number of object versions in the bucket.
     pub versions: u64,
-    /// Plaintext bytes of them.
+    /// Total plaintext size of those versions.
     pub bytes: u64,
 }
 
-/// `metad list`.
+/// The output of `metad list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Members {
-    /// The members.
     pub members: Vec<Member>,
-    /// Whether a change of them is under way.
+    /// Whether a membership change is in progress.
     pub joint: bool,
 }
 
-/// One of them.
+/// A metadata node in `metad list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Member {
-    /// Its id.
     pub node: Id,
-    /// Where it is.
     pub address: String,
-    /// Whether it votes; else it learns.
+    /// False for a learner.
     pub voter: bool,
-    /// Whether it leads.
     pub leads: bool,
 }
 
-/// `reserve create`, `reserve show` and the others, or one row of `reserve list`.
+/// The output of `reserve create`, `reserve show` and related commands, or one row of `reserve list`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Reservation {
-    /// Its name.
+    /// The reservation's name.
     pub reservation: String,
-    /// Whose it is.
     pub owner: String,
     /// `active`, `short`, `used up`, `expired` or `returned`.
     pub state: String,
-    /// Plaintext bytes that it is of.
+    /// The reserved size, in plaintext bytes.
     pub bytes: u64,
-    /// Stored under it.
+    /// Bytes stored under the reservation.
     pub used: u64,
-    /// That can be stored yet.
+    /// Bytes that can still be stored.
     pub left: u64,
-    /// For which no vendor has room.
+    /// Bytes for which no vendor has space.
     pub short: u64,
-    /// When it ends, or ended.
+    /// The end time, which may be in the past.
     pub until: String,
-    /// Who keeps how much.
-    pub vendors: Vec<KeptRoom>,
+    /// The space that each vendor has reserved.
+    pub vendors: Vec<VendorReservedSpace>,
 }
 
-/// Room that a vendor keeps for a reservation, in bytes.
+/// The space that one vendor holds for a reservation, in bytes.
 #[derive(Clone, Debug, Deserialize)]
-pub struct KeptRoom {
-    /// The vendor's name.
+pub struct VendorReservedSpace {
     pub name: String,
-    /// Kept.
     pub reserved: u64,
-    /// In the hands of gateways.
+    /// Currently leased to gateways.
     pub leased: u64,
 }
 
 /// One row of `path`.
 #[derive(Clone, Debug, Deserialize)]
 pub struct PathRow {
-    /// The vendor.
     pub vendor: Id,
-    /// Round trip in microseconds, once measured.
+    /// Round-trip time in microseconds, once measured.
     pub rtt_us: Option<f64>,
-    /// Routers on the way, once measured.
+    /// Number of routers on the path, once measured.
     pub hops: Option<u32>,
-    /// Its score: the greater, the better.
+    /// Higher is better.
     pub score: u64,
-    /// Why it is not used at the moment, if so.
+    /// The reason why the path is currently not used, if any.
     pub discarded: Option<String>,
 }
 
@@ -329,15 +307,11 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// With the root credentials of a standalone.
-    ///
-    /// # Errors
-    /// If its credentials cannot be read.
-    pub fn of(standalone: &Standalone) -> anyhow::Result<Self> {
+    /// Uses the root credentials of a standalone server.
+    pub fn for_standalone(standalone: &Standalone) -> anyhow::Result<Self> {
         Ok(Self::new(standalone.admin_address(), standalone.credentials()?))
     }
 
-    /// At an address, as a user.
     #[must_use]
     pub fn new(address: SocketAddr, credentials: Credentials) -> Self {
         Self { address, credentials }
@@ -356,30 +330,27 @@ impl Admin {
         let payload_hash = sha256_hex(&encoded.body);
         let mut request = Request::object(encoded.method, &encoded.path[1..], "").query(&query);
         request.payload_hash = &payload_hash;
-        let client = S3::of_admin_api(self.address, self.credentials.clone());
+        let client = S3::for_admin_api(self.address, self.credentials.clone());
         let response = client.send(&request, Body::Bytes(&encoded.body)).await?;
         Ok(response.expect(200)?.body)
     }
 
-    /// Runs a command; returns what it printed.
+    /// Runs a command and returns its standard output.
     ///
     /// # Errors
-    /// If it fails; its standard error is part of the error.
+    /// If the command fails. The error includes its standard error.
     pub fn run(&self, arguments: &[&str]) -> anyhow::Result<String> {
         let output = self.output(arguments)?;
-        let complaint = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(
             output.status.success(),
-            "ullage admin {arguments:?}: {}: {complaint}",
+            "ullage admin {arguments:?}: {}: {stderr}",
             output.status
         );
         String::from_utf8(output.stdout).context("admin output is not UTF-8")
     }
 
-    /// Runs a command that may fail.
-    ///
-    /// # Errors
-    /// If it cannot be started.
+    /// Runs a command and returns its output regardless of the exit code.
     pub fn output(&self, arguments: &[&str]) -> anyhow::Result<Output> {
         let mut command = Command::new(binary()?);
         command
@@ -393,10 +364,7 @@ impl Admin {
             .with_context(|| format!("run ullage admin {arguments:?}"))
     }
 
-    /// The findings of `status`, also when it fails because no metadata leader responds.
-    ///
-    /// # Errors
-    /// If the command prints none.
+    /// Returns the findings of `status`, even if the command fails because no metadata leader responds.
     pub fn findings(&self) -> anyhow::Result<Vec<Finding>> {
         #[derive(Deserialize)]
         struct Health {
@@ -412,54 +380,48 @@ impl Admin {
         let mut all = vec!["--json"];
         all.extend_from_slice(arguments);
         let text = self.run(&all)?;
-        serde_json::from_str(&text).with_context(|| format!("read the answer to {arguments:?}: {text}"))
+        serde_json::from_str(&text).with_context(|| format!("parse the output of {arguments:?}: {text}"))
     }
 
-    /// `status`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `status`.
     pub fn status(&self) -> anyhow::Result<Status> {
         self.json(&["status"])
     }
 
-    /// Waits until every chunk has its copies, where they should be.
+    /// Waits until every chunk is fully replicated and correctly placed.
     ///
     /// # Errors
-    /// How they did when the time was over.
-    pub async fn wait_until_well(&self, limit: Duration) -> anyhow::Result<Chunks> {
+    /// On timeout. The error includes the last chunk counts.
+    pub async fn wait_until_replicated(&self, limit: Duration) -> anyhow::Result<ChunkCounts> {
         settle::until(limit, async || {
             let status = self.status()?;
-            let chunks = status.chunks.context("chunks are not counted")?;
-            ensure!(chunks.are_well(), "{}: {chunks:?}", status.summary);
+            let chunks = status
+                .chunks
+                .context("the leader has not counted the chunks yet")?;
+            ensure!(chunks.are_healthy(), "{}: {chunks:?}", status.summary);
             Ok(chunks)
         })
         .await
     }
 
-    /// `vendor list`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `vendor list`.
     pub fn vendors(&self) -> anyhow::Result<Vec<Vendor>> {
         self.json(&["vendor", "list"])
     }
 
-    /// The vendor that holds most. Copies are placed at random: any one named beforehand may hold nothing.
-    ///
-    /// # Errors
-    /// If the command fails, or there is no vendor.
+    /// Returns the vendor that stores the most data. Copies are placed at random, so a vendor that the test
+    /// picks in advance might store nothing.
     pub fn fullest_vendor(&self) -> anyhow::Result<Vendor> {
         let vendors = self.vendors()?.into_iter();
         vendors
             .max_by_key(|vendor| vendor.room.used)
-            .context("there is no vendor")
+            .context("the cluster has no vendors")
     }
 
-    /// Waits until `status` says that all is well.
+    /// Waits until `status` reports a healthy store.
     ///
     /// # Errors
-    /// What it said when the time was over.
+    /// On timeout. The error includes the last status summary.
     pub async fn wait_until_healthy(&self, limit: Duration) -> anyhow::Result<()> {
         settle::until(limit, async || {
             let status = self.status()?;
@@ -469,86 +431,59 @@ impl Admin {
         .await
     }
 
-    /// `fat show BUCKET/KEY`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `fat show BUCKET/KEY`.
     pub fn fat_show(&self, bucket: &str, key: &str) -> anyhow::Result<FatObject> {
         self.json(&["fat", "show", &format!("{bucket}/{key}")])
     }
 
-    /// `bucket show BUCKET`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `bucket show BUCKET`.
     pub fn bucket(&self, bucket: &str) -> anyhow::Result<Bucket> {
         self.json(&["bucket", "show", bucket])
     }
 
-    /// `lease list`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `lease list`.
     pub fn leases(&self) -> anyhow::Result<Vec<Lease>> {
         self.json(&["lease", "list"])
     }
 
-    /// The copies that the FAT says a vendor has, sorted.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Returns the vendor's copies according to the FAT, sorted.
     pub fn fat_copies(&self, vendor: &Id) -> anyhow::Result<Vec<Copy>> {
         let mut copies: Vec<Copy> = self.json(&["fat", "copies", &vendor.0])?;
         copies.sort();
         Ok(copies)
     }
 
-    /// The copies that a vendor says it has, sorted.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Returns the vendor's copies according to its local FAT, sorted.
     pub fn local_fat(&self, vendor: &Id) -> anyhow::Result<Vec<Copy>> {
         let mut copies: Vec<Copy> = self.json(&["vendor", "local-fat", &vendor.0])?;
         copies.sort();
         Ok(copies)
     }
 
-    /// `metad list`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `metad list`.
     pub fn members(&self) -> anyhow::Result<Members> {
         self.json(&["metad", "list"])
     }
 
-    /// `path`.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `path`.
     pub fn paths(&self) -> anyhow::Result<Vec<PathRow>> {
         self.json(&["path"])
     }
 
-    /// A command of `reserve` that answers one reservation.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs a `reserve` subcommand that prints a single reservation.
     pub fn reservation(&self, arguments: &[&str]) -> anyhow::Result<Reservation> {
         self.json(arguments)
     }
 
-    /// `invite vendor`: the token.
-    ///
-    /// # Errors
-    /// If the command fails or prints something else.
+    /// Runs `invite vendor` and returns the join token.
     pub fn invite_vendor(&self) -> anyhow::Result<String> {
         Ok(self.json::<Invitation>(&["invite", "vendor"])?.token)
     }
 
-    /// Requires that every vendor's own table equals the FAT copy by copy.
+    /// Checks that every vendor's local FAT lists exactly the same copies as the FAT.
     ///
     /// # Errors
-    /// Names the copies that only one side has.
+    /// If they differ. The error lists the copies that only one side has.
     pub fn compare_local_fats(&self) -> anyhow::Result<()> {
         for vendor in self.vendors()? {
             let (fat, local) = (self.fat_copies(&vendor.vendor)?, self.local_fat(&vendor.vendor)?);
@@ -563,7 +498,7 @@ impl Admin {
             let equal = only_fat.is_empty() && only_local.is_empty() && fat.len() == local.len();
             ensure!(
                 equal,
-                "{}: only in the FAT {only_fat:?}, only at the vendor {only_local:?}",
+                "{}: copies only in the FAT: {only_fat:?}; copies only in the local FAT: {only_local:?}",
                 vendor.name
             );
         }
@@ -576,7 +511,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_are_read_from_text_and_numbers() {
+    fn parses_ids_from_strings_and_numbers() {
         let copies: Vec<Copy> =
             serde_json::from_str(r#"[{"chunk":"12.7","lease":12,"length":4},{"chunk":3,"lease":"x"}]"#)
                 .expect("json");

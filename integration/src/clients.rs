@@ -1,5 +1,5 @@
-//! The tools that people use against S3, run as they run them: the AWS CLI, Python with boto3, rclone, restic and more.
-//! A tool that is missing skips its test loudly, and fails it where `CI=true`.
+//! Runs third-party S3 clients the way their users do: the AWS CLI, Python with boto3, rclone, restic and
+//! others. If a tool is missing, its test is skipped with a visible message, or fails if `CI=true`.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,25 +10,25 @@ use anyhow::{Context as _, ensure};
 use crate::credentials::Credentials;
 use crate::standalone::Standalone;
 
-/// The environment variable that names a directory of tools to look into before `PATH`.
+/// The environment variable with a directory that is searched for tools before `PATH`.
 pub const TOOLS_VARIABLE: &str = "ULLAGE_TEST_TOOLS";
 
-/// Whether something that a test needs may be missing.
+/// Returns whether a missing prerequisite fails a test instead of skipping it.
 #[must_use]
-pub fn must_have_all() -> bool {
+pub fn skipping_is_forbidden() -> bool {
     std::env::var("CI").is_ok_and(|value| value == "true")
 }
 
-/// Says that a test is skipped, and why.
+/// Prints that a test is skipped, and why.
 ///
 /// # Panics
-/// Where `CI=true`: there nothing may be skipped.
+/// If `CI=true`, because CI must not skip any test.
 pub fn skip(test: &str, reason: &str) {
     assert!(
-        !must_have_all(),
-        "{test} cannot run: {reason}; under CI=true nothing is skipped"
+        !skipping_is_forbidden(),
+        "{test} cannot run: {reason}; tests must not be skipped when CI=true"
     );
-    // Past the harness's capture, so that a passing run shows it too.
+    // Bypass the test harness's output capture, so that a passing run also shows the message.
     let line = format!("\nSKIPPED {test}: {reason}\n");
     let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
 }
@@ -39,7 +39,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
     candidates(program).into_iter().next()
 }
 
-/// Every file of this name, in the order in which a program is looked for.
+/// Returns every file with this name, in search order.
 fn candidates(program: &str) -> Vec<PathBuf> {
     let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_default();
     let path = std::env::var_os("PATH").unwrap_or_default();
@@ -51,21 +51,21 @@ fn candidates(program: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-/// Finds the program of this name that says `version` when it is asked with `argument`; two versions of one client may be
-/// installed side by side.
+/// Finds the program with this name that prints `version` when run with `argument`. Two versions of one
+/// client may be installed side by side.
 #[must_use]
 pub fn find_version(program: &str, argument: &str, version: &str) -> Option<PathBuf> {
     candidates(program).into_iter().find(|candidate| {
-        let asked = Command::new(candidate).arg(argument).output();
-        asked.is_ok_and(|output| {
+        let result = Command::new(candidate).arg(argument).output();
+        result.is_ok_and(|output| {
             [&output.stdout, &output.stderr]
                 .iter()
-                .any(|said| String::from_utf8_lossy(said).contains(version))
+                .any(|text| String::from_utf8_lossy(text).contains(version))
         })
     })
 }
 
-/// A tool ready to be run against one endpoint.
+/// A tool that is configured for one endpoint.
 #[derive(Clone)]
 pub struct Client {
     program: PathBuf,
@@ -73,24 +73,37 @@ pub struct Client {
 }
 
 impl Client {
-    /// The tool if it is there; otherwise the test is skipped.
-    ///
-    /// # Errors
-    /// If the credentials of the standalone cannot be read.
+    /// Returns the tool, configured for a standalone server. If it is not installed, reports the test as
+    /// skipped and returns `None`.
     ///
     /// # Panics
-    /// If it is missing where `CI=true`.
-    pub fn of(test: &str, program: &str, standalone: &Standalone) -> anyhow::Result<Option<Self>> {
+    /// If the tool is missing and `CI=true`.
+    pub fn for_standalone(
+        test: &str,
+        program: &str,
+        standalone: &Standalone,
+    ) -> anyhow::Result<Option<Self>> {
         let credentials = standalone.credentials()?;
-        Ok(Self::at(test, program, standalone.s3_address(), &credentials))
+        Ok(Self::for_address(
+            test,
+            program,
+            standalone.s3_address(),
+            &credentials,
+        ))
     }
 
-    /// The tool for the endpoint at `address` if it is there; otherwise the test is skipped.
+    /// Returns the tool, configured for the endpoint at `address`. If it is not installed, reports the test
+    /// as skipped and returns `None`.
     ///
     /// # Panics
-    /// If it is missing where `CI=true`.
+    /// If the tool is missing and `CI=true`.
     #[must_use]
-    pub fn at(test: &str, program: &str, address: SocketAddr, credentials: &Credentials) -> Option<Self> {
+    pub fn for_address(
+        test: &str,
+        program: &str,
+        address: SocketAddr,
+        credentials: &Credentials,
+    ) -> Option<Self> {
         let Some(found) = find(program) else {
             skip(
                 test,
@@ -101,13 +114,11 @@ impl Client {
         Some(Self::new(found, address, credentials))
     }
 
-    /// This version of the tool for a standalone if it is there, as [`find_version`] finds it; otherwise the test is skipped.
-    ///
-    /// # Errors
-    /// If the credentials of the standalone cannot be read.
+    /// Returns a specific version of the tool (see [`find_version`]), configured for a standalone server. If
+    /// it is not installed, reports the test as skipped and returns `None`.
     ///
     /// # Panics
-    /// If it is missing where `CI=true`.
+    /// If the tool is missing and `CI=true`.
     pub fn version(
         test: &str,
         program: &str,
@@ -118,7 +129,9 @@ impl Client {
         let Some(found) = find_version(program, argument, version) else {
             skip(
                 test,
-                &format!("no {program} says \"{version}\" (`make test-tools` installs it)"),
+                &format!(
+                    "no installed {program} reports version \"{version}\" (`make test-tools` installs it)"
+                ),
             );
             return Ok(None);
         };
@@ -151,71 +164,68 @@ impl Client {
         Self { program, environment }
     }
 
-    /// With a further environment variable.
+    /// Adds an environment variable.
     #[must_use]
-    pub fn with(mut self, name: &str, value: &str) -> Self {
+    pub fn with_env(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Runs it in a directory, whatever its exit code.
-    ///
-    /// # Errors
-    /// If it cannot be started.
+    /// Runs the tool in `directory` and returns its output regardless of the exit code.
     pub fn output(&self, directory: &Path, arguments: &[&str]) -> anyhow::Result<Output> {
         self.command(directory, arguments)
             .output()
             .with_context(|| format!("start {}", self.program.display()))
     }
 
-    /// The command as it would be run.
+    /// Builds the command without running it.
     #[must_use]
     pub fn command(&self, directory: &Path, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.program);
         command.args(arguments).current_dir(directory);
-        // The surroundings' profiles, certificates and proxies are not part of the test.
-        let foreign = |name: &str| {
+        // Profiles, certificates and proxies from the caller's environment must not affect the test.
+        let affects_client = |name: &str| {
             let upper = name.to_ascii_uppercase();
-            let ours = ["AWS_", "RCLONE_", "RESTIC_", "S3_"];
-            ours.iter().any(|prefix| upper.starts_with(prefix)) || upper.ends_with("_PROXY")
+            let prefixes = ["AWS_", "RCLONE_", "RESTIC_", "S3_"];
+            prefixes.iter().any(|prefix| upper.starts_with(prefix)) || upper.ends_with("_PROXY")
         };
-        for (name, _) in std::env::vars().filter(|(name, _)| foreign(name)) {
+        for (name, _) in std::env::vars().filter(|(name, _)| affects_client(name)) {
             command.env_remove(name);
         }
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command
     }
 
-    /// Runs it in a directory; returns what it printed.
+    /// Runs the tool in `directory` and returns its standard output as text.
     ///
     /// # Errors
-    /// If it fails; what it printed is part of the error.
+    /// If the tool fails. The error includes its output.
     pub fn run(&self, directory: &Path, arguments: &[&str]) -> anyhow::Result<String> {
         let printed = self.bytes(directory, arguments)?;
-        String::from_utf8(printed).context("read what was printed as UTF-8")
+        String::from_utf8(printed).context("decode the output as UTF-8")
     }
 
-    /// Runs it in a directory; returns the bytes that it printed.
+    /// Runs the tool in `directory` and returns its standard output as bytes.
     ///
     /// # Errors
-    /// If it fails; what it printed is part of the error.
+    /// If the tool fails. The error includes its output.
     pub fn bytes(&self, directory: &Path, arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
         let output = self.output(directory, arguments)?;
-        let (printed, complaint) = (
+        let (printed, stderr) = (
             String::from_utf8_lossy(&output.stdout),
             String::from_utf8_lossy(&output.stderr),
         );
         let program = self.program.display();
         ensure!(
             output.status.success(),
-            "{program} {arguments:?}: {}\n{printed}\n{complaint}",
+            "{program} {arguments:?}: {}\n{printed}\n{stderr}",
             output.status
         );
         Ok(output.stdout)
     }
 }
 
-/// The root of this repository's sources, which tests store as a real directory tree.
+/// Returns the root of this repository, which tests upload as a realistic directory tree.
 #[must_use]
 pub fn repository() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR"))

@@ -1,9 +1,9 @@
-//! Bodies whose bytes follow from a seed and a name, so that any byte of any object can be checked
-//! later without having kept the body.
+//! Object bodies that are derived from a seed and a name, so that any byte of any object can be verified
+//! later without keeping the body.
 //!
-//! A body is a window into one endless repetition of a fixed random pattern. The pattern's length is a
-//! prime above 1 MiB, so that no shift by frames, chunks or parts maps a body onto itself, and sending
-//! or checking a body costs a memory comparison and no generation.
+//! A body is a window into an endless repetition of a fixed random pattern. The pattern's length is a prime
+//! above 1 MiB, so shifting a body by frames, chunks or parts never maps it onto itself. Sending or verifying
+//! a body costs only a memory copy or comparison, because no data has to be generated.
 
 use std::fs::File;
 use std::io::{BufWriter, Read as _, Write as _};
@@ -17,7 +17,7 @@ use rand::{RngCore as _, SeedableRng as _};
 /// Length of the pattern in bytes: the first prime above 2^20.
 const PATTERN_BYTES: usize = 1_048_583;
 
-/// The seed of the pattern itself; the same in every run, so that a later process can check.
+/// The seed of the pattern. It is the same in every run, so that a later process can verify the data.
 const PATTERN_SEED: u64 = 0x0075_6c6c_6167_6500;
 
 fn pattern() -> &'static [u8] {
@@ -29,30 +29,29 @@ fn pattern() -> &'static [u8] {
     })
 }
 
-/// A body: `length` bytes that follow from a seed and a name.
+/// A body of `length` bytes that are derived from a seed and a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Content {
     start: u64,
-    /// Length in bytes.
+    /// In bytes.
     pub length: u64,
 }
 
-/// The first byte of a body that is not what it must be.
+/// The position of the first wrong byte in a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mismatch {
-    /// Offset in the body.
     pub offset: u64,
 }
 
 impl Content {
-    /// The body of `length` bytes for `name` under `seed`.
+    /// Returns the body of `length` bytes for `name` and `seed`.
     #[must_use]
     pub fn new(seed: u64, name: &str, length: u64) -> Self {
         let mut state = seed ^ 0xcbf2_9ce4_8422_2325;
         for byte in name.bytes() {
             state = (state ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
         }
-        // FNV-1a leaves its high bits weak for short names; one round of splitmix64 spreads them.
+        // The high bits of FNV-1a are weak for short names, so mix them with one round of splitmix64.
         state = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         state = (state ^ (state >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         state ^= state >> 31;
@@ -62,7 +61,8 @@ impl Content {
         }
     }
 
-    /// Up to `limit` bytes from `offset` as one contiguous slice; empty only at the end of the body.
+    /// Returns up to `limit` bytes from `offset` as one contiguous slice. The slice is empty only at the end
+    /// of the body.
     #[must_use]
     pub fn slice(&self, offset: u64, limit: usize) -> &'static [u8] {
         let left = self.length.saturating_sub(offset).min(limit as u64);
@@ -73,10 +73,10 @@ impl Content {
         &pattern()[at..end]
     }
 
-    /// Checks that `bytes` are this body's bytes from `offset` on.
+    /// Checks that `bytes` matches this body, starting at `offset`.
     ///
     /// # Errors
-    /// The first byte that differs or lies beyond the body.
+    /// Returns the offset of the first byte that differs or is past the end of the body.
     pub fn check(&self, offset: u64, bytes: &[u8]) -> Result<(), Mismatch> {
         let mut done = 0;
         while done < bytes.len() {
@@ -97,7 +97,7 @@ impl Content {
         Ok(())
     }
 
-    /// The part of this body from `offset` on, `length` bytes at most, as a body of its own.
+    /// Returns up to `length` bytes from `offset` as a separate body.
     #[must_use]
     pub fn part(&self, offset: u64, length: u64) -> Self {
         let length = length.min(self.length.saturating_sub(offset));
@@ -107,7 +107,7 @@ impl Content {
         }
     }
 
-    /// The whole body in memory.
+    /// Returns the whole body in memory.
     #[must_use]
     pub fn to_vec(&self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -118,11 +118,8 @@ impl Content {
     }
 
     /// Writes the body to a file.
-    ///
-    /// # Errors
-    /// If the file cannot be made or written.
     pub fn write_file(&self, path: &Path) -> anyhow::Result<()> {
-        let mut file = BufWriter::new(File::create(path).context("make a file")?);
+        let mut file = BufWriter::new(File::create(path).context("create a file")?);
         let mut offset = 0;
         while offset < self.length {
             let slice = self.slice(offset, 1 << 20);
@@ -132,10 +129,10 @@ impl Content {
         file.flush().context("write")
     }
 
-    /// Requires that a file holds the body and nothing else.
+    /// Checks that a file contains exactly this body.
     ///
     /// # Errors
-    /// Names the first byte that differs.
+    /// If it does not. The error gives the first differing byte or the wrong length.
     pub fn check_file(&self, path: &Path) -> anyhow::Result<()> {
         let mut file = File::open(path).with_context(|| format!("open {}", path.display()))?;
         let mut buffer = vec![0; 1 << 20];
@@ -151,14 +148,14 @@ impl Content {
         }
         ensure!(
             offset == self.length,
-            "{}: {offset} bytes, not {}",
+            "{}: {offset} bytes, expected {}",
             path.display(),
             self.length
         );
         Ok(())
     }
 
-    /// The MD5 of the body in lower-case hex: what an ETag of a plain PUT must say.
+    /// Returns the MD5 of the body in lower-case hex, which is the expected ETag of a plain PUT.
     #[must_use]
     pub fn md5_hex(&self) -> String {
         let mut digest = Md5::new();
@@ -177,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_body_checks_against_itself_at_any_offset() {
+    fn body_matches_itself_at_any_offset() {
         let content = Content::new(7, "some/key", 3_000_000);
         let bytes = content.to_vec();
         assert_eq!(bytes.len(), 3_000_000);
@@ -187,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_byte_and_a_byte_too_many_are_found() {
+    fn detects_wrong_byte_and_extra_byte() {
         let content = Content::new(7, "some/key", 100_000);
         let mut bytes = content.to_vec();
         bytes[77_777] ^= 1;
@@ -199,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn names_seeds_and_shifts_give_other_bodies() {
+    fn different_names_seeds_and_shifts_give_different_bodies() {
         let content = Content::new(7, "a", 4096);
         assert_ne!(content.to_vec(), Content::new(7, "b", 4096).to_vec());
         assert_ne!(content.to_vec(), Content::new(8, "a", 4096).to_vec());
@@ -207,13 +204,13 @@ mod tests {
         for shift in [32 << 10, 1 << 20, 4 << 20, 8 << 20] {
             assert!(
                 long.check(0, long.slice(shift, 4096)).is_err(),
-                "shift by {shift} must be noticed"
+                "a shift by {shift} must be detected"
             );
         }
     }
 
     #[test]
-    fn md5_is_the_digest_of_the_bytes() {
+    fn md5_matches_digest_of_body() {
         let content = Content::new(1, "x", 2_200_000);
         assert_eq!(content.md5_hex(), hex::encode(Md5::digest(content.to_vec())));
     }

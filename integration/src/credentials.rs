@@ -1,13 +1,11 @@
-//! The keys that tests sign with.
+//! The S3 credentials that tests sign requests with.
 
 use ullage_s3_client::signing::Signer;
 
-/// A key pair of an S3 user.
+/// The key pair of an S3 user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
-    /// The access key, sent with each request.
     pub access_key: String,
-    /// The secret key, which signs.
     pub secret_key: String,
 }
 

@@ -1,5 +1,5 @@
-//! A service as a child process: started with a log of its own, waited for, signalled, killed and started
-//! again. Which service it is and with what settings is [`crate::standalone`]'s and [`crate::cluster`]'s.
+//! Runs a service as a child process with its own log file, and waits for, signals, kills and restarts it.
+//! [`crate::standalone`] and [`crate::cluster`] decide which service runs and with which settings.
 
 use std::fs::File;
 use std::io::Read;
@@ -15,30 +15,30 @@ use rustix::process::Signal;
 use crate::http1::{http_get, http_status};
 use crate::seed::number_from_env;
 
-/// How often a state is looked at while it is waited for.
-const POLL: Duration = Duration::from_millis(10);
-/// Lines of the log shown when a test fails.
+/// How often to poll while waiting for a state.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Number of log lines shown when a test fails.
 const LOG_LINES: usize = 80;
 
-/// The last lines of the logs of those that are gone, where nobody keeps back what is printed.
-static KEPT_TAILS: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
+/// The log tails of dropped daemons. Used only outside the test harness, where output is not captured.
+static SAVED_LOG_TAILS: OnceLock<Mutex<Vec<String>>> = OnceLock::new();
 
-/// Runs a program that is no test, which shows the last lines of the logs only if it fails.
+/// Runs a program outside the test harness, and prints the daemons' log tails only if it fails.
 ///
 /// # Errors
-/// Its own.
-pub fn showing_logs_of_failures<T>(run: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
-    let kept = KEPT_TAILS.get_or_init(Mutex::default);
-    let done = run();
-    if done.is_err() {
-        for tail in kept.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+/// Returns the error of `run`.
+pub fn with_logs_on_failure<T>(run: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+    let tails = SAVED_LOG_TAILS.get_or_init(Mutex::default);
+    let result = run();
+    if result.is_err() {
+        for tail in tails.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             eprintln!("{tail}");
         }
     }
-    done
+    result
 }
 
-/// A service that runs, or does not at the moment.
+/// A running or stopped service process.
 pub struct Daemon {
     name: String,
     log: PathBuf,
@@ -47,7 +47,8 @@ pub struct Daemon {
 }
 
 impl Daemon {
-    /// Not started yet. `health` is where `/health/ready` and `/metrics` will be answered.
+    /// Creates a daemon without starting it. `health` is the address that will serve `/health/ready` and
+    /// `/metrics`.
     #[must_use]
     pub fn new(name: String, log: PathBuf, health: SocketAddr) -> Self {
         Self {
@@ -58,23 +59,23 @@ impl Daemon {
         }
     }
 
-    /// Its name in messages.
+    /// Returns the name that is used in messages.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Changes where it is looked at, before the next start.
+    /// Changes the address for health checks and metrics. Call this before the next start.
     pub fn set_health(&mut self, health: SocketAddr) {
         self.health = health;
     }
 
-    /// Starts without waiting.
+    /// Starts the process without waiting for it to become ready.
     ///
     /// # Errors
-    /// If it runs already or the program cannot be started.
+    /// If it is already running or cannot be started.
     pub fn spawn(&mut self, mut command: Command) -> anyhow::Result<()> {
-        ensure!(self.child.is_none(), "{} already runs", self.name);
+        ensure!(self.child.is_none(), "{} is already running", self.name);
         let log = File::options()
             .create(true)
             .append(true)
@@ -82,24 +83,25 @@ impl Daemon {
             .context("open the log")?;
         command
             .stdin(Stdio::null())
-            .stdout(log.try_clone().context("share the log")?)
+            .stdout(log.try_clone().context("duplicate the log's file descriptor")?)
             .stderr(log);
         self.child = Some(command.spawn().with_context(|| format!("start {command:?}"))?);
         Ok(())
     }
 
-    /// Waits until `/health/ready` answers 200.
+    /// Waits until `/health/ready` returns 200.
     ///
     /// # Errors
-    /// If the process exits first, or the time is over.
+    /// If the process exits first, or on timeout.
     pub async fn wait_ready(&mut self, limit: Duration) -> anyhow::Result<()> {
         self.wait_health("/health/ready", limit).await
     }
 
-    /// Waits until `/health/live` answers 200: it serves, if not everything yet.
+    /// Waits until `/health/live` returns 200, which means that the service is running but may not be ready
+    /// yet.
     ///
     /// # Errors
-    /// If the process exits first, or the time is over.
+    /// If the process exits first, or on timeout.
     pub async fn wait_live(&mut self, limit: Duration) -> anyhow::Result<()> {
         self.wait_health("/health/live", limit).await
     }
@@ -110,30 +112,30 @@ impl Daemon {
             if let Some(status) = self.exit_status()? {
                 self.child = None;
                 bail!(
-                    "{} exited with {status} before {path} was well:\n{}",
+                    "{} exited with {status} before {path} returned 200:\n{}",
                     self.name,
                     self.log_tail()
                 );
             }
-            // One that listens and does not answer must not stop the test.
-            let asked = tokio::time::timeout(limit, http_status(self.health, path)).await;
-            if matches!(asked, Ok(Ok(200))) {
+            // A service that accepts the connection but never responds must not hang the test.
+            let response = tokio::time::timeout(limit, http_status(self.health, path)).await;
+            if matches!(response, Ok(Ok(200))) {
                 return Ok(());
             }
             ensure!(
                 Instant::now() < deadline,
-                "{}: {path} not well after {limit:?}:\n{}",
+                "{}: {path} did not return 200 within {limit:?}:\n{}",
                 self.name,
                 self.log_tail()
             );
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Waits until it exits by itself.
+    /// Waits for the process to exit, without signalling it.
     ///
     /// # Errors
-    /// If it still runs when the time is over.
+    /// If it is still running after `limit`.
     pub async fn wait_exit(&mut self, limit: Duration) -> anyhow::Result<ExitStatus> {
         let deadline = Instant::now() + limit;
         loop {
@@ -143,16 +145,16 @@ impl Daemon {
             }
             ensure!(
                 Instant::now() < deadline,
-                "{} still runs after {limit:?}:\n{}",
+                "{} is still running after {limit:?}:\n{}",
                 self.name,
                 self.log_tail()
             );
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// kill -9: the process is gone when this returns, its files are as the kernel has them. One that
-    /// ended by itself, because its disk failed for instance, is as good.
+    /// Sends SIGKILL and waits for the process to exit. Its files keep everything that was written to the
+    /// kernel. This also succeeds if the process has already exited, for example because its disk failed.
     ///
     /// # Errors
     /// If it was not started.
@@ -163,34 +165,28 @@ impl Daemon {
         Ok(())
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it does not end in time or its exit code is not 0.
+    /// If it does not exit in time or its exit code is not 0.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         self.signal(Signal::TERM)?;
         let status = self.wait_exit(ready_deadline()).await?;
         ensure!(
             status.success(),
-            "{} ended with {status}:\n{}",
+            "{} exited with {status}:\n{}",
             self.name,
             self.log_tail()
         );
         Ok(())
     }
 
-    /// SIGSTOP: it stands still, connections and all.
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Sends SIGSTOP, which freezes the process but leaves its connections open.
     pub fn pause(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT: it goes on after [`Daemon::pause`].
-    ///
-    /// # Errors
-    /// If it does not run.
+    /// Sends SIGCONT, which resumes the process after [`Daemon::pause`].
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)
     }
@@ -198,40 +194,37 @@ impl Daemon {
     /// Sends a signal.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the process is not running.
     pub fn signal(&self, signal: Signal) -> anyhow::Result<()> {
         let pid = i32::try_from(self.pid()?)
             .ok()
             .and_then(rustix::process::Pid::from_raw)
-            .context("no process id")?;
+            .context("invalid process id")?;
         rustix::process::kill_process(pid, signal).with_context(|| format!("signal {}", self.name))
     }
 
-    /// Its process id (the wrapper's, if there is one that stays).
+    /// Returns the process id, which is the wrapper's if the wrapper keeps running.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the process is not running.
     pub fn pid(&self) -> anyhow::Result<u32> {
         Ok(self.child.as_ref().with_context(|| self.not_running())?.id())
     }
 
-    /// Whether it was started and has not been stopped from here.
+    /// Returns whether the process was started and has not been stopped through this handle.
     #[must_use]
     pub fn is_started(&self) -> bool {
         self.child.is_some()
     }
 
-    /// The `/metrics` page.
-    ///
-    /// # Errors
-    /// If it cannot be had.
+    /// Fetches the `/metrics` page.
     pub async fn metrics(&self) -> anyhow::Result<String> {
         let (status, body) = http_get(self.health, "/metrics").await?;
-        ensure!(status == 200, "/metrics of {} answered {status}", self.name);
+        ensure!(status == 200, "/metrics of {} returned {status}", self.name);
         Ok(body)
     }
 
-    /// The last lines that it printed.
+    /// Returns the last lines of the log.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let text = std::fs::read(&self.log)
@@ -241,15 +234,12 @@ impl Daemon {
         lines[lines.len().saturating_sub(LOG_LINES)..].join("\n")
     }
 
-    /// Everything that it printed since the first start.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
+    /// Returns the whole log since the first start.
     pub fn log(&self) -> anyhow::Result<String> {
         std::fs::read_to_string(&self.log).with_context(|| format!("read the log of {}", self.name))
     }
 
-    /// Whether it has ended by itself.
+    /// Returns whether the process has exited on its own.
     ///
     /// # Errors
     /// If it was not started.
@@ -268,31 +258,32 @@ impl Daemon {
     }
 
     fn not_running(&self) -> String {
-        format!("{} does not run", self.name)
+        format!("{} is not running", self.name)
     }
 }
 
 impl Drop for Daemon {
     fn drop(&mut self) {
         if let Some(mut child) = self.child.take() {
-            // Nothing to be done about a child that cannot be killed.
+            // Ignore errors, because nothing can be done about a child that cannot be killed.
             let _ = child.kill();
             let _ = child.wait();
         }
         let tail = format!("--- the last lines of {}'s log:\n{}", self.name, self.log_tail());
-        match KEPT_TAILS.get() {
-            Some(kept) if !std::thread::panicking() => {
-                kept.lock().unwrap_or_else(PoisonError::into_inner).push(tail)
+        match SAVED_LOG_TAILS.get() {
+            Some(tails) if !std::thread::panicking() => {
+                tails.lock().unwrap_or_else(PoisonError::into_inner).push(tail)
             }
-            // The test harness keeps this back unless the test fails.
+            // The test harness captures this output and shows it only if the test fails.
             _ => eprintln!("{tail}"),
         }
     }
 }
 
-/// A program, or a wrapper of it (its name and its arguments), if there is one.
+/// Returns a command that runs `program`. If `wrapper` (a program and its arguments) is not empty, the
+/// command runs `program` under it.
 #[must_use]
-pub fn wrapped(wrapper: &[String], program: &Path) -> Command {
+pub fn wrapped_command(wrapper: &[String], program: &Path) -> Command {
     match wrapper.split_first() {
         None => Command::new(program),
         Some((wrapper, arguments)) => {
@@ -303,18 +294,20 @@ pub fn wrapped(wrapper: &[String], program: &Path) -> Command {
     }
 }
 
-/// The `ullage` binary, or a wrapper of it, in an environment without settings of the surroundings.
+/// Returns a command that runs the `ullage` binary, optionally under a wrapper, without inheriting `ULLAGE_*`
+/// and `AWS_*` variables.
 ///
 /// # Errors
-/// If the binary is not there.
+/// If the binary is not found.
 pub fn ullage(wrapper: &[String]) -> anyhow::Result<Command> {
-    Ok(apart(wrapper, &binary()?))
+    Ok(isolated_command(wrapper, &binary()?))
 }
 
-/// A program, or a wrapper of it, in an environment without settings of the surroundings.
+/// Returns a command that runs `program`, optionally under a wrapper, without inheriting `ULLAGE_*` and
+/// `AWS_*` variables.
 #[must_use]
-pub fn apart(wrapper: &[String], program: &Path) -> Command {
-    let mut command = wrapped(wrapper, program);
+pub fn isolated_command(wrapper: &[String], program: &Path) -> Command {
+    let mut command = wrapped_command(wrapper, program);
     for (name, _) in
         std::env::vars().filter(|(name, _)| name.starts_with("ULLAGE_") || name.starts_with("AWS_"))
     {
@@ -323,14 +316,14 @@ pub fn apart(wrapper: &[String], program: &Path) -> Command {
     command
 }
 
-/// The `ullage` binary: `ULLAGE_BIN`, or the one built beside this test.
+/// Returns the path of the `ullage` binary: `ULLAGE_BIN`, or the one that was built alongside this test.
 ///
 /// # Errors
-/// If there is none; says how to build it.
+/// If there is none. The error explains how to build it.
 pub fn binary() -> anyhow::Result<PathBuf> {
     if let Some(path) = std::env::var_os("ULLAGE_BIN") {
         let path = PathBuf::from(path);
-        ensure!(path.is_file(), "ULLAGE_BIN={} is no file", path.display());
+        ensure!(path.is_file(), "ULLAGE_BIN={} is not a file", path.display());
         return Ok(path);
     }
     let this = std::env::current_exe().context("find this executable")?;
@@ -348,10 +341,10 @@ pub fn binary() -> anyhow::Result<PathBuf> {
     })
 }
 
-/// Runs a command that must end by itself; one that does not is killed.
+/// Runs a command to completion, and kills it if it takes longer than `limit`.
 ///
 /// # Errors
-/// If it cannot be started or does not end in time.
+/// If it cannot be started or does not exit in time.
 pub fn output_within(command: &mut Command, limit: Duration) -> anyhow::Result<Output> {
     let mut child = command
         .stdin(Stdio::null())
@@ -369,14 +362,14 @@ pub fn output_within(command: &mut Command, limit: Duration) -> anyhow::Result<O
     };
     let deadline = Instant::now() + limit;
     std::thread::scope(|scope| {
-        // Both pipes are emptied while it runs, so that it never waits for a reader.
+        // Drain both pipes while the command runs, so that it never blocks on a full pipe.
         let out = scope.spawn(move || drain(stdout.as_mut().map(|pipe| pipe as &mut dyn Read)));
         let err = scope.spawn(move || drain(stderr.as_mut().map(|pipe| pipe as &mut dyn Read)));
         let status = loop {
             match child.try_wait().context("wait for a command")? {
                 Some(status) => break Some(status),
                 None if Instant::now() >= deadline => break None,
-                None => std::thread::sleep(POLL),
+                None => std::thread::sleep(POLL_INTERVAL),
             }
         };
         if status.is_none() {
@@ -392,7 +385,7 @@ pub fn output_within(command: &mut Command, limit: Duration) -> anyhow::Result<O
         let (stdout, stderr) = (joined(out)?, joined(err)?);
         let status = status.with_context(|| {
             format!(
-                "{command:?} still ran after {limit:?}:\n{}",
+                "{command:?} was still running after {limit:?}:\n{}",
                 String::from_utf8_lossy(&stderr)
             )
         })?;
@@ -404,7 +397,8 @@ pub fn output_within(command: &mut Command, limit: Duration) -> anyhow::Result<O
     })
 }
 
-/// How long a start or a stop may take: `ULLAGE_TEST_READY_SECONDS`, or a minute.
+/// Returns the timeout for starting or stopping a service: `ULLAGE_TEST_READY_SECONDS`, or one minute by
+/// default.
 #[must_use]
 pub fn ready_deadline() -> Duration {
     Duration::from_secs(number_from_env("ULLAGE_TEST_READY_SECONDS", 60))

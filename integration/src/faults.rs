@@ -1,4 +1,4 @@
-//! What goes wrong on purpose: bits that flip in segment files, file systems that lose power or fill up.
+//! Fault injection: flipped bits in segment files, and file systems that lose power or fill up.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -15,18 +15,19 @@ use rustix::ioctl;
 use crate::clients::find;
 use crate::process::read_sparse;
 
-/// The unit in which a file is searched for bytes that are not zero.
+/// The block size used when scanning a file for non-zero bytes.
 const BLOCK_BYTES: usize = 4096;
 /// `EXT4_IOC_SHUTDOWN`, `_IOR('X', 125, __u32)` in the kernel's fs/ext4/ext4.h.
 const EXT4_IOC_SHUTDOWN: ioctl::Opcode = ioctl::opcode::read::<u32>(b'X', 125);
 /// `EXT4_GOING_FLAGS_NOLOGFLUSH`: stop without flushing the journal, as a power cut does.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Builds what makes a process's wall clock wrong, into `directory`. `None` where there is no C compiler.
+/// Builds the preload library that skews a process's wall clock into `directory`. Returns `None` if there is
+/// no C compiler.
 ///
 /// # Errors
 /// If it cannot be compiled.
-pub fn wrong_clock(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
+pub fn build_clock_skew_library(directory: &Path) -> anyhow::Result<Option<PathBuf>> {
     build_library("wrong_clock", directory)
 }
 
@@ -55,23 +56,21 @@ fn build_library(name: &str, directory: &Path) -> anyhow::Result<Option<PathBuf>
         .arg(&library)
         .arg(source);
     let status = command.status().context("start the C compiler")?;
-    ensure!(status.success(), "the C compiler: {status}");
+    ensure!(status.success(), "the C compiler failed: {status}");
     Ok(Some(library))
 }
 
-/// The environment of a process whose wall clock is so many seconds off, by what [`wrong_clock`] built.
+/// Returns the environment that skews a process's wall clock by `seconds`, using the library from
+/// [`build_clock_skew_library`].
 #[must_use]
-pub fn clock_off_by(library: &Path, seconds: &str) -> Vec<(String, String)> {
+pub fn clock_skew_environment(library: &Path, seconds: &str) -> Vec<(String, String)> {
     vec![
         ("LD_PRELOAD".to_owned(), library.display().to_string()),
         ("WRONG_CLOCK_SECONDS".to_owned(), seconds.to_owned()),
     ]
 }
 
-/// The blocks of a file that hold anything but zeros, as offsets; the last block may be short.
-///
-/// # Errors
-/// If the file cannot be read.
+/// Returns the offsets of the blocks in a file that contain non-zero bytes. The last block may be short.
 pub fn written_blocks(path: &Path) -> anyhow::Result<Vec<u64>> {
     let parts = read_sparse(path).with_context(|| format!("read {}", path.display()))?;
     let blocks = parts
@@ -84,27 +83,27 @@ pub fn written_blocks(path: &Path) -> anyhow::Result<Vec<u64>> {
 /// Flips one bit of the byte at `offset`.
 ///
 /// # Errors
-/// If the file cannot be written, or has no such byte.
+/// If the file cannot be written, or `offset` is past its end.
 pub fn flip_bit(path: &Path, offset: u64, bit: u8) -> anyhow::Result<()> {
-    let described = || format!("flip a bit at {offset} of {}", path.display());
+    let context = || format!("flip a bit at {offset} of {}", path.display());
     let file = File::options()
         .read(true)
         .write(true)
         .open(path)
-        .with_context(described)?;
+        .with_context(context)?;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, offset).with_context(described)?;
+    file.read_exact_at(&mut byte, offset).with_context(context)?;
     byte[0] ^= 1 << (bit % 8);
-    file.write_all_at(&byte, offset).with_context(described)
+    file.write_all_at(&byte, offset).with_context(context)
 }
 
-/// Flips one random bit in one random written block; returns where.
+/// Flips one random bit in a random non-zero block, and returns the byte's offset.
 ///
 /// # Errors
-/// If the file has no written block or cannot be written.
+/// If the file has no non-zero block or cannot be written.
 pub fn flip_random_bit(path: &Path, random: &mut StdRng) -> anyhow::Result<u64> {
     let blocks = written_blocks(path)?;
-    ensure!(!blocks.is_empty(), "{} holds nothing", path.display());
+    ensure!(!blocks.is_empty(), "{} contains no data", path.display());
     let end = std::fs::metadata(path)?.len();
     let block = blocks[random.random_range(0..blocks.len())];
     let offset = random.random_range(block..(block + BLOCK_BYTES as u64).min(end));
@@ -112,20 +111,17 @@ pub fn flip_random_bit(path: &Path, random: &mut StdRng) -> anyhow::Result<u64> 
     Ok(offset)
 }
 
-/// Flips a bit in every 16 bytes of every written block, so that no frame of any record stays whole: the smallest,
-/// of one byte, is stored as 17.
-///
-/// # Errors
-/// If the file cannot be read or written.
-pub fn ruin(path: &Path, random: &mut StdRng) -> anyhow::Result<()> {
+/// Flips a bit in every 16 bytes of every non-zero block. This corrupts every frame of every record, because
+/// even a one-byte frame is stored as 17 bytes.
+pub fn corrupt_all_frames(path: &Path, random: &mut StdRng) -> anyhow::Result<()> {
     use std::os::unix::fs::FileExt as _;
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path)?;
     for block in written_blocks(path)? {
         let mut bytes = vec![0; BLOCK_BYTES];
         let length = file.read_at(&mut bytes, block)?;
-        for some in bytes[..length].chunks_mut(16) {
-            let at = random.random_range(0..some.len());
-            some[at] ^= 1 << random.random_range(0..8);
+        for group in bytes[..length].chunks_mut(16) {
+            let at = random.random_range(0..group.len());
+            group[at] ^= 1 << random.random_range(0..8);
         }
         file.write_all_at(&bytes[..length], block)?;
     }
@@ -135,11 +131,8 @@ pub fn ruin(path: &Path, random: &mut StdRng) -> anyhow::Result<()> {
 /// A file system that devices may be stored on.
 #[derive(Clone, Copy, Debug)]
 pub enum FileSystem {
-    /// ext4.
     Ext4,
-    /// XFS.
     Xfs,
-    /// Btrfs.
     Btrfs,
 }
 
@@ -147,7 +140,8 @@ impl FileSystem {
     /// Returns the program that formats an image, and its options.
     fn mkfs(self) -> (&'static str, &'static [&'static str]) {
         match self {
-            // No blocks kept back for root: the tests run as root and are to see the disk full at its end.
+            // Reserve no blocks for root, because the tests run as root and must see a full disk when the
+            // reported free space runs out.
             Self::Ext4 => ("mkfs.ext4", &["-q", "-F", "-m", "0"]),
             Self::Xfs => ("mkfs.xfs", &["-q"]),
             Self::Btrfs => ("mkfs.btrfs", &["-q"]),
@@ -163,7 +157,7 @@ pub struct LoopFileSystem {
 }
 
 impl LoopFileSystem {
-    /// Why such a file system cannot be made here, if it cannot.
+    /// Returns the reason why such a file system cannot be created on this machine, if any.
     #[must_use]
     pub fn unavailable(kind: FileSystem) -> Option<String> {
         if !rustix::process::geteuid().is_root() {
@@ -177,20 +171,17 @@ impl LoopFileSystem {
             .find(|program| {
                 crate::clients::find(program).is_none() && !Path::new("/usr/sbin").join(program).exists()
             })
-            .map(|program| format!("no {program}"))
+            .map(|program| format!("{program} is not installed"))
     }
 
-    /// Makes and mounts one of `bytes` in `directory`.
-    ///
-    /// # Errors
-    /// If a step fails.
+    /// Creates and mounts a file system of size `bytes` in `directory`.
     pub fn create(kind: FileSystem, directory: &Path, bytes: u64) -> anyhow::Result<Self> {
         let (image, mount_point) = (directory.join("file-system.img"), directory.join("mounted"));
         File::create(&image)
-            .context("make the image")?
+            .context("create the image")?
             .set_len(bytes)
-            .context("size the image")?;
-        std::fs::create_dir(&mount_point).context("make the mount point")?;
+            .context("set the size of the image")?;
+        std::fs::create_dir(&mount_point).context("create the mount point")?;
         let (mkfs, options) = kind.mkfs();
         run(Command::new(mkfs).args(options).arg(&image))?;
         let mut file_system = Self {
@@ -202,22 +193,20 @@ impl LoopFileSystem {
         Ok(file_system)
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.mount_point
     }
 
-    /// The file that holds it. Changes to that file bypass the page cache of the mounted file system.
+    /// Returns the path of the image file. Changes to that file bypass the page cache of the mounted file
+    /// system.
     #[must_use]
     pub fn image(&self) -> &Path {
         &self.image
     }
 
     /// Returns the free bytes that `df` shows once all pending changes are committed.
-    ///
-    /// # Errors
-    /// If the kernel refuses.
     pub fn free_bytes(&self) -> anyhow::Result<u64> {
         let directory = File::open(&self.mount_point).context("open the mount point")?;
         rustix::fs::syncfs(&directory).context("syncfs")?;
@@ -225,10 +214,10 @@ impl LoopFileSystem {
         Ok(found.f_bavail * found.f_frsize)
     }
 
-    /// Creates a file that takes all free space but `left` bytes, and returns its path.
+    /// Creates a file that takes all free space except `left` bytes, and returns its path.
     ///
     /// # Errors
-    /// If less than `left` is free, or the kernel refuses.
+    /// If less than `left` is free, or the allocation fails.
     pub fn fill(&self, left: u64) -> anyhow::Result<PathBuf> {
         let path = self.mount_point.join("owners-file");
         let mut retries = 3;
@@ -238,33 +227,31 @@ impl LoopFileSystem {
             let bytes = self.free_bytes()?.checked_sub(left);
             let bytes = bytes.context("the file system is already full")?;
             match fallocate(&file, FallocateFlags::empty(), 0, bytes) {
-                // A service has taken space since it was measured.
+                // A service has allocated space since the free space was measured.
                 Err(Errno::NOSPC) if retries > 0 => retries -= 1,
                 result => return result.map(|()| path).context("fill the file system"),
             }
         }
     }
 
-    /// Cuts the power of an ext4: from now on every operation on it fails, and what was not synced is lost.
-    ///
-    /// # Errors
-    /// If the kernel refuses.
+    /// Simulates a power cut on ext4. Every subsequent operation on the file system fails, and data that was
+    /// not synced is lost.
     pub fn cut_power(&self) -> anyhow::Result<()> {
         let directory = File::open(&self.mount_point).context("open the mount point")?;
         shut_down(&directory).context("EXT4_IOC_SHUTDOWN")
     }
 
-    /// Unmounts and mounts again, which replays the journal.
+    /// Unmounts and remounts the file system, which replays the journal.
     ///
     /// # Errors
-    /// If a process still holds files in it.
+    /// If a process still has files open in it.
     pub fn remount(&mut self) -> anyhow::Result<()> {
         run(Command::new("umount").arg(&self.mount_point))?;
         self.mounted = false;
         self.mount()
     }
 
-    /// Detaches it from its mount point, even while processes have files open in it.
+    /// Detaches the file system from its mount point, even while processes have files open in it.
     ///
     /// # Errors
     /// If it is not mounted.
@@ -274,10 +261,7 @@ impl LoopFileSystem {
         Ok(())
     }
 
-    /// Mounts it again after [`LoopFileSystem::unmount`].
-    ///
-    /// # Errors
-    /// If the kernel refuses.
+    /// Mounts the file system again after [`LoopFileSystem::unmount`].
     pub fn mount(&mut self) -> anyhow::Result<()> {
         run(Command::new("mount")
             .args(["-o", "loop"])
@@ -291,7 +275,7 @@ impl LoopFileSystem {
 impl Drop for LoopFileSystem {
     fn drop(&mut self) {
         if self.mounted {
-            // Lazily: a process that failed to end must not keep the loop device for ever.
+            // Unmount lazily, so that a process that failed to exit does not hold the loop device forever.
             let _ = Command::new("umount").arg("-l").arg(&self.mount_point).status();
         }
     }
@@ -299,8 +283,8 @@ impl Drop for LoopFileSystem {
 
 #[allow(unsafe_code)]
 fn shut_down(directory: &File) -> rustix::io::Result<()> {
-    // SAFETY: the request takes a pointer to a __u32 of flags, reads it and writes nothing; `Setter`
-    // passes a pointer to a u32 that lives through the call.
+    // SAFETY: the request reads a __u32 of flags through the pointer and writes nothing. `Setter` passes a
+    // pointer to a u32 that outlives the call.
     unsafe {
         let request = ioctl::Setter::<EXT4_IOC_SHUTDOWN, u32>::new(NO_LOG_FLUSH);
         ioctl::ioctl(directory, request)
@@ -308,14 +292,14 @@ fn shut_down(directory: &File) -> rustix::io::Result<()> {
 }
 
 fn run(command: &mut Command) -> anyhow::Result<()> {
-    // Mount tools live in directories that a user's PATH may lack.
+    // The mount tools are in directories that may be missing from the user's PATH.
     let path = std::env::var("PATH").unwrap_or_default();
     let output = command.env("PATH", format!("{path}:/usr/sbin:/sbin")).output();
     let output = output.with_context(|| format!("start {command:?}"))?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success(),
-        "{command:?}: {}: {complaint}",
+        "{command:?}: {}: {stderr}",
         output.status
     );
     Ok(())
@@ -327,7 +311,7 @@ mod tests {
     use std::io::Write as _;
 
     #[test]
-    fn one_bit_is_flipped_in_a_written_block() {
+    fn flips_exactly_one_bit_in_written_block() {
         let directory = tempfile::tempdir().expect("directory");
         let path = directory.path().join("a.seg");
         let mut bytes = vec![0; 5 * BLOCK_BYTES + 100];
@@ -343,12 +327,9 @@ mod tests {
     }
 
     #[test]
-    fn a_power_cut_loses_what_was_not_synced_and_keeps_what_was() {
+    fn power_cut_keeps_only_synced_data() {
         if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
-            crate::clients::skip(
-                "a_power_cut_loses_what_was_not_synced_and_keeps_what_was",
-                &reason,
-            );
+            crate::clients::skip("power_cut_keeps_only_synced_data", &reason);
             return;
         }
         let directory = tempfile::tempdir().expect("directory");
@@ -367,7 +348,7 @@ mod tests {
         file_system.cut_power().expect("power cut");
         assert!(
             std::fs::write(file_system.path().join("after"), b"x").is_err(),
-            "the disk must be dead"
+            "writes must fail after the power cut"
         );
         drop(file);
         file_system.remount().expect("remount");

@@ -1,61 +1,61 @@
-//! What a client asked for and what it was told: the record that a later check holds the store to.
+//! A record of a client's operations and their outcomes, against which the store is verified later.
 
 use std::collections::BTreeMap;
 
 use crate::content::Content;
 
-/// What a key is after an operation took effect.
+/// The state of a key after an operation has taken effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
-    /// No object.
     Absent,
-    /// This object.
     Holds(Content),
 }
 
-/// How an operation ended for the client.
+/// The outcome of an operation as the client saw it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The server said that it is done.
+    /// The server reported success.
     Acknowledged,
-    /// No answer, or one that leaves it open: it may have happened, or still happen while the server runs.
+    /// There was no response, or an inconclusive one. The operation may have taken effect, or may still do so
+    /// while the server is running.
     Unknown,
 }
 
-/// The states that one key may have: the last acknowledged one, and those whose outcome is unknown since.
+/// The valid states of one key: the last acknowledged state, and the result of each later operation with an
+/// unknown outcome.
 #[derive(Clone, Debug)]
-pub struct Allowed {
-    /// The last acknowledged state; a key starts absent.
-    pub settled: State,
-    /// Operations since then of unknown outcome, oldest first.
-    pub open: Vec<State>,
+pub struct AllowedStates {
+    /// The last acknowledged state. A key is initially absent.
+    pub confirmed: State,
+    /// The results of later operations with an unknown outcome, oldest first.
+    pub in_doubt: Vec<State>,
 }
 
-impl Default for Allowed {
+impl Default for AllowedStates {
     fn default() -> Self {
         Self {
-            settled: State::Absent,
-            open: Vec::new(),
+            confirmed: State::Absent,
+            in_doubt: Vec::new(),
         }
     }
 }
 
-impl Allowed {
-    /// Whether the key may be in this state.
+impl AllowedStates {
+    /// Returns whether the key may be in this state.
     #[must_use]
     pub fn permits(&self, state: State) -> bool {
-        self.settled == state || self.open.contains(&state)
+        self.confirmed == state || self.in_doubt.contains(&state)
     }
 }
 
-/// The record of one writer's keys. Keys of different writers must differ: then operations on a key
-/// are one after the other, and what a key may be follows from its own operations alone.
+/// The history of one writer's keys. Writers must not share keys. The operations on a key are then
+/// sequential, so its valid states depend only on its own operations.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    keys: BTreeMap<String, Allowed>,
-    /// Operations that were acknowledged.
+    keys: BTreeMap<String, AllowedStates>,
+    /// Number of acknowledged operations.
     pub acknowledged: u64,
-    /// Operations of unknown outcome.
+    /// Number of operations with an unknown outcome.
     pub unknown: u64,
 }
 
@@ -65,44 +65,45 @@ impl History {
         let allowed = self.keys.entry(key.to_owned()).or_default();
         match outcome {
             Outcome::Acknowledged => {
-                // An earlier operation of unknown outcome cannot take effect after this one: the process
-                // that might have done it answered this one later, or is dead.
-                *allowed = Allowed {
-                    settled: state,
-                    open: Vec::new(),
+                // An earlier operation with an unknown outcome cannot take effect after this one, because the
+                // process that received it has either responded to this later request or died.
+                *allowed = AllowedStates {
+                    confirmed: state,
+                    in_doubt: Vec::new(),
                 };
                 self.acknowledged += 1;
             }
             Outcome::Unknown => {
-                allowed.open.push(state);
+                allowed.in_doubt.push(state);
                 self.unknown += 1;
             }
         }
     }
 
-    /// Settles a key to the state that was read after the writers had stopped: from now on it must stay so.
-    pub fn settle(&mut self, key: &str, state: State) {
+    /// Pins a key to the state that was read after the writers stopped. The key must keep that state from now
+    /// on.
+    pub fn confirm(&mut self, key: &str, state: State) {
         self.keys.insert(
             key.to_owned(),
-            Allowed {
-                settled: state,
-                open: Vec::new(),
+            AllowedStates {
+                confirmed: state,
+                in_doubt: Vec::new(),
             },
         );
     }
 
-    /// All keys and what they may be.
-    pub fn keys(&self) -> impl Iterator<Item = (&str, &Allowed)> {
+    /// Returns all keys with their valid states.
+    pub fn keys(&self) -> impl Iterator<Item = (&str, &AllowedStates)> {
         self.keys.iter().map(|(key, allowed)| (key.as_str(), allowed))
     }
 
-    /// What a key may be.
+    /// Returns the valid states of a key.
     #[must_use]
-    pub fn allowed(&self, key: &str) -> Allowed {
+    pub fn allowed(&self, key: &str) -> AllowedStates {
         self.keys.get(key).cloned().unwrap_or_default()
     }
 
-    /// Takes over the record of another writer.
+    /// Merges the history of another writer into this one.
     ///
     /// # Panics
     /// If both wrote the same key.
@@ -112,7 +113,7 @@ impl History {
         for (key, allowed) in other.keys {
             assert!(
                 self.keys.insert(key.clone(), allowed).is_none(),
-                "two writers of {key}"
+                "two writers wrote {key}"
             );
         }
     }
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_acknowledgement_settles_and_an_unknown_outcome_adds_a_state() {
+    fn acknowledgement_replaces_allowed_states_and_unknown_outcome_adds_one() {
         let (first, second) = (Content::new(1, "a", 10), Content::new(1, "b", 10));
         let mut history = History::default();
         assert!(history.allowed("k").permits(State::Absent));

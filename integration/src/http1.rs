@@ -1,5 +1,5 @@
-//! A small HTTP/1.1 client on one TCP connection: raw enough that a test can send half a request, read
-//! at its own pace or leave in the middle, and cheap enough for the load generator. No TLS.
+//! A minimal HTTP/1.1 client for one TCP connection, without TLS. It is low-level enough that a test can send
+//! half a request, read at its own pace or disconnect midway, and cheap enough for the load generator.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,26 +10,24 @@ use tokio::net::{TcpSocket, TcpStream};
 
 use crate::content::Content;
 
-/// The most bytes that a response head may have.
-const HEAD_BYTES: usize = 64 << 10;
-/// Room to read into: bounds what one read returns.
-const READ_BYTES: usize = 256 << 10;
-/// Bodies up to this size are sent in one write with their head.
-const JOINED_BYTES: u64 = 64 << 10;
+/// Maximum size of a response head, in bytes.
+const MAX_HEAD_BYTES: usize = 64 << 10;
+/// Size of the read buffer, which limits how much one read returns.
+const READ_BUFFER_BYTES: usize = 256 << 10;
+/// Bodies up to this size are sent in the same write as the request head.
+const SINGLE_WRITE_BODY_BYTES: u64 = 64 << 10;
 
-/// The bytes that follow a request head.
+/// A request body.
 #[derive(Clone, Copy, Debug)]
 pub enum Body<'a> {
-    /// Nothing.
     Empty,
-    /// These bytes.
     Bytes(&'a [u8]),
     /// A generated body.
     Content(Content),
 }
 
 impl Body<'_> {
-    /// Length in bytes.
+    /// Returns the length in bytes.
     #[must_use]
     pub fn length(&self) -> u64 {
         match self {
@@ -40,7 +38,7 @@ impl Body<'_> {
     }
 }
 
-/// How the end of a response body is known.
+/// How the end of a response body is delimited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Framing {
     Length(u64),
@@ -60,7 +58,6 @@ enum Chunked {
 /// Status and headers of a response.
 #[derive(Clone, Debug)]
 pub struct Head {
-    /// The status code.
     pub status: u16,
     /// Whether the server closes the connection after this response.
     pub close: bool,
@@ -69,7 +66,7 @@ pub struct Head {
 }
 
 impl Head {
-    /// The first header of that name, compared without case.
+    /// Returns the first header with this name, ignoring case.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers()
@@ -77,7 +74,7 @@ impl Head {
             .map(|(_, value)| value)
     }
 
-    /// All headers in order.
+    /// Returns all headers in order.
     pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.raw.split(|byte| *byte == b'\n').skip(1).filter_map(|line| {
             let (name, value) = std::str::from_utf8(line).ok()?.split_once(':')?;
@@ -85,14 +82,13 @@ impl Head {
         })
     }
 
-    /// Length of the body if the server said it.
+    /// Returns the value of `Content-Length`, if the server sent it.
     #[must_use]
     pub fn content_length(&self) -> Option<u64> {
         self.header("content-length").and_then(|value| value.parse().ok())
     }
 }
 
-/// One connection to a server.
 pub struct Connection {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -103,9 +99,6 @@ pub struct Connection {
 
 impl Connection {
     /// Connects with `TCP_NODELAY` set.
-    ///
-    /// # Errors
-    /// What the socket says.
     pub async fn open(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address)
             .await
@@ -113,15 +106,12 @@ impl Connection {
         Self::from_stream(stream)
     }
 
-    /// Connects with a small receive buffer, so that a slow reader really holds up the server.
-    ///
-    /// # Errors
-    /// What the socket says.
-    pub async fn open_narrow(address: SocketAddr, receive_bytes: u32) -> anyhow::Result<Self> {
-        let socket = TcpSocket::new_v4().context("make a socket")?;
+    /// Connects with a small receive buffer, so that a slow reader applies backpressure to the server.
+    pub async fn open_with_receive_buffer(address: SocketAddr, receive_bytes: u32) -> anyhow::Result<Self> {
+        let socket = TcpSocket::new_v4().context("create a socket")?;
         socket
             .set_recv_buffer_size(receive_bytes)
-            .context("set the receive buffer")?;
+            .context("set the receive buffer size")?;
         let stream = socket
             .connect(address)
             .await
@@ -133,48 +123,43 @@ impl Connection {
         stream.set_nodelay(true).context("set TCP_NODELAY")?;
         Ok(Self {
             stream,
-            buffer: vec![0; READ_BYTES],
+            buffer: vec![0; READ_BUFFER_BYTES],
             start: 0,
             end: 0,
             handed_out: 0,
         })
     }
 
-    /// Sends bytes as they are.
-    ///
-    /// # Errors
-    /// What the socket says.
+    /// Sends bytes unmodified.
     pub async fn send_raw(&mut self, bytes: &[u8]) -> anyhow::Result<()> {
         self.stream.write_all(bytes).await.context("send")
     }
 
-    /// Says that no more bytes will come from this side.
-    ///
-    /// # Errors
-    /// What the socket says.
+    /// Shuts down the sending side of the connection.
     pub async fn finish_sending(&mut self) -> anyhow::Result<()> {
         self.stream.shutdown().await.context("shut down the sending side")
     }
 
-    /// Closes with a reset, as a client that died does.
+    /// Closes the connection with a TCP reset, like a client that crashed.
     pub fn reset(self) {
-        // A linger time of zero turns close into a reset; that it could not be set only makes the end milder.
+        // A linger time of zero turns the close into a reset. If setting it fails, the connection is just
+        // closed normally.
         let _ = rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO));
     }
 
-    /// Sends a request. If the server answers and closes while the body is still on its way, that is no
-    /// error: the answer is there to be read.
+    /// Sends a request. It is not an error if the server responds and closes the connection while the body is
+    /// still being sent, because the response can still be read.
     ///
     /// # Errors
-    /// What the socket says, when no answer can be read either.
+    /// If sending fails and no response can be read either.
     pub async fn send(&mut self, mut head: Vec<u8>, body: Body<'_>) -> anyhow::Result<()> {
         let sent = match body {
             Body::Empty => self.stream.write_all(&head).await,
-            Body::Bytes(bytes) if bytes.len() as u64 <= JOINED_BYTES => {
+            Body::Bytes(bytes) if bytes.len() as u64 <= SINGLE_WRITE_BODY_BYTES => {
                 head.extend_from_slice(bytes);
                 self.stream.write_all(&head).await
             }
-            Body::Content(content) if content.length <= JOINED_BYTES => {
+            Body::Content(content) if content.length <= SINGLE_WRITE_BODY_BYTES => {
                 let mut offset = 0;
                 while offset < content.length {
                     let slice = content.slice(offset, usize::MAX);
@@ -191,7 +176,7 @@ impl Connection {
         };
         match sent {
             Ok(()) => Ok(()),
-            // An early answer may already lie in the receive buffer.
+            // An early response may already be in the receive buffer.
             Err(_) if self.fill().await.unwrap_or(0) > 0 => Ok(()),
             Err(error) => Err(error).context("send a request"),
         }
@@ -208,27 +193,28 @@ impl Connection {
         Ok(())
     }
 
-    /// Reads a response head; interim 1xx responses are passed over. `to_head` says that the request was
-    /// a HEAD, whose answer has no body whatever its headers say.
+    /// Reads a response head, skipping interim 1xx responses. Set `is_head_request` for a HEAD request, whose
+    /// response has no body regardless of its headers.
     ///
     /// # Errors
-    /// If the connection ends, or what comes is no HTTP/1.1.
-    pub async fn read_head(&mut self, to_head: bool) -> anyhow::Result<Head> {
+    /// If the connection closes, or the response is not valid HTTP/1.1.
+    pub async fn read_head(&mut self, is_head_request: bool) -> anyhow::Result<Head> {
         loop {
-            let head = self.read_any_head(to_head).await?;
+            let head = self.read_any_head(is_head_request).await?;
             if head.status >= 200 {
                 return Ok(head);
             }
         }
     }
 
-    /// Reads a response head, an interim one too.
+    /// Reads the next response head, which may be an interim response.
     ///
     /// # Errors
-    /// If the connection ends, or what comes is no HTTP/1.1.
-    pub async fn read_any_head(&mut self, to_head: bool) -> anyhow::Result<Head> {
+    /// If the connection closes, or the response is not valid HTTP/1.1.
+    pub async fn read_any_head(&mut self, is_head_request: bool) -> anyhow::Result<Head> {
         self.release();
-        // Not sticky: the kernel falls back to delayed acknowledgements by itself. A kernel without it only costs time.
+        // `TCP_QUICKACK` is not permanent: the kernel reverts to delayed acknowledgements automatically. If
+        // it is not supported, requests are only slower.
         let _ = rustix::net::sockopt::set_tcp_quickack(&self.stream, true);
         let mut searched = 0;
         loop {
@@ -237,18 +223,21 @@ impl Connection {
                 let length = searched + at + 4;
                 let raw = have[..length].to_vec();
                 self.start += length;
-                return parse_head(raw, to_head);
+                return parse_head(raw, is_head_request);
             }
             searched = have.len().saturating_sub(3);
-            ensure!(have.len() < HEAD_BYTES, "response head over {HEAD_BYTES} bytes");
+            ensure!(
+                have.len() < MAX_HEAD_BYTES,
+                "the response head exceeds {MAX_HEAD_BYTES} bytes"
+            );
             ensure!(self.fill().await? > 0, "connection closed before a response");
         }
     }
 
-    /// The next bytes of a response body, `None` at its end.
+    /// Returns the next bytes of a response body, or `None` at its end.
     ///
     /// # Errors
-    /// If the connection ends before the body does, or the chunked framing is broken.
+    /// If the connection closes before the end of the body, or the chunked framing is invalid.
     pub async fn next_piece(&mut self, head: &mut Head) -> anyhow::Result<Option<&[u8]>> {
         self.release();
         loop {
@@ -265,7 +254,7 @@ impl Connection {
                 if head.framing == Framing::UntilClose {
                     return Ok(None);
                 }
-                bail!("connection closed inside a body, {want} bytes before the end of it or of its chunk");
+                bail!("connection closed {want} bytes before the end of the body or of its current chunk");
             }
             let take = (self.end - self.start).min(usize::try_from(want).unwrap_or(usize::MAX));
             match &mut head.framing {
@@ -285,7 +274,7 @@ impl Connection {
         }
     }
 
-    /// The whole body in memory.
+    /// Reads the whole body into memory.
     ///
     /// # Errors
     /// As for [`Connection::next_piece`].
@@ -297,7 +286,7 @@ impl Connection {
         Ok(body)
     }
 
-    /// Reads the body away; returns its length.
+    /// Reads and discards the body, and returns its length.
     ///
     /// # Errors
     /// As for [`Connection::next_piece`].
@@ -314,8 +303,8 @@ impl Connection {
         match state {
             Chunked::Size => {
                 let digits = line.split(';').next().unwrap_or_default().trim();
-                let size =
-                    u64::from_str_radix(digits, 16).with_context(|| format!("chunk size {digits:?}"))?;
+                let size = u64::from_str_radix(digits, 16)
+                    .with_context(|| format!("invalid chunk size {digits:?}"))?;
                 Ok(if size == 0 {
                     Chunked::Trailer
                 } else {
@@ -323,7 +312,7 @@ impl Connection {
                 })
             }
             Chunked::DataEnd => {
-                ensure!(line.is_empty(), "bytes after the end of a chunk");
+                ensure!(line.is_empty(), "unexpected bytes after the end of a chunk");
                 Ok(Chunked::Size)
             }
             Chunked::Trailer if line.is_empty() => Ok(Chunked::Done),
@@ -339,7 +328,10 @@ impl Connection {
                 self.start += at + 2;
                 return Ok(line);
             }
-            ensure!(have.len() < HEAD_BYTES, "line over {HEAD_BYTES} bytes");
+            ensure!(
+                have.len() < MAX_HEAD_BYTES,
+                "a line exceeds {MAX_HEAD_BYTES} bytes"
+            );
             ensure!(self.fill().await? > 0, "connection closed inside a chunked body");
         }
     }
@@ -352,11 +344,12 @@ impl Connection {
         }
     }
 
-    /// Whether the server has neither closed it nor said anything since the last answer.
+    /// Returns whether the server has neither closed the connection nor sent anything since the last
+    /// response.
     #[must_use]
     pub fn is_idle(&self) -> bool {
-        let answer = self.stream.try_read(&mut [0]);
-        answer.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
+        let result = self.stream.try_read(&mut [0]);
+        result.is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
     }
 
     async fn fill(&mut self) -> anyhow::Result<usize> {
@@ -379,19 +372,19 @@ fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
     bytes.windows(needle.len()).position(|window| window == needle)
 }
 
-fn parse_head(raw: Vec<u8>, to_head: bool) -> anyhow::Result<Head> {
+fn parse_head(raw: Vec<u8>, is_head_request: bool) -> anyhow::Result<Head> {
     let line = raw.split(|byte| *byte == b'\r').next().unwrap_or_default();
     let text = std::str::from_utf8(line).context("read a status line")?;
-    let mut words = text.split(' ');
+    let mut fields = text.split(' ');
     ensure!(
-        matches!(words.next(), Some("HTTP/1.1" | "HTTP/1.0")),
+        matches!(fields.next(), Some("HTTP/1.1" | "HTTP/1.0")),
         "not an HTTP response: {text:?}"
     );
-    let status: u16 = words
+    let status: u16 = fields
         .next()
         .unwrap_or_default()
         .parse()
-        .with_context(|| format!("status line {text:?}"))?;
+        .with_context(|| format!("invalid status line {text:?}"))?;
     let mut head = Head {
         status,
         close: false,
@@ -405,7 +398,7 @@ fn parse_head(raw: Vec<u8>, to_head: bool) -> anyhow::Result<Head> {
         .header("transfer-encoding")
         .is_some_and(|value| value.eq_ignore_ascii_case("chunked"));
     head.framing = match head.content_length() {
-        _ if to_head || status < 200 || status == 204 || status == 304 => Framing::Length(0),
+        _ if is_head_request || status < 200 || status == 204 || status == 304 => Framing::Length(0),
         _ if chunked => Framing::Chunked(Chunked::Size),
         Some(length) => Framing::Length(length),
         None => Framing::UntilClose,
@@ -414,10 +407,10 @@ fn parse_head(raw: Vec<u8>, to_head: bool) -> anyhow::Result<Head> {
     Ok(head)
 }
 
-/// A plain GET without a signature: status and body.
+/// Sends an unsigned GET request, and returns the status and the body.
 ///
 /// # Errors
-/// If no whole answer came.
+/// If no complete response was received.
 pub async fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<(u16, String)> {
     let mut connection = Connection::open(address).await?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
@@ -427,10 +420,10 @@ pub async fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<(u16, S
     Ok((head.status, String::from_utf8_lossy(&body).into_owned()))
 }
 
-/// The status of a plain GET.
+/// Sends an unsigned GET request, and returns the status.
 ///
 /// # Errors
-/// If no answer came.
+/// If no complete response was received.
 pub async fn http_status(address: SocketAddr, path: &str) -> anyhow::Result<u16> {
     Ok(http_get(address, path).await?.0)
 }
@@ -440,13 +433,13 @@ mod tests {
     use super::*;
     use tokio::net::TcpListener;
 
-    /// Serves `answer` to one connection, in pieces of `step` bytes, after one read.
-    async fn served(answer: &'static [u8], step: usize) -> Connection {
+    /// Returns a connection to a server that sends `response` in writes of `step` bytes.
+    async fn connect_to_canned_response(response: &'static [u8], step: usize) -> Connection {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
         let address = listener.local_addr().expect("address");
         tokio::spawn(async move {
             let (mut stream, _) = listener.accept().await.expect("accept");
-            for piece in answer.chunks(step) {
+            for piece in response.chunks(step) {
                 stream.write_all(piece).await.expect("write");
                 tokio::task::yield_now().await;
             }
@@ -455,9 +448,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn two_responses_on_one_connection_are_told_apart() {
+    async fn parses_consecutive_responses_on_one_connection() {
         for step in [1, 7, 4096] {
-            let mut connection = served(
+            let mut connection = connect_to_canned_response(
                 b"HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 200 OK\r\nContent-Length: 5\r\nETag: \"x\"\r\n\r\nhello\
                   HTTP/1.1 404 Not Found\r\ntransfer-encoding: chunked\r\n\r\n3\r\nabc\r\n2;x=y\r\nde\r\n0\r\nt: v\r\n\r\n",
                 step,
@@ -482,11 +475,13 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_body_cut_short_is_an_error_and_a_head_has_none() {
-        let mut connection = served(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 4096).await;
+    async fn truncated_body_is_an_error_but_head_response_has_no_body() {
+        let mut connection =
+            connect_to_canned_response(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhello", 4096).await;
         let mut head = connection.read_head(false).await.expect("head");
         assert!(connection.read_body(&mut head).await.is_err());
-        let mut connection = served(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", 4096).await;
+        let mut connection =
+            connect_to_canned_response(b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n", 4096).await;
         let mut head = connection.read_head(true).await.expect("head");
         assert_eq!(connection.skip_body(&mut head).await.expect("no body"), 0);
         assert_eq!(head.content_length(), Some(9));

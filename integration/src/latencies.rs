@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-/// Buckets per power of two: bounds the error of a quantile to one part in 64.
+/// Number of buckets per power of two, which limits the error of a quantile to one part in 64.
 const STEPS: u64 = 64;
 /// Powers of two covered: up to 2^44 ns, nearly five hours.
 const POWERS: usize = 44;
 
-/// Latencies in buckets that grow with the value.
+/// A histogram with exponentially growing buckets.
 #[derive(Clone, Debug)]
 pub struct Latencies {
     buckets: Vec<u64>,
@@ -24,7 +24,6 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// Adds one.
     pub fn record(&mut self, latency: Duration) {
         let nanoseconds = u64::try_from(latency.as_nanos()).unwrap_or(u64::MAX);
         let index = Self::index(nanoseconds).min(self.buckets.len() - 1);
@@ -50,7 +49,7 @@ impl Latencies {
         }
     }
 
-    /// Takes over those of another.
+    /// Adds the samples of another histogram.
     pub fn merge(&mut self, other: &Self) {
         for (mine, theirs) in self.buckets.iter_mut().zip(&other.buckets) {
             *mine += theirs;
@@ -58,16 +57,16 @@ impl Latencies {
         self.count += other.count;
     }
 
-    /// The latency that `fraction` of all are at or below; zero if there are none.
+    /// Returns the latency that `fraction` of the samples do not exceed, or zero if there are no samples.
     #[must_use]
     pub fn quantile(&self, fraction: f64) -> Duration {
-        // Counts here stay far below 2^52, where f64 would lose one.
+        // The counts stay far below 2^52, so f64 represents them exactly.
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-        let wanted = ((self.count as f64 * fraction).ceil() as u64).max(1);
+        let rank = ((self.count as f64 * fraction).ceil() as u64).max(1);
         let mut passed = 0;
         for (index, count) in self.buckets.iter().enumerate() {
             passed += count;
-            if passed >= wanted {
+            if passed >= rank {
                 return Duration::from_nanos(Self::value(index));
             }
         }
@@ -89,7 +88,7 @@ mod tests {
             let have = latencies.quantile(fraction).as_secs_f64() * 1e6;
             assert!(
                 (have - want).abs() <= want / 64.0,
-                "{fraction}: {have} for {want}"
+                "quantile {fraction} is {have}, expected {want}"
             );
         }
         assert_eq!(Latencies::default().quantile(0.5), Duration::ZERO);

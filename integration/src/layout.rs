@@ -1,4 +1,5 @@
-//! What the tests know of standalone's data directory: the one place to change when it does.
+//! The layout of a standalone server's data directory. When the layout changes, this is the only test code to
+//! update.
 
 use std::path::{Path, PathBuf};
 
@@ -6,34 +7,34 @@ use anyhow::Context as _;
 
 use crate::process::visit_files;
 
-/// The directory of the metadata service.
+/// Returns the metadata service's directory.
 #[must_use]
 pub fn metad(data: &Path) -> PathBuf {
     data.join("metad")
 }
 
-/// The directory that holds one directory for each vendor.
+/// Returns the directory that contains one subdirectory for each vendor.
 #[must_use]
 pub fn vendors(data: &Path) -> PathBuf {
     data.join("vendors")
 }
 
-/// The file of the key-encryption key.
+/// Returns the path of the key-encryption key.
 #[must_use]
 pub fn kek(data: &Path) -> PathBuf {
     data.join("kek")
 }
 
-/// The file of the root credentials.
+/// Returns the path of the root credentials.
 #[must_use]
 pub fn credentials(data: &Path) -> PathBuf {
     data.join("credentials")
 }
 
-/// The vendors' own directories in order.
+/// Returns the vendors' directories, sorted.
 ///
 /// # Errors
-/// If there are none.
+/// If their parent directory cannot be read.
 pub fn vendor_directories(data: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let all = vendors(data);
     let entries = std::fs::read_dir(&all).with_context(|| format!("read {}", all.display()))?;
@@ -46,7 +47,7 @@ pub fn vendor_directories(data: &Path) -> anyhow::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Every segment file below a directory.
+/// Returns every segment file under a directory.
 #[must_use]
 pub fn segment_files(directory: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();

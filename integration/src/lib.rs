@@ -1,20 +1,25 @@
-//! Whole-cluster tests of Ullage and the tools that they share.
+//! Whole-cluster tests of Ullage, and the harness that they share.
 //!
-//! The tests in `tests/` start the real binary as a child process and talk to it as its users do:
-//! S3 over TCP, `ullage admin`, files on disk. Nothing here reaches into the services' code, but for the tables of
-//! routes that `tests/cluster/identities.rs` walks, and the simulator, which runs it.
+//! The tests in `tests/` start the real binary as a child process and use it the way its users do: through S3
+//! over TCP, `ullage admin` and files on disk. They do not call the services' code, with two exceptions:
+//! `tests/cluster/identities.rs` iterates over the route tables, and the simulator runs the services
+//! directly.
 //!
-//! - [`standalone`] is `ullage standalone`, [`cluster`] a cluster of separate processes, both made of
-//!   [`daemon`]s that are started, killed and restarted;
-//! - [`http1`], [`credentials`] and [`s3`] are the client side, made by hand so that a test can send what no
-//!   library would (half a body, a bad signature, a key named `..`) and so that the load generator is cheap;
-//! - [`content`] makes bodies whose every byte can be checked without keeping them;
-//! - [`traffic`], [`history`] and [`validate`] are seeded load, what was acknowledged, and the check of it;
-//! - [`faults`] breaks disks and processes, [`process`] and [`syscalls`] look at them from outside;
-//! - [`clients`] runs the tools that people use: aws, boto3, rclone; [`trees`] are directories that they store;
-//! - [`admin_json`] runs `ullage admin` and calls the admin API, [`layout`] is the one place that
-//!   knows the data directory, [`metrics`] reads `/metrics`;
-//! - [`settle`] waits for what upkeep does by itself, [`seed`] is where a test's randomness starts;
+//! - [`standalone`] runs `ullage standalone` and [`cluster`] runs a cluster of separate processes. Both
+//!   consist of [`daemon`]s that can be started, killed and restarted.
+//! - [`http1`], [`credentials`] and [`s3`] are the client. It is hand-written so that a test can send
+//!   requests that no library would (half a body, a bad signature, a key named `..`) and so that the load
+//!   generator is cheap.
+//! - [`content`] generates bodies that can be verified byte by byte without keeping them.
+//! - [`traffic`] generates seeded load, [`history`] records the acknowledged operations, and [`validate`]
+//!   checks the store against that record.
+//! - [`faults`] injects disk and process faults. [`process`] and [`syscalls`] observe disks and processes
+//!   from outside.
+//! - [`clients`] runs third-party tools such as aws, boto3 and rclone. [`trees`] creates directory trees for
+//!   them to store.
+//! - [`admin_json`] runs `ullage admin` and calls the admin API. [`layout`] is the only module that knows the
+//!   layout of the data directory. [`metrics`] parses `/metrics`.
+//! - [`settle`] waits for background work to finish. [`seed`] provides the random seed of a test.
 //! - [`latencies`] computes quantiles of response times.
 //!
 //! Only the benchmark (`bench/`) depends on this crate.
@@ -31,8 +36,8 @@ pub mod http1;
 pub mod latencies;
 pub mod layout;
 pub mod metrics;
-pub mod patient;
 pub mod process;
+pub mod retry;
 pub mod s3;
 pub mod seed;
 pub mod settle;

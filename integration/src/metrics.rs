@@ -1,6 +1,7 @@
-//! Reads a `/metrics` page in Prometheus's text format, as far as the tests need it.
+//! Parses as much of the Prometheus text format of `/metrics` as the tests need.
 
-/// The sum of all series of a metric whose labels contain `labels`; `None` if there is no such series.
+/// Returns the sum of all series of a metric whose labels contain `labels`, or `None` if there is no such
+/// series.
 #[must_use]
 pub fn sum(page: &str, metric: &str, labels: &str) -> Option<f64> {
     let mut total = None;
@@ -16,7 +17,8 @@ pub fn sum(page: &str, metric: &str, labels: &str) -> Option<f64> {
     total
 }
 
-/// How many observations of a histogram were above a bound that is one of its buckets' limits.
+/// Returns the number of a histogram's observations above `bound`, which must be one of its bucket
+/// boundaries.
 #[must_use]
 pub fn above(page: &str, histogram: &str, bound: &str) -> Option<f64> {
     let all = sum(page, &format!("{histogram}_count"), "")?;
@@ -29,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn series_are_summed_and_histograms_read() {
+    fn sums_series_and_reads_histograms() {
         let page = "# HELP x y\na_total{op=\"put\"} 2\na_total{op=\"get\"} 3\n\
                     h_bucket{le=\"10\"} 4\nh_bucket{le=\"+Inf\"} 5\nh_count 5\nh_sum 60\n";
         assert_eq!(sum(page, "a_total", ""), Some(5.0));

@@ -1,4 +1,4 @@
-//! What a process and a directory look like from outside: memory, processor time, bytes on disk.
+//! Measures processes and directories from outside: memory, CPU time and disk usage.
 
 use std::fs::File;
 use std::io::{self, Read as _};
@@ -10,15 +10,15 @@ use anyhow::Context as _;
 use rustix::fs::{Advice, SeekFrom, fadvise, seek};
 use rustix::io::Errno;
 
-/// The kernel's clock ticks per second in `/proc/PID/stat` (`USER_HZ`, 100 on every Linux of today).
+/// Clock ticks per second in `/proc/PID/stat` (`USER_HZ`, which is 100 on all current Linux systems).
 const TICKS_PER_SECOND: u64 = 100;
 /// Size of a block in `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-/// Anonymous resident memory of a process in bytes: what it allocated, without the page cache.
+/// Returns the anonymous resident memory of a process in bytes, which excludes the page cache.
 ///
 /// # Errors
-/// If the process is gone.
+/// If the process no longer exists.
 pub fn anonymous_bytes(pid: u32) -> anyhow::Result<u64> {
     let path = format!("/proc/{pid}/status");
     let status = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
@@ -31,18 +31,19 @@ pub fn anonymous_bytes(pid: u32) -> anyhow::Result<u64> {
         .trim_end_matches("kB")
         .trim()
         .parse()
-        .context("RssAnon is no number")?;
+        .context("RssAnon is not a number")?;
     Ok(kib * 1024)
 }
 
-/// Processor time that a process has used, user and system.
+/// Returns the user and system CPU time of a process.
 ///
 /// # Errors
-/// If the process is gone.
+/// If the process no longer exists.
 pub fn processor_time(pid: u32) -> anyhow::Result<Duration> {
     let path = format!("/proc/{pid}/stat");
     let stat = std::fs::read_to_string(&path).with_context(|| format!("read {path}"))?;
-    // The second field is the command in parentheses and may hold anything; count from behind it.
+    // The second field is the command in parentheses and may contain any character, so count the fields after
+    // it.
     let (_, rest) = stat.rsplit_once(')').context("no command in stat")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
     let tick = |index: usize| {
@@ -56,16 +57,16 @@ pub fn processor_time(pid: u32) -> anyhow::Result<Duration> {
     ))
 }
 
-/// Processor time that processes have used together, user and system.
+/// Returns the total user and system CPU time of several processes.
 ///
 /// # Errors
-/// If one is gone.
+/// If one of them no longer exists.
 pub fn processor_times(pids: &[u32]) -> anyhow::Result<Duration> {
     pids.iter().map(|pid| processor_time(*pid)).sum()
 }
 
-/// Bytes that a directory tree occupies on disk, as `du` counts them: blocks, holes not counted. Files
-/// that vanish during the walk count as nothing.
+/// Returns the disk usage of a directory tree in bytes. Like `du`, it counts allocated blocks and excludes
+/// holes. Files that are deleted during the walk count as zero.
 #[must_use]
 pub fn disk_bytes(directory: &Path) -> u64 {
     let mut total = 0;
@@ -77,13 +78,11 @@ pub fn disk_bytes(directory: &Path) -> u64 {
     total
 }
 
-/// The parts of a file between its holes, each with its offset. Segment files are mostly holes.
-///
-/// # Errors
-/// If the file cannot be read.
+/// Returns the data ranges of a sparse file, each with its offset. Segment files consist mostly of holes.
 pub fn read_sparse(path: &Path) -> io::Result<Vec<(u64, Vec<u8>)>> {
     let file = File::open(path)?;
-    // Room that is only reserved counts as a hole until the kernel reads ahead into it: so all holes are found first.
+    // Preallocated space counts as a hole only until the kernel reads ahead into it, so find all holes before
+    // reading.
     fadvise(&file, 0, None, Advice::Random)?;
     let (mut ranges, mut end) = (Vec::new(), 0);
     loop {
@@ -104,7 +103,7 @@ pub fn read_sparse(path: &Path) -> io::Result<Vec<(u64, Vec<u8>)>> {
     Ok(parts)
 }
 
-/// Calls `visit` with every file below a directory. Entries that vanish during the walk are passed over.
+/// Calls `visit` for every file under a directory. Entries that are deleted during the walk are skipped.
 pub fn visit_files(directory: &Path, visit: &mut dyn FnMut(&Path)) {
     let mut pending = vec![directory.to_owned()];
     while let Some(next) = pending.pop() {
@@ -128,7 +127,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_has_memory_and_time() {
+    fn reads_memory_and_cpu_time_of_own_process() {
         let pid = std::process::id();
         assert!(anonymous_bytes(pid).expect("memory") > 100_000);
         assert!(processor_time(pid).expect("time") < Duration::from_secs(100_000));
@@ -136,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn disk_bytes_count_blocks_and_not_lengths() {
+    fn disk_bytes_counts_allocated_blocks_not_file_lengths() {
         let directory = tempfile::tempdir().expect("directory");
         let sparse = std::fs::File::create(directory.path().join("sparse")).expect("file");
         sparse.set_len(100 << 20).expect("length");

@@ -1,5 +1,5 @@
-//! A small S3 client for tests. It signs properly unless told otherwise, sends keys as they are, and
-//! gives every answer back, errors too, so that a test can look at status, code and headers.
+//! A small S3 client for tests. It signs requests correctly by default, sends keys unmodified, and returns
+//! every response, including errors, so that a test can inspect the status, error code and headers.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -14,27 +14,26 @@ use ullage_s3_protocol::percent::{Slash, encode};
 use crate::content::Content;
 use crate::credentials::Credentials;
 use crate::http1::{Body, Connection, Head};
-use crate::patient::{ATTEMPTS, FIRST_PAUSE};
+use crate::retry::{ATTEMPTS, INITIAL_BACKOFF};
 
-/// Idle connections kept by one client.
-const IDLE_CONNECTIONS: usize = 64;
-/// Pages that a full listing may take: 10^7 keys.
-const LIST_PAGES: usize = 10_000;
+/// Maximum number of idle connections that one client keeps.
+const MAX_IDLE_CONNECTIONS: usize = 64;
+/// Maximum number of pages in a full listing, which allows 10^7 keys.
+const MAX_LIST_PAGES: usize = 10_000;
 
 /// A request before it is signed.
 #[derive(Clone, Debug, Default)]
 pub struct Request<'a> {
-    /// The HTTP method.
     pub method: &'a str,
-    /// The bucket, empty for the service itself.
+    /// Empty for a request to the service itself.
     pub bucket: &'a str,
-    /// The key, empty for the bucket itself.
+    /// Empty for a request to the bucket itself.
     pub key: &'a str,
     /// Query parameters, not encoded.
     pub query: &'a [(&'a str, &'a str)],
-    /// Further headers, lower-case names; all are signed.
+    /// Additional headers, with lower-case names. All of them are signed.
     pub headers: &'a [(&'a str, &'a str)],
-    /// The value of `x-amz-content-sha256`; `UNSIGNED-PAYLOAD` if empty.
+    /// The value of `x-amz-content-sha256`. If empty, `UNSIGNED-PAYLOAD` is sent.
     pub payload_hash: &'a str,
 }
 
@@ -47,7 +46,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// A request for an object.
+    /// Creates a request for an object.
     #[must_use]
     pub fn object(method: &'a str, bucket: &'a str, key: &'a str) -> Self {
         Self {
@@ -58,7 +57,7 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// ListBuckets.
+    /// Creates a `ListBuckets` request.
     #[must_use]
     pub fn list_buckets() -> Self {
         Self {
@@ -67,48 +66,45 @@ impl<'a> Request<'a> {
         }
     }
 
-    /// With query parameters.
+    /// Sets the query parameters.
     #[must_use]
     pub fn query(self, query: &'a [(&'a str, &'a str)]) -> Self {
         Self { query, ..self }
     }
 
-    /// With headers.
+    /// Sets the additional headers.
     #[must_use]
     pub fn headers(self, headers: &'a [(&'a str, &'a str)]) -> Self {
         Self { headers, ..self }
     }
 }
 
-/// A whole response.
+/// A complete response, including its body.
 #[derive(Clone, Debug)]
 pub struct Response {
-    /// Status and headers.
     pub head: Head,
-    /// The body.
     pub body: Vec<u8>,
 }
 
 impl Response {
-    /// The status code.
     #[must_use]
     pub fn status(&self) -> u16 {
         self.head.status
     }
 
-    /// The body as text.
+    /// Returns the body as text.
     #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
 
-    /// The text of the first XML element of that name.
+    /// Returns the text of the first XML element with this name.
     #[must_use]
     pub fn element(&self, name: &str) -> Option<String> {
         elements(&self.body, name).into_iter().next()
     }
 
-    /// The ETag without its quotes.
+    /// Returns the ETag without its quotes.
     #[must_use]
     pub fn etag(&self) -> String {
         self.head
@@ -118,14 +114,14 @@ impl Response {
             .to_owned()
     }
 
-    /// Requires a status.
+    /// Checks that the response has this status.
     ///
     /// # Errors
-    /// Names the status and the S3 error if it is another one.
+    /// If it does not. The error includes the actual status and the S3 error.
     pub fn expect(self, status: u16) -> anyhow::Result<Self> {
         ensure!(
             self.status() == status,
-            "status {} instead of {status}: {}",
+            "got status {}, expected {status}: {}",
             self.status(),
             self.text()
         );
@@ -133,13 +129,14 @@ impl Response {
     }
 }
 
-/// The value of `Content-MD5` for a body: DeleteObjects takes no body without it or a checksum.
+/// Returns the `Content-MD5` value for a body. `DeleteObjects` rejects a body that has neither this header
+/// nor a checksum.
 #[must_use]
 pub fn content_md5(body: &[u8]) -> String {
     BASE64_STANDARD.encode(Md5::digest(body))
 }
 
-/// The texts of all XML elements of one name, entities resolved.
+/// Returns the text of every XML element with this name, with entities resolved.
 #[must_use]
 pub fn elements(xml: &[u8], name: &str) -> Vec<String> {
     let text = String::from_utf8_lossy(xml);
@@ -186,7 +183,7 @@ fn resolve(entity: &str) -> String {
     }
 }
 
-/// A client of one endpoint as one user. Clones share the idle connections.
+/// A client for one endpoint and one user. Clones share the pool of idle connections.
 #[derive(Clone)]
 pub struct S3 {
     address: SocketAddr,
@@ -197,13 +194,13 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// A client of the endpoint at `address`, region us-east-1.
+    /// Creates a client for the endpoint at `address` in region us-east-1.
     #[must_use]
     pub fn new(address: SocketAddr, credentials: Credentials) -> Self {
         Self::in_region(address, credentials, "us-east-1")
     }
 
-    /// A client of the endpoint at `address` in another region.
+    /// Creates a client for the endpoint at `address` in `region`.
     #[must_use]
     pub fn in_region(address: SocketAddr, credentials: Credentials, region: &str) -> Self {
         Self {
@@ -215,28 +212,26 @@ impl S3 {
         }
     }
 
-    /// A client of the admin API at `address`, for requests that `ullage admin` does not make.
+    /// Creates a client for the admin API at `address`, for requests that `ullage admin` does not send.
     #[must_use]
-    pub fn of_admin_api(address: SocketAddr, credentials: Credentials) -> Self {
+    pub fn for_admin_api(address: SocketAddr, credentials: Credentials) -> Self {
         Self {
             signer: Arc::new(credentials.signer("us-east-1", ullage_admin_api::SERVICE)),
             ..Self::new(address, credentials)
         }
     }
 
-    /// The address of the endpoint.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The credentials of the user.
     #[must_use]
     pub fn credentials(&self) -> &Credentials {
         &self.credentials
     }
 
-    /// The signed head of a request with a body of `length` bytes.
+    /// Returns the signed head of a request with a body of `length` bytes.
     #[must_use]
     pub fn head_bytes(&self, request: &Request<'_>, length: u64) -> Vec<u8> {
         let (path, query) = target(request);
@@ -256,7 +251,7 @@ impl S3 {
         head.into_bytes()
     }
 
-    /// The head of the same request without a signature, as an anonymous caller sends it.
+    /// Returns the unsigned head of a request, as an anonymous client would send it.
     #[must_use]
     pub fn anonymous_head_bytes(&self, request: &Request<'_>, length: u64) -> Vec<u8> {
         let (path, query) = target(request);
@@ -265,8 +260,9 @@ impl S3 {
         head.into_bytes()
     }
 
-    /// A connection that is still open. Servers close those that were idle for long.
-    fn kept(&self) -> Option<Connection> {
+    /// Takes a connection that is still open from the pool. Servers close connections that have been idle for
+    /// a long time.
+    fn take_idle_connection(&self) -> Option<Connection> {
         let mut idle = self
             .idle
             .lock()
@@ -274,12 +270,12 @@ impl S3 {
         std::iter::from_fn(|| idle.pop()).find(Connection::is_idle)
     }
 
-    /// Sends a request; returns the connection with the response body still to be read.
+    /// Sends a request, and returns the response head and the connection from which to read the body.
     ///
     /// # Errors
-    /// If no response came: the outcome of the request is then unknown.
+    /// If no response was received. The outcome of the request is then unknown.
     pub async fn open(&self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<(Connection, Head)> {
-        let mut connection = match self.kept() {
+        let mut connection = match self.take_idle_connection() {
             Some(connection) => connection,
             None => Connection::open(self.address).await?,
         };
@@ -293,50 +289,51 @@ impl S3 {
     /// Sends a request and reads the whole response.
     ///
     /// # Errors
-    /// If no whole response came: the outcome of the request is then unknown.
+    /// If no complete response was received. The outcome of the request is then unknown.
     pub async fn send(&self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
-        let described = || format!("{} /{}/{}", request.method, request.bucket, request.key);
-        let (mut connection, mut head) = self.open(request, body).await.with_context(described)?;
-        let body = connection.read_body(&mut head).await.with_context(described)?;
-        self.give_back(connection, &head);
+        let context = || format!("{} /{}/{}", request.method, request.bucket, request.key);
+        let (mut connection, mut head) = self.open(request, body).await.with_context(context)?;
+        let body = connection.read_body(&mut head).await.with_context(context)?;
+        self.return_to_pool(connection, &head);
         Ok(Response { head, body })
     }
 
-    /// Keeps a connection for the next request, if the server does too. The response must have been read.
-    pub fn give_back(&self, connection: Connection, head: &Head) {
+    /// Returns a connection to the pool, unless the server is closing it. The response must have been read
+    /// completely.
+    pub fn return_to_pool(&self, connection: Connection, head: &Head) {
         let mut idle = self
             .idle
             .lock()
             .unwrap_or_else(std::sync::PoisonError::into_inner);
-        if !head.close && idle.len() < IDLE_CONNECTIONS {
+        if !head.close && idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push(connection);
         }
     }
 
-    /// Makes a bucket.
+    /// Creates a bucket.
     ///
     /// # Errors
-    /// Any answer but 200.
+    /// If the status is not 200.
     pub async fn create_bucket(&self, bucket: &str) -> anyhow::Result<Response> {
         self.send(&Request::object("PUT", bucket, ""), Body::Empty)
             .await?
             .expect(200)
     }
 
-    /// Puts an object and checks that the ETag is the MD5 of a body given as bytes.
+    /// Puts an object.
     ///
     /// # Errors
-    /// Any answer but 200.
+    /// If the status is not 200.
     pub async fn put(&self, bucket: &str, key: &str, body: Body<'_>) -> anyhow::Result<Response> {
         self.send(&Request::object("PUT", bucket, key), body)
             .await?
             .expect(200)
     }
 
-    /// Gets an object, whatever the answer.
+    /// Gets an object, and returns the response regardless of its status.
     ///
     /// # Errors
-    /// If no whole answer came.
+    /// If no complete response was received.
     pub async fn get(&self, bucket: &str, key: &str) -> anyhow::Result<Response> {
         self.send(&Request::object("GET", bucket, key), Body::Empty).await
     }
@@ -344,17 +341,17 @@ impl S3 {
     /// Deletes an object.
     ///
     /// # Errors
-    /// Any answer but 204.
+    /// If the status is not 204.
     pub async fn delete(&self, bucket: &str, key: &str) -> anyhow::Result<Response> {
         self.send(&Request::object("DELETE", bucket, key), Body::Empty)
             .await?
             .expect(204)
     }
 
-    /// Gets an object and checks each byte as it comes, without keeping it.
+    /// Gets an object and verifies each byte as it arrives, without buffering the body.
     ///
     /// # Errors
-    /// Any answer but 200, a wrong byte, a wrong length.
+    /// If the status is not 200, or the content or length is wrong.
     pub async fn check(&self, bucket: &str, key: &str, content: Content) -> anyhow::Result<()> {
         let (mut connection, mut head) = self
             .open(&Request::object("GET", bucket, key), Body::Empty)
@@ -371,21 +368,21 @@ impl S3 {
         let length = length.with_context(|| format!("GET /{bucket}/{key}"))?;
         ensure!(
             length == content.length,
-            "/{bucket}/{key} has {length} bytes instead of {}",
+            "/{bucket}/{key} has {length} bytes, expected {}",
             content.length
         );
-        self.give_back(connection, &head);
+        self.return_to_pool(connection, &head);
         Ok(())
     }
 
-    /// Every key under a prefix, page by page.
+    /// Lists every key under a prefix, following pagination.
     ///
     /// # Errors
-    /// Any answer but 200, and a listing that is not in byte order or does not end.
+    /// If a status is not 200, or the listing is not in byte order or does not end.
     pub async fn list_keys(&self, bucket: &str, prefix: &str) -> anyhow::Result<Vec<String>> {
         let mut keys: Vec<String> = Vec::new();
         let mut token = String::new();
-        for _ in 0..LIST_PAGES {
+        for _ in 0..MAX_LIST_PAGES {
             let mut query = vec![("list-type", "2"), ("prefix", prefix), ("encoding-type", "url")];
             if !token.is_empty() {
                 query.push(("continuation-token", &token));
@@ -399,7 +396,7 @@ impl S3 {
                 ensure!(
                     keys.last()
                         .is_none_or(|last| last.as_bytes() < decoded.as_bytes()),
-                    "{decoded:?} out of order"
+                    "{decoded:?} is listed out of order"
                 );
                 keys.push(decoded);
             }
@@ -408,15 +405,15 @@ impl S3 {
             }
             token = page
                 .element("NextContinuationToken")
-                .context("a truncated page has no token")?;
+                .context("a truncated page has no continuation token")?;
         }
         bail!("listing of {bucket}/{prefix} does not end")
     }
 
-    /// Uploads a body in parts, one after the other.
+    /// Uploads a body as a multipart upload, one part at a time.
     ///
     /// # Errors
-    /// Any answer but the expected ones.
+    /// If any request fails.
     pub async fn put_multipart(
         &self,
         bucket: &str,
@@ -435,21 +432,23 @@ impl S3 {
         self.complete_upload(bucket, key, &upload, &etags).await
     }
 
-    /// Opens a multipart upload; returns its id.
+    /// Creates a multipart upload and returns its id.
     ///
     /// # Errors
-    /// Any answer but 200.
+    /// If the status is not 200.
     pub async fn create_upload(&self, bucket: &str, key: &str) -> anyhow::Result<String> {
         let request = Request::object("POST", bucket, key).query(&[("uploads", "")]);
-        let answer = self.send(&request, Body::Empty).await?.expect(200)?;
-        answer.element("UploadId").context("no UploadId in the answer")
+        let response = self.send(&request, Body::Empty).await?.expect(200)?;
+        response
+            .element("UploadId")
+            .context("no UploadId in the response")
     }
 
-    /// Uploads one part; returns its ETag. As SDKs do, it comes again a few times when it is told to: a disk that
-    /// is slower than the network makes a server say so.
+    /// Uploads one part and returns its ETag. Like an SDK, it retries a few times after a 503, which a server
+    /// returns when its disk is slower than the network.
     ///
     /// # Errors
-    /// Any answer but 200.
+    /// If the final status is not 200.
     pub async fn put_part(
         &self,
         bucket: &str,
@@ -461,24 +460,23 @@ impl S3 {
         let number = number.to_string();
         let query = [("partNumber", number.as_str()), ("uploadId", upload)];
         let request = Request::object("PUT", bucket, key).query(&query);
-        let mut pause = FIRST_PAUSE;
+        let mut backoff = INITIAL_BACKOFF;
         for _ in 1..ATTEMPTS {
-            let answer = self.send(&request, Body::Content(content)).await?;
-            if answer.status() != 503 {
-                return Ok(answer.expect(200)?.etag());
+            let response = self.send(&request, Body::Content(content)).await?;
+            if response.status() != 503 {
+                return Ok(response.expect(200)?.etag());
             }
-            tokio::time::sleep(pause).await;
-            pause *= 2;
+            tokio::time::sleep(backoff).await;
+            backoff *= 2;
         }
-        let answer = self.send(&request, Body::Content(content)).await?;
-        Ok(answer.expect(200)?.etag())
+        let response = self.send(&request, Body::Content(content)).await?;
+        Ok(response.expect(200)?.etag())
     }
 
-    /// Completes a multipart upload with the parts' ETags in order. A 200 with an error inside, as S3
-    /// sends it, is an error.
+    /// Completes a multipart upload, given the ETags of the parts in order.
     ///
     /// # Errors
-    /// Any answer but 200 with a result.
+    /// If the status is not 200, or if the body of a 200 response contains an error, which S3 allows.
     pub async fn complete_upload(
         &self,
         bucket: &str,
@@ -496,23 +494,23 @@ impl S3 {
         xml.push_str("</CompleteMultipartUpload>");
         let query = [("uploadId", upload)];
         let request = Request::object("POST", bucket, key).query(&query);
-        let answer = self
+        let response = self
             .send(&request, Body::Bytes(xml.as_bytes()))
             .await?
             .expect(200)?;
         ensure!(
-            answer.element("ETag").is_some(),
-            "complete failed after 200: {}",
-            answer.text()
+            response.element("ETag").is_some(),
+            "CompleteMultipartUpload failed after status 200: {}",
+            response.text()
         );
-        Ok(answer)
+        Ok(response)
     }
 }
 
-/// Reads a body and checks it as it comes; returns its length.
+/// Reads a body, verifies it as it arrives, and returns its length.
 ///
 /// # Errors
-/// A wrong byte, or a connection that ends early.
+/// If a byte is wrong, or the connection closes early.
 pub async fn check_body(
     connection: &mut Connection,
     head: &mut Head,
@@ -555,7 +553,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn elements_are_found_with_their_entities_resolved() {
+    fn finds_xml_elements_and_resolves_entities() {
         let xml =
             b"<?xml version=\"1.0\"?><R xmlns=\"x\"><Key>a&amp;b&#x41;&#66;</Key><Key/><Key>c</Key></R>";
         assert_eq!(elements(xml, "Key"), ["a&bAB", "", "c"]);

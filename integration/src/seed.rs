@@ -1,4 +1,4 @@
-//! Seeds: where a test's randomness starts, printed so that a failure can be had again.
+//! Random seeds for tests. Each seed is printed so that a failure can be reproduced.
 
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;
@@ -6,8 +6,8 @@ use rand::rngs::StdRng;
 /// The environment variable that sets the seed of every test.
 pub const SEED_VARIABLE: &str = "ULLAGE_TEST_SEED";
 
-/// The seed of a test: from `ULLAGE_TEST_SEED`, or drawn, and printed either way. The test harness shows
-/// what a test printed when it fails.
+/// Returns and prints the seed of a test: `ULLAGE_TEST_SEED` if it is set, or else a random value. The test
+/// harness shows the output when the test fails.
 ///
 /// # Panics
 /// If the variable is set but is not a number.
@@ -23,13 +23,15 @@ pub fn announce(test: &str) -> u64 {
     seed
 }
 
-/// A generator for one part of a test, so that parts do not disturb each other's draws.
+/// Returns a separate generator for one part of a test, so that the parts do not affect each other's random
+/// sequences.
 #[must_use]
 pub fn generator(seed: u64, part: u64) -> StdRng {
     StdRng::seed_from_u64(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
-/// A number from the environment, or `default`; how the size of a test is set.
+/// Reads a number from an environment variable, or returns `default`. Tests use this to make their size
+/// configurable.
 ///
 /// # Panics
 /// If the variable is set but is not a number.

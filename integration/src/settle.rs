@@ -1,37 +1,44 @@
-//! Waiting for a state that the cluster reaches by itself: looked at again and again up to a deadline,
-//! never slept for.
+//! Waits for a state that the cluster reaches automatically, by polling until a deadline instead of sleeping
+//! for a fixed time.
 
 use std::time::{Duration, Instant};
 
 use crate::seed::number_from_env;
 
-/// Shortest and longest pause between two looks. Most looks start a process, so a long wait looks less often.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
-/// Between those, a pause is the time waited so far divided by this.
-const PAUSE_DIVISOR: u32 = 16;
+/// The minimum and maximum poll interval. Most polls start a process, so a long wait polls less often.
+const POLL_INTERVAL_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(500));
+/// Within those limits, the poll interval is the elapsed time divided by this value.
+const POLL_INTERVAL_DIVISOR: u32 = 16;
 
-/// How long upkeep may take, lease deadlines included: `ULLAGE_TEST_SETTLE_SECONDS`, or three minutes.
+/// Returns the timeout for background work, including lease expiry: `ULLAGE_TEST_SETTLE_SECONDS`, or three
+/// minutes by default.
 #[must_use]
 pub fn deadline() -> Duration {
     Duration::from_secs(number_from_env("ULLAGE_TEST_SETTLE_SECONDS", 180))
 }
 
-/// Waits until `look` is well.
+/// Polls until `check` succeeds.
 ///
 /// # Errors
-/// What `look` last found wrong, when the time is over.
+/// On timeout, returns the last error of `check`.
 pub async fn until<T>(
     limit: Duration,
-    mut look: impl AsyncFnMut() -> anyhow::Result<T>,
+    mut check: impl AsyncFnMut() -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
-    let begun = Instant::now();
+    let started = Instant::now();
     loop {
-        match look().await {
+        match check().await {
             Ok(value) => return Ok(value),
-            Err(error) if begun.elapsed() >= limit => {
-                return Err(error.context(format!("still so after {limit:?}")));
+            Err(error) if started.elapsed() >= limit => {
+                return Err(error.context(format!("timed out after {limit:?}")));
             }
-            Err(_) => tokio::time::sleep((begun.elapsed() / PAUSE_DIVISOR).clamp(PAUSE.0, PAUSE.1)).await,
+            Err(_) => {
+                tokio::time::sleep(
+                    (started.elapsed() / POLL_INTERVAL_DIVISOR)
+                        .clamp(POLL_INTERVAL_RANGE.0, POLL_INTERVAL_RANGE.1),
+                )
+                .await
+            }
         }
     }
 }

@@ -1,5 +1,5 @@
-//! `ullage standalone` as a child process: the real binary on free ports and a directory of its own,
-//! started, waited for, killed and started again.
+//! Runs `ullage standalone` as a child process: the real binary, on free ports and with its own directory.
+//! Tests can start, wait for, kill and restart it.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -10,32 +10,32 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempDir;
 
 use crate::credentials::Credentials;
-use crate::daemon::{Daemon, apart, binary, ready_deadline};
+use crate::daemon::{Daemon, binary, isolated_command, ready_deadline};
 use crate::s3::S3;
 
-/// Tries to find ports that nobody else takes in between.
+/// Maximum number of start attempts, because another process can take a free port before the server binds it.
 const START_ATTEMPTS: usize = 5;
 
-/// How standalone is started; the defaults are those of the command line.
+/// The options for starting a standalone server. The defaults match those of the command line.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The `ullage` binary; the one under test if `None`.
+    /// The `ullage` binary. Defaults to the one under test.
     pub binary: Option<PathBuf>,
     /// Number of vendors.
     pub vendors: u32,
-    /// Devices of each vendor.
+    /// Number of devices per vendor.
     pub devices_per_vendor: u32,
-    /// Copies of each chunk.
+    /// Number of copies of each chunk.
     pub copies: u32,
-    /// Bytes that each device offers; the command line's default if `None`.
+    /// Capacity of each device, in bytes. If `None`, the command line's default applies.
     pub device_capacity: Option<u64>,
-    /// The data directory; a temporary one if `None`.
+    /// The data directory. Defaults to a temporary one.
     pub data: Option<PathBuf>,
-    /// Further environment variables.
+    /// Additional environment variables.
     pub environment: Vec<(String, String)>,
-    /// Further arguments.
+    /// Additional arguments.
     pub arguments: Vec<String>,
-    /// A program that runs the binary, such as strace, with its own arguments.
+    /// A program such as strace, with its arguments, that wraps the binary.
     pub wrapper: Vec<String>,
 }
 
@@ -56,7 +56,8 @@ impl Default for Options {
 }
 
 impl Options {
-    /// One vendor, one device, one copy: what is compared with other servers on one disk.
+    /// One vendor, one device and one copy: the configuration for comparisons with other servers on a single
+    /// disk.
     #[must_use]
     pub fn single() -> Self {
         Self {
@@ -67,7 +68,7 @@ impl Options {
         }
     }
 
-    /// With this data directory, which stays when the test ends.
+    /// Uses this data directory, which is not deleted when the test ends.
     #[must_use]
     pub fn at(self, data: &Path) -> Self {
         Self {
@@ -77,28 +78,28 @@ impl Options {
     }
 }
 
-/// A running, or stopped, standalone.
+/// A running or stopped standalone server.
 pub struct Standalone {
     options: Options,
     data: PathBuf,
     s3_address: SocketAddr,
     admin_address: SocketAddr,
-    // Ended before the directory below goes.
+    // Declared first, so that the process is killed before the directory below is deleted.
     daemon: Daemon,
-    // Held for its drop, which removes the directory.
+    // Dropping this deletes the directory.
     _temporary: TempDir,
 }
 
 impl Standalone {
-    /// Starts and waits until it is ready.
+    /// Starts the server and waits until it is ready.
     ///
     /// # Errors
-    /// If it exits or does not become ready in time; the log is part of the error.
+    /// If it exits or does not become ready in time. The error includes its log.
     pub async fn start(options: Options) -> anyhow::Result<Self> {
         let temporary = tempfile::Builder::new()
             .prefix("ullage-test-")
             .tempdir()
-            .context("make a directory")?;
+            .context("create a temporary directory")?;
         let data = options
             .data
             .clone()
@@ -127,78 +128,75 @@ impl Standalone {
         Ok(started)
     }
 
-    /// Starts with the default options.
+    /// Starts the server with the default options.
     ///
     /// # Errors
-    /// As [`Standalone::start`].
+    /// As for [`Standalone::start`].
     pub async fn start_default() -> anyhow::Result<Self> {
         Self::start(Options::default()).await
     }
 
-    /// Starts again after a kill or a stop, with the same options, ports and directory.
+    /// Restarts the server after a kill or a stop, with the same options, ports and directory.
     ///
     /// # Errors
-    /// As [`Standalone::start`].
+    /// As for [`Standalone::start`].
     pub async fn restart(&mut self) -> anyhow::Result<()> {
         self.spawn()?;
         self.wait_ready(ready_deadline()).await
     }
 
-    /// Changes the further environment variables, before the next start.
+    /// Replaces the additional environment variables for the next start.
     pub fn set_environment(&mut self, environment: Vec<(String, String)>) {
         self.options.environment = environment;
     }
 
-    /// Starts without waiting.
+    /// Starts the process without waiting for it to become ready.
     ///
     /// # Errors
-    /// If it runs already or the program cannot be started.
+    /// If it is already running or cannot be started.
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         let command = command(&self.options, &self.data, self.s3_address, self.admin_address)?;
         self.daemon.spawn(command)
     }
 
-    /// Waits until `/health/ready` answers 200.
+    /// Waits until `/health/ready` returns 200.
     ///
     /// # Errors
-    /// If the process exits first, or the time is over.
+    /// If the process exits first, or on timeout.
     pub async fn wait_ready(&mut self, limit: Duration) -> anyhow::Result<()> {
         self.daemon.wait_ready(limit).await
     }
 
-    /// Waits until it exits by itself.
+    /// Waits for the process to exit, without signalling it.
     ///
     /// # Errors
-    /// If it still runs when the time is over.
+    /// If it is still running after `limit`.
     pub async fn wait_exit(&mut self, limit: Duration) -> anyhow::Result<ExitStatus> {
         self.daemon.wait_exit(limit).await
     }
 
-    /// kill -9, as [`Daemon::kill`].
-    ///
-    /// # Errors
-    /// If it was not started.
+    /// Sends SIGKILL. See [`Daemon::kill`].
     pub fn kill(&mut self) -> anyhow::Result<()> {
         self.daemon.kill()
     }
 
-    /// SIGTERM, and waits for the end.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it does not end in time or its exit code is not 0.
+    /// If it does not exit in time or its exit code is not 0.
     pub async fn stop(&mut self) -> anyhow::Result<()> {
         self.daemon.stop().await
     }
 
-    /// The process id of standalone (of the wrapper, if there is one that stays).
+    /// Returns the process id, which is the wrapper's if the wrapper keeps running.
     ///
     /// # Errors
-    /// If it does not run.
+    /// If the process is not running.
     pub fn pid(&self) -> anyhow::Result<u32> {
         self.daemon.pid()
     }
 
-    /// A client with the root credentials and connections of its own.
+    /// Returns an S3 client with the root credentials and its own connections.
     ///
     /// # Errors
     /// If the credentials file cannot be read.
@@ -206,7 +204,7 @@ impl Standalone {
         Ok(S3::new(self.s3_address, self.credentials()?))
     }
 
-    /// The root credentials that standalone keeps in its data directory.
+    /// Reads the root credentials from the server's data directory.
     ///
     /// # Errors
     /// If the file is missing or has no default profile.
@@ -214,51 +212,43 @@ impl Standalone {
         read_credentials(&self.data.join("credentials"))
     }
 
-    /// The data directory.
+    /// Returns the data directory.
     #[must_use]
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Address of the S3 listener.
     #[must_use]
     pub fn s3_address(&self) -> SocketAddr {
         self.s3_address
     }
 
-    /// Address of the admin listener.
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
         self.admin_address
     }
 
-    /// The `/metrics` page.
-    ///
-    /// # Errors
-    /// If it cannot be had.
+    /// Fetches the `/metrics` page.
     pub async fn metrics(&self) -> anyhow::Result<String> {
         self.daemon.metrics().await
     }
 
-    /// The last lines that standalone printed.
+    /// Returns the last lines of the log.
     #[must_use]
     pub fn log_tail(&self) -> String {
         self.daemon.log_tail()
     }
 
-    /// Everything that standalone printed since the first start.
-    ///
-    /// # Errors
-    /// If the log cannot be read.
+    /// Returns the whole log since the first start.
     pub fn log(&self) -> anyhow::Result<String> {
         self.daemon.log()
     }
 }
 
-/// The command that starts standalone.
+/// Builds the command that starts a standalone server.
 ///
 /// # Errors
-/// If the binary is not there.
+/// If the binary is not found.
 pub fn command(
     options: &Options,
     data: &Path,
@@ -266,7 +256,7 @@ pub fn command(
     admin_address: SocketAddr,
 ) -> anyhow::Result<Command> {
     let binary = options.binary.clone().map_or_else(binary, Ok)?;
-    let mut command = apart(&options.wrapper, &binary);
+    let mut command = isolated_command(&options.wrapper, &binary);
     command.arg("standalone").arg("--data").arg(data);
     command.args(["--vendors", &options.vendors.to_string()]);
     command.args(["--devices-per-vendor", &options.devices_per_vendor.to_string()]);
@@ -285,23 +275,23 @@ pub fn command(
     Ok(command)
 }
 
-/// Two addresses on loopback whose ports are free now, and stay so while nobody listens there: no connection
-/// begins at such an address, as it might at 127.0.0.1.
+/// Returns two loopback addresses with free ports. The ports stay free while the server is not listening,
+/// because outgoing connections use 127.0.0.1 as their source address and never this IP address.
 ///
 /// # Errors
-/// If the system has none.
+/// If no port is free.
 pub fn free_addresses() -> anyhow::Result<(SocketAddr, SocketAddr)> {
     let ip = Ipv4Addr::new(127, 16, rand::random(), rand::random_range(1..=254));
-    // Both are bound at once, so that they differ.
+    // Bind both at the same time, so that they get different ports.
     let first = TcpListener::bind((ip, 0)).context("find a free port")?;
     let second = TcpListener::bind((ip, 0)).context("find a free port")?;
     Ok((first.local_addr()?, second.local_addr()?))
 }
 
-/// Reads the default profile of a file in AWS's credentials format.
+/// Reads the default profile from a file in the AWS credentials format.
 ///
 /// # Errors
-/// If the file cannot be read or lacks a key.
+/// If the file cannot be read or a key is missing.
 pub fn read_credentials(path: &Path) -> anyhow::Result<Credentials> {
     let text = std::fs::read_to_string(path).with_context(|| format!("read {}", path.display()))?;
     let mut in_default = false;
@@ -330,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_profile_is_read_and_no_other() {
+    fn reads_only_default_profile() {
         let directory = tempfile::tempdir().expect("directory");
         let path = directory.path().join("credentials");
         let other = "[other]\naws_access_key_id = X\naws_secret_access_key = Y\n";

@@ -1,5 +1,5 @@
-//! Reads what strace wrote (`-f -yy -ttt`) and tells which files were synced between the arrival of a
-//! request and the departure of its answer.
+//! Parses the output of strace (`-f -yy -ttt`) to determine which files were synced between receiving a
+//! request and sending its response.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,8 +8,9 @@ use anyhow::{Context as _, ensure};
 
 use crate::{clients, settle};
 
-/// The arguments that make strace write what [`Trace::parse`] reads, for a wrapper of the binary. With
-/// `-D` the traced program stays the direct child, so that its process id is the one to signal.
+/// Returns a wrapper command that runs the binary under strace, with the output format that [`Trace::parse`]
+/// expects. With `-D` the traced program remains the direct child, so signals can be sent to the child's
+/// process id.
 ///
 /// # Errors
 /// If strace is not installed.
@@ -36,36 +37,32 @@ pub fn wrapper(output: &Path) -> anyhow::Result<Vec<String>> {
     Ok(arguments)
 }
 
-/// Something of interest that a thread did, in the order in which it ended.
+/// A relevant system call of any thread.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
     /// A file was synced.
-    Synced {
-        /// Its path.
-        path: String,
-    },
-    /// Bytes came from a TCP connection.
+    Synced { path: String },
+    /// Data was received on a TCP connection.
     Received {
-        /// The first of them.
+        /// The first bytes of the data.
         text: String,
     },
-    /// Bytes went to a TCP connection.
+    /// Data was sent on a TCP connection.
     Sent {
-        /// The first of them.
+        /// The first bytes of the data.
         text: String,
     },
 }
 
-/// The calls of one run in order.
+/// The system calls of one run, in order.
 #[derive(Clone, Debug, Default)]
 pub struct Trace {
-    /// What was done.
     pub calls: Vec<Call>,
 }
 
 impl Trace {
-    /// Reads the output of strace. A sync counts when it ended, a send when it began, so that overlapping
-    /// calls are never counted as in order when they were not.
+    /// Parses the output of strace. A sync is ordered by its end and a send by its start, so a sync that
+    /// overlaps a send is never counted as preceding it.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mut unfinished: BTreeMap<&str, String> = BTreeMap::new();
@@ -77,20 +74,20 @@ impl Trace {
             let Some((_, call)) = rest.trim_start().split_once(' ') else {
                 continue;
             };
-            if let Some(begun) = call.strip_suffix("<unfinished ...>") {
-                if is_send(begun) {
-                    calls.extend(interpret(begun, true));
+            if let Some(prefix) = call.strip_suffix("<unfinished ...>") {
+                if is_send(prefix) {
+                    calls.extend(interpret(prefix, true));
                 } else {
-                    unfinished.insert(thread, begun.trim_end().to_owned());
+                    unfinished.insert(thread, prefix.trim_end().to_owned());
                 }
             } else if let Some(resumed) = call.strip_prefix("<... ") {
-                let Some(begun) = unfinished.remove(thread) else {
+                let Some(prefix) = unfinished.remove(thread) else {
                     continue;
                 };
                 let Some((_, end)) = resumed.split_once(" resumed>") else {
                     continue;
                 };
-                calls.extend(interpret(&format!("{begun}{end}"), false));
+                calls.extend(interpret(&format!("{prefix}{end}"), false));
             } else {
                 calls.extend(interpret(call, false));
             }
@@ -98,12 +95,12 @@ impl Trace {
         Self { calls }
     }
 
-    /// The paths that were synced after a request beginning with `request` arrived and before the next
-    /// answer beginning with `answer` left.
+    /// Returns the paths that were synced after a request that starts with `request` was received, and before
+    /// the next response that starts with `response` was sent.
     ///
     /// # Errors
-    /// If there was no such request or answer.
-    pub fn synced_between(&self, request: &str, answer: &str) -> anyhow::Result<Vec<String>> {
+    /// If the trace contains no such request or response.
+    pub fn synced_between(&self, request: &str, response: &str) -> anyhow::Result<Vec<String>> {
         let arrived = self
             .calls
             .iter()
@@ -112,8 +109,8 @@ impl Trace {
         let after = &self.calls[arrived..];
         let left = after
             .iter()
-            .position(|call| matches!(call, Call::Sent { text } if text.starts_with(answer)));
-        let left = left.with_context(|| format!("no answer {answer:?} to {request:?} was traced"))?;
+            .position(|call| matches!(call, Call::Sent { text } if text.starts_with(response)));
+        let left = left.with_context(|| format!("no response {response:?} to {request:?} was traced"))?;
         let synced = after[..left].iter().filter_map(|call| match call {
             Call::Synced { path } => Some(path.clone()),
             _ => None,
@@ -121,11 +118,11 @@ impl Trace {
         Ok(synced.collect())
     }
 
-    /// Waits until the file stops growing, then reads it: strace writes on for a moment after the traced
-    /// program has ended, which it must have.
+    /// Waits until the file stops growing, then parses it. The traced program must already have exited, but
+    /// strace keeps writing for a moment after that.
     ///
     /// # Errors
-    /// If the file cannot be read, or still grows when the time for upkeep is over.
+    /// If the file cannot be read, or is still growing at the timeout.
     pub async fn read(path: &Path) -> anyhow::Result<Self> {
         let mut length = u64::MAX;
         settle::until(settle::deadline(), async || {
@@ -138,7 +135,7 @@ impl Trace {
             }
             ensure!(
                 now == before,
-                "{} grows: is the traced program still running?",
+                "{} is still growing: is the traced program still running?",
                 path.display()
             );
             Ok(())
@@ -156,7 +153,7 @@ fn is_send(call: &str) -> bool {
         .any(|name| call.starts_with(name))
 }
 
-fn interpret(call: &str, begun_only: bool) -> Option<Call> {
+fn interpret(call: &str, unfinished: bool) -> Option<Call> {
     let (name, arguments) = call.split_once('(')?;
     let descriptor = bracketed(arguments)?;
     let tcp = descriptor.starts_with("TCP");
@@ -167,7 +164,7 @@ fn interpret(call: &str, begun_only: bool) -> Option<Call> {
         "read" | "recvfrom" | "recvmsg" | "readv" if tcp && !call.contains("= -1 ") => Some(Call::Received {
             text: quoted(arguments),
         }),
-        "write" | "writev" | "sendto" | "sendmsg" if tcp && (begun_only || !call.contains("= -1 ")) => {
+        "write" | "writev" | "sendto" | "sendmsg" if tcp && (unfinished || !call.contains("= -1 ")) => {
             Some(Call::Sent {
                 text: quoted(arguments),
             })
@@ -176,8 +173,8 @@ fn interpret(call: &str, begun_only: bool) -> Option<Call> {
     }
 }
 
-/// What stands in the angle brackets after the descriptor: a path, or `TCP:[a->b]`. The arrow inside is
-/// no closing bracket.
+/// Returns the text in the angle brackets after the descriptor: a path, or `TCP:[a->b]`. The `>` of the arrow
+/// is not a closing bracket.
 fn bracketed(arguments: &str) -> Option<&str> {
     let open = arguments.find('<')?;
     let rest = &arguments[open + 1..];
@@ -216,11 +213,11 @@ mod tests {
 "#;
 
     #[test]
-    fn only_syncs_that_ended_before_the_answer_began_count() {
+    fn counts_only_syncs_that_finished_before_response_started() {
         let trace = Trace::parse(TRACE);
         let synced = trace
             .synced_between("PUT /b/k", "HTTP/1.1 200")
-            .expect("request and answer");
+            .expect("the trace contains the request and the response");
         assert_eq!(
             synced,
             [

@@ -1,5 +1,5 @@
-//! Seeded load with a record: writers that put, overwrite and delete keys of their own and note what
-//! the server said.
+//! A seeded load generator. Each writer puts, overwrites and deletes its own keys, and records the outcomes
+//! in a history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,37 +13,37 @@ use tokio::task::JoinHandle;
 use crate::content::Content;
 use crate::history::{History, Outcome, State};
 use crate::http1::Body;
-use crate::patient::FIRST_PAUSE;
+use crate::retry::INITIAL_BACKOFF;
 use crate::s3::{Request, S3};
 use crate::seed::generator;
 
-/// Smallest part of a multipart upload that S3 allows before the last one.
+/// The minimum size that S3 allows for each part of a multipart upload except the last.
 const PART_BYTES: u64 = 5 << 20;
 
-/// What the writers do.
+/// The workload of the writers.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The bucket, which must exist.
     pub bucket: String,
-    /// Start of all randomness.
     pub seed: u64,
     /// Number of writers, each with one request in flight.
     pub writers: u64,
-    /// Keys of each writer; fewer keys mean more overwriting.
+    /// Number of keys per writer. Fewer keys cause more overwrites.
     pub keys_per_writer: u64,
-    /// Lengths to choose from.
+    /// Object sizes to choose from.
     pub lengths: Vec<u64>,
-    /// Every how many operations one is a delete; 0 for never.
+    /// On average, one in this many operations is a delete. 0 disables deletes.
     pub delete_every: u64,
-    /// How often an operation is tried before its outcome is called unknown: once, or, as SDKs do, a few times
-    /// with growing pauses.
+    /// Number of attempts before an operation's outcome is recorded as unknown. Retries use exponential
+    /// backoff, as in an SDK.
     pub attempts: u32,
-    /// Pause of a writer after each acknowledged operation: for tests that need time to pass, not load.
+    /// How long a writer sleeps after each acknowledged operation, for tests that need elapsed time rather
+    /// than load.
     pub pause: Duration,
 }
 
 impl Plan {
-    /// Small and middle objects, inline ones, ones of one chunk and of several, with overwrites and deletes.
+    /// A mix of small and medium objects (inline, single-chunk and multi-chunk), with overwrites and deletes.
     #[must_use]
     pub fn varied(bucket: &str, seed: u64) -> Self {
         Self {
@@ -59,7 +59,7 @@ impl Plan {
     }
 }
 
-/// Running writers.
+/// A set of running writers.
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
@@ -67,8 +67,8 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// Starts the writers. `round` keeps the draws of successive starts apart; `before` is what is known
-    /// of the keys so far.
+    /// Starts the writers. Each `round` uses a different random sequence. `before` is the history of the keys
+    /// so far.
     #[must_use]
     pub fn start(s3: &S3, plan: &Plan, round: u64, before: &History) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
@@ -81,7 +81,7 @@ impl Traffic {
                     index,
                     round,
                     random: generator(plan.seed, round * 1_000 + index),
-                    history: own_part(before, index),
+                    history: writer_history(before, index),
                 };
                 let (stop, done) = (Arc::clone(&stop), Arc::clone(&done));
                 tokio::spawn(async move {
@@ -93,7 +93,8 @@ impl Traffic {
                                 tokio::time::sleep(writer.plan.pause).await;
                             }
                         } else {
-                            // The server is gone or refuses; asking at once again only burns the processor.
+                            // The server is down or rejecting requests, so an immediate retry would only
+                            // waste CPU time.
                             tokio::time::sleep(Duration::from_millis(20)).await;
                         }
                         step += 1;
@@ -105,13 +106,13 @@ impl Traffic {
         Self { stop, done, writers }
     }
 
-    /// Operations acknowledged so far.
+    /// Returns the number of operations acknowledged so far.
     #[must_use]
     pub fn acknowledged(&self) -> u64 {
         self.done.load(Ordering::Relaxed)
     }
 
-    /// Lets each writer end the request in flight; returns the record of all.
+    /// Lets each writer finish its current request, and returns the merged history.
     ///
     /// # Errors
     /// If a writer panicked.
@@ -125,16 +126,16 @@ impl Traffic {
     }
 }
 
-fn key_of(writer: u64, number: u64) -> String {
+fn writer_key(writer: u64, number: u64) -> String {
     format!("writer-{writer}/key-{number:05}")
 }
 
-fn own_part(before: &History, writer: u64) -> History {
+fn writer_history(before: &History, writer: u64) -> History {
     let mut own = History::default();
     let prefix = format!("writer-{writer}/");
     for (key, allowed) in before.keys().filter(|(key, _)| key.starts_with(&prefix)) {
-        own.settle(key, allowed.settled);
-        for state in &allowed.open {
+        own.confirm(key, allowed.confirmed);
+        for state in &allowed.in_doubt {
             own.record(key, *state, Outcome::Unknown);
         }
     }
@@ -153,9 +154,9 @@ struct Writer {
 }
 
 impl Writer {
-    /// One operation; whether it was acknowledged.
+    /// Performs one operation, and returns whether it was acknowledged.
     async fn step(&mut self, step: u64) -> bool {
-        let key = key_of(self.index, self.random.random_range(0..self.plan.keys_per_writer));
+        let key = writer_key(self.index, self.random.random_range(0..self.plan.keys_per_writer));
         let delete = self.plan.delete_every > 0 && self.random.random_range(0..self.plan.delete_every) == 0;
         let length = self.plan.lengths[self.random.random_range(0..self.plan.lengths.len())];
         let state = if delete {
@@ -167,7 +168,7 @@ impl Writer {
                 length,
             ))
         };
-        let outcome = if self.perform_patiently(&key, state).await {
+        let outcome = if self.perform_with_retries(&key, state).await {
             Outcome::Acknowledged
         } else {
             Outcome::Unknown
@@ -176,15 +177,15 @@ impl Writer {
         outcome == Outcome::Acknowledged
     }
 
-    async fn perform_patiently(&mut self, key: &str, state: State) -> bool {
-        let mut pause = FIRST_PAUSE;
+    async fn perform_with_retries(&mut self, key: &str, state: State) -> bool {
+        let mut backoff = INITIAL_BACKOFF;
         for attempt in 1..=self.plan.attempts {
             match self.perform(key, state).await {
                 Ok(true) => return true,
                 Ok(false) | Err(_) if attempt == self.plan.attempts => {}
-                Ok(false) | Err(_) => tokio::time::sleep(pause).await,
+                Ok(false) | Err(_) => tokio::time::sleep(backoff).await,
             }
-            pause *= 2;
+            backoff *= 2;
         }
         false
     }
@@ -193,11 +194,11 @@ impl Writer {
         let bucket = self.plan.bucket.clone();
         match state {
             State::Absent => {
-                let answer = self
+                let response = self
                     .s3
                     .send(&Request::object("DELETE", &bucket, key), Body::Empty)
                     .await?;
-                Ok(answer.status() == 204)
+                Ok(response.status() == 204)
             }
             State::Holds(content) if content.length > PART_BYTES => self
                 .s3
@@ -205,11 +206,11 @@ impl Writer {
                 .await
                 .map(|_| true),
             State::Holds(content) => {
-                let answer = self
+                let response = self
                     .s3
                     .send(&Request::object("PUT", &bucket, key), Body::Content(content))
                     .await?;
-                Ok(answer.status() == 200)
+                Ok(response.status() == 200)
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Directory trees that clients store and give back: one with names that are easily got wrong, and the comparison.
+//! Directory trees for clients to upload and download: a tree with file names that are easily mishandled, and
+//! a function that compares two trees.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -8,7 +9,8 @@ use anyhow::Context as _;
 use crate::content::Content;
 use crate::process::visit_files;
 
-/// Files whose names clients and servers encode, decode, sort or trim; relative to the tree's root.
+/// File names that clients and servers might wrongly encode, decode, sort or trim, relative to the tree's
+/// root.
 pub const ODD_NAMES: [&str; 12] = [
     " leading space",
     "#hash;semicolon:colon*",
@@ -24,22 +26,19 @@ pub const ODD_NAMES: [&str; 12] = [
     "\u{1f980}",
 ];
 
-/// Makes a tree of [`ODD_NAMES`], each with its own name as its content (`empty` is empty), and the file `large` of 12
-/// MB, which clients send in parts.
-///
-/// # Errors
-/// If it cannot be written.
+/// Creates a tree of [`ODD_NAMES`], in which each file contains its own name (except `empty`, which is
+/// empty). It also creates the 12 MB file `large`, which clients upload in parts.
 pub fn make_odd_tree(root: &Path) -> anyhow::Result<()> {
     for name in ODD_NAMES {
         let path = root.join(name);
-        std::fs::create_dir_all(path.parent().context("a file has a directory")?)?;
+        std::fs::create_dir_all(path.parent().context("the path has no parent directory")?)?;
         std::fs::write(&path, if name == "empty" { "" } else { name })
             .with_context(|| format!("write {}", path.display()))?;
     }
     large().write_file(&root.join("large"))
 }
 
-/// What `large` holds.
+/// Returns the content of the file `large`.
 #[must_use]
 pub fn large() -> Content {
     Content::new(5, "large", 12_000_000)
@@ -52,13 +51,13 @@ fn tree(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     files.into_iter().map(read).collect()
 }
 
-/// Checks that two directories hold the same files with the same bytes; empty directories do not count.
+/// Asserts that two directories contain the same files with the same content. Empty directories are ignored.
 ///
 /// # Errors
-/// If one cannot be read.
+/// If a file cannot be read.
 ///
 /// # Panics
-/// If they differ.
+/// If the trees differ.
 pub fn assert_same_trees(one: &Path, other: &Path) -> anyhow::Result<()> {
     let (one, other) = (tree(one)?, tree(other)?);
     assert_eq!(one.keys().collect::<Vec<_>>(), other.keys().collect::<Vec<_>>());

@@ -1,36 +1,37 @@
-//! Holds a store to a record: every acknowledged object is there and byte-identical, what was deleted
-//! is gone, an unknown outcome is one of its two states whole, and the listing says the same.
+//! Verifies a store against a history. Every acknowledged object must exist and be byte-identical, every
+//! deleted object must be absent, an operation with an unknown outcome must have been applied completely or
+//! not at all, and the listing must agree.
 
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail, ensure};
 
-use crate::history::{Allowed, History, State};
+use crate::history::{AllowedStates, History, State};
 use crate::http1::Body;
 use crate::s3::{Request, S3};
 
-/// Requests in flight during a check.
+/// Number of concurrent requests during a check.
 const CHECKS_IN_FLIGHT: usize = 8;
 
-/// What a check saw.
+/// The result of a successful check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
-    /// Objects read and found right.
+pub struct ValidationSummary {
+    /// Number of objects that were read and verified.
     pub objects: u64,
-    /// Keys without an object, rightly.
+    /// Number of keys that were correctly absent.
     pub absent: u64,
 }
 
-/// Reads every key of the record and the listing, and settles the record to what was read: what is
-/// there now must stay.
+/// Reads every key in the history and lists the bucket. It then pins the history to the states that were
+/// read, so that later checks require the same states.
 ///
 /// # Errors
-/// Names every key that is not as it must be.
-pub async fn check(s3: &S3, bucket: &str, history: &mut History) -> anyhow::Result<Seen> {
+/// If any key is in an invalid state. The error lists all such keys.
+pub async fn check(s3: &S3, bucket: &str, history: &mut History) -> anyhow::Result<ValidationSummary> {
     let mut problems = Vec::new();
-    let mut seen = Seen::default();
+    let mut summary = ValidationSummary::default();
     let mut present = BTreeSet::new();
-    let keys: Vec<(String, Allowed)> = history
+    let keys: Vec<(String, AllowedStates)> = history
         .keys()
         .map(|(key, allowed)| (key.to_owned(), allowed.clone()))
         .collect();
@@ -47,11 +48,11 @@ pub async fn check(s3: &S3, bucket: &str, history: &mut History) -> anyhow::Resu
             let (key, state) = task.await.context("join a check")?;
             match state {
                 Ok(state) => {
-                    history.settle(&key, state);
+                    history.confirm(&key, state);
                     if state == State::Absent {
-                        seen.absent += 1;
+                        summary.absent += 1;
                     } else {
-                        seen.objects += 1;
+                        summary.objects += 1;
                         present.insert(key);
                     }
                 }
@@ -76,30 +77,30 @@ pub async fn check(s3: &S3, bucket: &str, history: &mut History) -> anyhow::Resu
     let extra: Vec<_> = listed.difference(&present).collect();
     ensure!(
         missing.is_empty() && extra.is_empty(),
-        "listing lacks {missing:?} and has too much {extra:?}"
+        "the listing is missing {missing:?} and has unexpected keys {extra:?}"
     );
-    Ok(seen)
+    Ok(summary)
 }
 
-/// Reads one key; the state if it is one of those allowed.
-async fn read(s3: &S3, bucket: &str, key: &str, allowed: &Allowed) -> anyhow::Result<State> {
-    let answer = s3.send(&Request::object("GET", bucket, key), Body::Empty).await?;
-    match answer.status() {
+/// Reads one key, and returns its state if that state is allowed.
+async fn read(s3: &S3, bucket: &str, key: &str, allowed: &AllowedStates) -> anyhow::Result<State> {
+    let response = s3.send(&Request::object("GET", bucket, key), Body::Empty).await?;
+    match response.status() {
         404 if allowed.permits(State::Absent) => Ok(State::Absent),
-        404 => bail!("LOST: allowed is {allowed:?}"),
+        404 => bail!("OBJECT LOST: the allowed states are {allowed:?}"),
         200 => {
-            let states = std::iter::once(&allowed.settled).chain(&allowed.open);
+            let states = std::iter::once(&allowed.confirmed).chain(&allowed.in_doubt);
             for state in states {
                 let State::Holds(content) = state else { continue };
-                if content.length == answer.body.len() as u64 && content.check(0, &answer.body).is_ok() {
+                if content.length == response.body.len() as u64 && content.check(0, &response.body).is_ok() {
                     return Ok(*state);
                 }
             }
             bail!(
-                "{} bytes that belong to no allowed state: {allowed:?}",
-                answer.body.len()
+                "read {} bytes that match none of the allowed states: {allowed:?}",
+                response.body.len()
             )
         }
-        status => bail!("status {status}: {}", answer.text()),
+        status => bail!("status {status}: {}", response.text()),
     }
 }

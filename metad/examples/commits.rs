@@ -1,5 +1,5 @@
-//! Measures durable commits per second of a group of one: 300-byte commands, a number of clients that each
-//! wait for their answer.
+//! Measures durable commits per second in a single-node Raft group. Commands are 300 bytes long, and each
+//! client waits for a response before it sends its next command.
 //!
 //! `cargo run --release -p ullage-metad --example commits [SECONDS] [DIRECTORY] [CLIENTS,CLIENTS,…]`
 
@@ -25,7 +25,7 @@ const COMMAND_BYTES: usize = 300;
 fn main() -> Result<(), Box<dyn Error>> {
     let mut arguments = std::env::args().skip(1);
     let seconds = arguments.next().map_or(Ok(5), |text| text.parse())?;
-    let home = match arguments.next() {
+    let data_dir = match arguments.next() {
         Some(parent) => tempfile::tempdir_in(parent)?,
         None => tempfile::tempdir()?,
     };
@@ -35,13 +35,13 @@ fn main() -> Result<(), Box<dyn Error>> {
         .map(str::parse)
         .collect::<Result<Vec<u64>, _>>()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    print_sync(home.path())?;
-    runtime.block_on(measure(home.path(), Duration::from_secs(seconds), &clients))
+    print_sync_latency(data_dir.path())?;
+    runtime.block_on(measure(data_dir.path(), Duration::from_secs(seconds), &clients))
 }
 
-/// What the disk itself does: appends of one command's size, each followed by fdatasync.
-fn print_sync(home: &Path) -> std::io::Result<()> {
-    let path = home.join("sync-probe");
+/// Prints the disk's baseline latency for a command-sized append followed by fdatasync.
+fn print_sync_latency(data_dir: &Path) -> std::io::Result<()> {
+    let path = data_dir.join("sync-probe");
     let mut file = File::create(&path)?;
     let mut took: Vec<Duration> = Vec::new();
     for _ in 0..500 {
@@ -55,9 +55,9 @@ fn print_sync(home: &Path) -> std::io::Result<()> {
     std::fs::remove_file(path)
 }
 
-async fn measure(home: &Path, duration: Duration, clients: &[u64]) -> Result<(), Box<dyn Error>> {
+async fn measure(data_dir: &Path, duration: Duration, clients: &[u64]) -> Result<(), Box<dyn Error>> {
     let opening = Instant::now();
-    let (group, proposer) = start_proposing(home).await?;
+    let (group, proposer) = start_proposing(data_dir).await?;
     println!(
         "first start: {:?}; resident {} MiB",
         opening.elapsed(),
@@ -78,7 +78,7 @@ async fn measure(home: &Path, duration: Duration, clients: &[u64]) -> Result<(),
     }
     reads(&group, duration).await?;
     println!(
-        "resident {} MiB; {:?}",
+        "resident {} MiB; applied index {:?}",
         resident_mib(),
         group.status().applied_index
     );
@@ -87,7 +87,7 @@ async fn measure(home: &Path, duration: Duration, clients: &[u64]) -> Result<(),
         group.shutdown().await;
     }
     let opening = Instant::now();
-    let (_group, _proposer) = start_proposing(home).await?;
+    let (_group, _proposer) = start_proposing(data_dir).await?;
     println!(
         "restart: {:?}; resident {} MiB",
         opening.elapsed(),
@@ -162,7 +162,7 @@ async fn reads(group: &Arc<Group>, duration: Duration) -> Result<(), Box<dyn Err
     Ok(())
 }
 
-/// Anonymous resident memory of this process.
+/// Returns the anonymous resident memory of this process.
 fn resident_mib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
@@ -170,7 +170,7 @@ fn resident_mib() -> u64 {
         .map_or(0, |kib| kib / 1024)
 }
 
-/// Processor time this process has used, clients included.
+/// Returns the CPU time that this process has used, including the clients' share.
 fn cpu_time() -> Duration {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();

@@ -1,9 +1,11 @@
-//! Measures how long it takes until all chunks of a lost vendor are queued for another copy, what that costs the node,
-//! and what clients notice of it.
+//! Measures how long it takes to queue all chunks of a lost vendor for re-replication, how much memory the
+//! node needs for it, and how it affects client latency.
 //!
-//! `cargo build --release --workspace --locked --example lost_vendor && target/release/examples/lost_vendor [CHUNKS]
-//! [DIRECTORY]`: CHUNKS (default 10^6) with a copy at each of two vendors, in a directory that is made below DIRECTORY
-//! and removed.
+//! `cargo build --release --workspace --locked --example lost_vendor && target/release/examples/lost_vendor
+//! [CHUNKS] [DIRECTORY]`
+//!
+//! Stores CHUNKS chunks (default 10^6), each with a copy on both of two vendors. The data is kept in a
+//! temporary directory under DIRECTORY.
 
 #![allow(clippy::unwrap_used, reason = "a measurement fails by panicking")]
 
@@ -30,16 +32,16 @@ fn main() -> Result<(), Box<dyn Error>> {
     let parent = arguments
         .next()
         .unwrap_or_else(|| std::env::temp_dir().display().to_string());
-    let home = tempfile::tempdir_in(parent)?;
+    let data_dir = tempfile::tempdir_in(parent)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(measure(home.path(), chunks))
+    runtime.block_on(measure(data_dir.path(), chunks))
 }
 
-async fn measure(home: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
-    let node = Node::start_with(home, |config| {
-        let usual = MetadConfig::new(home.to_path_buf());
-        // Their silence while chunks are stored means nothing.
-        (config.stale_ms, config.dead_ms, config.tick_ms) = (HOUR_MS, HOUR_MS, usual.tick_ms);
+async fn measure(data_dir: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
+    let node = Node::start_with(data_dir, |config| {
+        let defaults = MetadConfig::new(data_dir.to_path_buf());
+        // The vendors must not be marked stale or dead for missing heartbeats while the chunks are stored.
+        (config.stale_ms, config.dead_ms, config.tick_ms) = (HOUR_MS, HOUR_MS, defaults.tick_ms);
     })
     .await;
     let vendors = [
@@ -55,15 +57,15 @@ async fn measure(home: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
     while stored < chunks {
         let count = CHUNKS_PER_OBJECT.min(chunks - stored);
         gateway
-            .put_long(&node, &format!("object-{stored}"), (count, FRAME_BYTES), &both)
+            .put_large(&node, &format!("object-{stored}"), (count, FRAME_BYTES), &both)
             .await;
         vendors[1].heartbeat(&node).await;
         stored += count;
     }
     vendors
         .iter()
-        .for_each(|vendor| vendor.held.lock().unwrap().clear());
-    let quiet = commits(&node, &gateway, async || Ok(false)).await?;
+        .for_each(|vendor| vendor.stored_copies.lock().unwrap().clear());
+    let p99_before = put_latency_p99(&node, &gateway, async || Ok(false)).await?;
     let (memory, began) = (resident_mib(), Instant::now());
     let lost = Command::RevokeVendor {
         vendor: vendors[0].id,
@@ -71,32 +73,31 @@ async fn measure(home: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
     assert_eq!(node.metad.operate(lost).await, Ok(Reply::Done));
     let queued = async || {
         vendors[1].heartbeat(&node).await;
-        let upkeep = node.metad.repair_status().await?;
-        let chunks = upkeep.chunks.ok_or_else(|| {
-            ullage_protocol::metad::MetadError::Unavailable("chunks are not counted".to_owned())
+        let repair_status = node.metad.repair_status().await?;
+        let chunks = repair_status.chunks.ok_or_else(|| {
+            ullage_protocol::metad::MetadError::Unavailable("chunk counts are not available".to_owned())
         })?;
         Ok((chunks.last + chunks.degraded) < stored as u64)
     };
-    let meanwhile = commits(&node, &gateway, queued).await?;
+    let p99_during = put_latency_p99(&node, &gateway, queued).await?;
     println!(
-        "{stored} chunks queued in {:.1} s; memory {memory} MiB before, {} MiB after; p99 of a commit {:.1} ms before, \
-         {:.1} ms meanwhile",
+        "{stored} chunks queued in {:.1} s; memory {memory} MiB before, {} MiB after; p99 commit latency {:.1} ms before, {:.1} ms during",
         began.elapsed().as_secs_f64(),
         resident_mib(),
-        quiet.as_secs_f64() * 1e3,
-        meanwhile.as_secs_f64() * 1e3,
+        p99_before.as_secs_f64() * 1e3,
+        p99_during.as_secs_f64() * 1e3,
     );
     Ok(())
 }
 
-/// Stores small objects one after the other, for three seconds at least and as long as `more` says; the 99th percentile of how
-/// long each took.
-async fn commits(
+/// Stores small objects sequentially, for at least three seconds and until `more` returns false. Returns the
+/// 99th percentile of their latencies.
+async fn put_latency_p99(
     node: &Node,
     gateway: &Gateway,
     mut more: impl AsyncFnMut() -> Result<bool, ullage_protocol::metad::MetadError>,
 ) -> Result<Duration, Box<dyn Error>> {
-    let (began, mut looked) = (Instant::now(), Instant::now());
+    let (began, mut last_check) = (Instant::now(), Instant::now());
     let mut took = Vec::new();
     loop {
         let one = Instant::now();
@@ -104,10 +105,10 @@ async fn commits(
         let reply = gateway.put_inline(node, &key).await;
         reply.map_err(|error| format!("{error:?}"))?;
         took.push(one.elapsed());
-        if looked.elapsed() < Duration::from_millis(200) {
+        if last_check.elapsed() < Duration::from_millis(200) {
             continue;
         }
-        looked = Instant::now();
+        last_check = Instant::now();
         gateway
             .renew(node, 0)
             .await
@@ -121,7 +122,7 @@ async fn commits(
     Ok(took[took.len() * 99 / 100])
 }
 
-/// Anonymous resident memory of this process.
+/// Returns the anonymous resident memory of this process.
 fn resident_mib() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));

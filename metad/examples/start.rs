@@ -1,4 +1,4 @@
-//! Measures how long the whole service takes to start: in a new directory, and again after a shutdown.
+//! Measures the startup time of the whole service, first in a new directory and then after a shutdown.
 //!
 //! `cargo run --release -p ullage-metad --example start [ROUNDS] [DIRECTORY]`
 
@@ -21,16 +21,16 @@ fn main() -> Result<(), Box<dyn Error>> {
         .next()
         .unwrap_or_else(|| std::env::temp_dir().display().to_string());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let (mut first, mut again) = (Vec::new(), Vec::new());
+    let (mut first, mut restarts) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
-        let home = tempfile::tempdir_in(&parent)?;
-        first.push(runtime.block_on(start(home.path()))?);
-        again.push(runtime.block_on(start(home.path()))?);
+        let data_dir = tempfile::tempdir_in(&parent)?;
+        first.push(runtime.block_on(start(data_dir.path()))?);
+        restarts.push(runtime.block_on(start(data_dir.path()))?);
     }
-    for (what, mut took) in [("first start", first), ("start again", again)] {
+    for (what, mut took) in [("first start", first), ("restart", restarts)] {
         took.sort();
         println!(
-            "{what}: median {:?}, longest {:?}",
+            "{what}: median {:?}, max {:?}",
             took[rounds / 2],
             took[rounds - 1]
         );
@@ -38,11 +38,11 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-async fn start(home: &Path) -> Result<Duration, ullage_metad::Error> {
+async fn start(data_dir: &Path) -> Result<Duration, ullage_metad::Error> {
     let began = Instant::now();
     let budget = Budget::new(64 << 20, 64 << 20);
     let clock = Arc::new(SystemClock::default());
-    let config = MetadConfig::new(home.to_path_buf());
+    let config = MetadConfig::new(data_dir.to_path_buf());
     let metad = Metad::start(config, budget, &Registry::new(), clock, &mut OsRng.unwrap_err()).await?;
     let took = began.elapsed();
     metad.shutdown().await;

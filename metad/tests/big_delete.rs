@@ -1,8 +1,8 @@
-//! Deleting an object of very many chunks: every entry stays short, others keep their pace, and what was
-//! drained or erased is never waded through again.
+//! Deletes an object with a very large number of chunks. Every log entry must stay small, other clients must
+//! not be slowed down, and rows that were already collected or deleted must not be scanned again.
 //!
-//! This is a separate program because it compares latencies before and during the deletion. Other tests that start
-//! and stop beside it would distort both measurements.
+//! This is a separate program because it compares latencies before and during the deletion. Other tests
+//! running alongside it would distort both measurements.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -18,16 +18,17 @@ use ullage_model::limits::{COMMAND_BYTES_MAX, COPIES_PER_BATCH, FRAME_BYTES};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-/// Some 200 steps of the drain, and 50 replies to each vendor.
+/// Enough for about 200 garbage collection steps and 50 heartbeat replies to each vendor.
 const CHUNKS: usize = 25_000;
-/// So short that one blob may have so many: all are released at one log index.
+/// Small enough for a single blob to have `CHUNKS` chunks, so that they all become garbage at the same log
+/// index.
 const CHUNK_BYTES: u64 = FRAME_BYTES;
 
-/// Stores small objects one after another until `stop`; how long each took.
-async fn others(node: &Node, gateway: &Gateway, name: &str, stop: &AtomicBool) -> Vec<Duration> {
+/// Stores small objects sequentially until `stop` is set, and returns their latencies.
+async fn put_small_objects(node: &Node, gateway: &Gateway, name: &str, stop: &AtomicBool) -> Vec<Duration> {
     let mut took = Vec::new();
     while !stop.load(Ordering::SeqCst) {
-        // The session must outlive the erasing, however long that takes.
+        // Keep the session alive, however long the deletion takes.
         if took.len() % 16 == 15 {
             gateway.renew(node, u64::MAX).await.unwrap();
         }
@@ -39,33 +40,34 @@ async fn others(node: &Node, gateway: &Gateway, name: &str, stop: &AtomicBool) -
     took
 }
 
-fn show(what: &str, mut took: Vec<Duration>) -> (Duration, Duration) {
+fn print_percentiles(what: &str, mut took: Vec<Duration>) -> (Duration, Duration) {
     took.sort();
-    let (half, most) = (took[took.len() / 2], took[took.len() * 99 / 100]);
-    println!("{what}: {} of them, p50 {half:?}, p99 {most:?}", took.len());
-    (half, most)
+    let (p50, p99) = (took[took.len() / 2], took[took.len() * 99 / 100]);
+    println!("{what}: {} samples, p50 {p50:?}, p99 {p99:?}", took.len());
+    (p50, p99)
 }
 
-/// Reports as often as it is asked to until it holds nothing; how long each report took.
-async fn erase(node: &Node, vendor: &Vendor) -> Vec<Duration> {
+/// Sends heartbeats until the vendor has deleted all its copies and reported the deletions. Returns the
+/// latency of each heartbeat.
+async fn delete_all_copies(node: &Node, vendor: &Vendor) -> Vec<Duration> {
     let mut took = Vec::new();
     let deadline = Instant::now() + Duration::from_secs(300);
-    while !vendor.held.lock().unwrap().is_empty() || !vendor.outcomes.lock().unwrap().is_empty() {
+    while !vendor.stored_copies.lock().unwrap().is_empty() || !vendor.outcomes.lock().unwrap().is_empty() {
         let began = Instant::now();
         vendor.heartbeat(node).await;
         took.push(began.elapsed());
-        assert!(Instant::now() < deadline, "copies are left");
+        assert!(Instant::now() < deadline, "the vendor still has copies");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     took
 }
 
-fn longest_entry_is_bounded(node: &Node) {
+fn assert_entry_size_is_bounded(node: &Node) {
     let families = node.registry.gather();
     let family = families
         .iter()
         .find(|family| family.name() == "ullage_metad_raft_entry_bytes")
-        .expect("the metric is there");
+        .expect("the metric should be registered");
     let histogram = family.get_metric()[0].get_histogram();
     let bounded = histogram
         .get_bucket()
@@ -77,9 +79,9 @@ fn longest_entry_is_bounded(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
-    let home = TempDir::new().unwrap();
-    let node = Node::start_with(home.path(), |config| config.tick_ms = 1000).await;
+async fn deleting_object_with_many_chunks_does_not_stall_other_writes() {
+    let data_dir = TempDir::new().unwrap();
+    let node = Node::start_with(data_dir.path(), |config| config.tick_ms = 1000).await;
     let vendors = [
         Vendor::register(&node, "a", 1 << 40).await,
         Vendor::register(&node, "b", 1 << 40).await,
@@ -90,7 +92,9 @@ async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
     let gateway = Gateway::open(&node).await;
     let began = Instant::now();
     let both = [&*vendors[0], &*vendors[1]];
-    gateway.put_long(&node, "big", (CHUNKS, CHUNK_BYTES), &both).await;
+    gateway
+        .put_large(&node, "big", (CHUNKS, CHUNK_BYTES), &both)
+        .await;
     println!("stored in {:?}", began.elapsed());
 
     let stop = AtomicBool::new(false);
@@ -98,8 +102,8 @@ async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
         tokio::time::sleep(Duration::from_secs(3)).await;
         stop.store(true, Ordering::SeqCst);
     };
-    let (before, ()) = tokio::join!(others(&node, &gateway, "before", &stop), pause);
-    let before = show("small objects before", before);
+    let (before, ()) = tokio::join!(put_small_objects(&node, &gateway, "before", &stop), pause);
+    let before = print_percentiles("small PUTs before the deletion", before);
 
     let began = Instant::now();
     gateway.delete(&node, "big").await;
@@ -107,35 +111,39 @@ async fn an_object_of_very_many_chunks_goes_while_others_keep_their_pace() {
     gateway.renew(&node, u64::MAX).await.unwrap();
     stop.store(false, Ordering::SeqCst);
     let drained = async {
-        eventually("the queue is drained", async || {
+        eventually("the garbage queue is empty", async || {
             node.metad.status().unwrap().release_backlog == 0
         })
         .await;
-        println!("drained in {:?}", began.elapsed());
-        let (a, b) = tokio::join!(erase(&node, &vendors[0]), erase(&node, &vendors[1]));
-        println!("erased in {:?}", began.elapsed());
+        println!("garbage queue emptied in {:?}", began.elapsed());
+        let (a, b) = tokio::join!(
+            delete_all_copies(&node, &vendors[0]),
+            delete_all_copies(&node, &vendors[1])
+        );
+        println!("copies deleted in {:?}", began.elapsed());
         stop.store(true, Ordering::SeqCst);
         [a, b].concat()
     };
-    let (during, reports) = tokio::join!(others(&node, &gateway, "during", &stop), drained);
-    let during = show("small objects during", during);
-    show("reports of vendors", reports.clone());
-    // They are in order per vendor: the last ones would wade through what the first ones acknowledged.
+    let (during, reports) = tokio::join!(put_small_objects(&node, &gateway, "during", &stop), drained);
+    let during = print_percentiles("small PUTs during the deletion", during);
+    print_percentiles("vendor heartbeats", reports.clone());
+    // Each vendor's heartbeats are in order. The last ones would be slow if they had to scan past the
+    // deletion orders that earlier ones acknowledged.
     let (early, late) = (reports[..20].to_vec(), reports[reports.len() - 20..].to_vec());
-    show("first reports", early);
-    show("last reports", late);
+    print_percentiles("first heartbeats", early);
+    print_percentiles("last heartbeats", late);
     assert!(
         during.1 < before.1 * 20 + Duration::from_millis(250),
-        "others wait for the drain: {during:?}, before {before:?}"
+        "garbage collection delays other writes: {during:?} during, {before:?} before"
     );
     assert!(reports.len() >= 2 * CHUNKS / COPIES_PER_BATCH);
-    longest_entry_is_bounded(&node);
+    assert_entry_size_is_bounded(&node);
     for vendor in &vendors {
-        let room = node.room(vendor.id).await;
-        assert_eq!((room.used, room.erasing), (0, 0));
+        let space = node.space(vendor.id).await;
+        assert_eq!((space.used, space.erasing), (0, 0));
     }
-    node.stop(home.path()).await;
-    let rows = fakes::rows(home.path());
+    node.stop(data_dir.path()).await;
+    let rows = fakes::rows(data_dir.path());
     for column in [
         Column::Chunks,
         Column::Copies,

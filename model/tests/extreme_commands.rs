@@ -1,8 +1,9 @@
-//! Commands nobody would send: every field drawn blindly from what is extreme, small, or there. Whatever comes, a
-//! decision is made: `decide` panics at nothing, and what it decides can be applied and decided upon again.
+//! Fuzzes `decide` with nonsensical commands, in which every field is picked at random from extreme values,
+//! small values and existing ids. `decide` must never panic, and the state that results from its changes must
+//! be usable for further commands.
 //!
-//! Commands are drawn by their own layout (a serde deserializer that invents what it is asked for), so that those that
-//! are added later are drawn as well.
+//! Commands are generated from their own layout, by a serde deserializer that invents every value requested
+//! from it. Commands that are added later are therefore covered automatically.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -23,11 +24,11 @@ use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
 use ullage_model::step::LogPosition;
 
-/// Commands of one case.
+/// Number of commands per test case.
 const COMMANDS: usize = 60;
-/// Longest sequence that is drawn.
+/// Maximum length of a generated sequence.
 const LENGTH_MAX: usize = 3;
-/// Numbers that ids of the first rows have, and bounds of things.
+/// Ids of the initial rows, and boundary values.
 const NUMBERS: &[u64] = &[
     0,
     1,
@@ -57,10 +58,10 @@ const TEXTS: &[&str] = &[
     "\u{10ffff}",
 ];
 
-/// A stream of choices that follows from a seed (splitmix64).
-struct Draw(u64);
+/// A deterministic stream of random choices (SplitMix64).
+struct RandomSource(u64);
 
-impl Draw {
+impl RandomSource {
     fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -82,19 +83,19 @@ impl Draw {
     }
 }
 
-/// What cannot be drawn: a type checks its content itself.
+/// A value could not be generated, for example because its type validates its contents.
 #[derive(Debug)]
-struct Undrawable(String);
+struct GenerateError(String);
 
-impl fmt::Display for Undrawable {
+impl fmt::Display for GenerateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Undrawable {}
+impl std::error::Error for GenerateError {}
 
-impl de::Error for Undrawable {
+impl de::Error for GenerateError {
     fn custom<T: fmt::Display>(text: T) -> Self {
         Self(text.to_string())
     }
@@ -102,16 +103,16 @@ impl de::Error for Undrawable {
 
 macro_rules! numbers {
     ($($method:ident => $visit:ident: $type:ty),* $(,)?) => {$(
-        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
-            // Cut to its width: the greatest stays the greatest.
+        fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
+            // Truncate to the width of the type, so that `u64::MAX` becomes its all-ones value.
             #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap)]
             visitor.$visit(self.number() as $type)
         }
     )*};
 }
 
-impl<'de> Deserializer<'de> for &mut Draw {
-    type Error = Undrawable;
+impl<'de> Deserializer<'de> for &mut RandomSource {
+    type Error = GenerateError;
 
     numbers!(
         deserialize_u8 => visit_u8: u8,
@@ -124,39 +125,39 @@ impl<'de> Deserializer<'de> for &mut Draw {
         deserialize_i64 => visit_i64: i64,
     );
 
-    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_u128<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         let (high, low) = (self.number(), self.number());
         visitor.visit_u128(u128::from(high) << 64 | u128::from(low))
     }
 
-    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_bool(self.below(2) == 0)
     }
 
-    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_str(self.text())
     }
 
-    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_str(self.text())
     }
 
-    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_bytes(self.text().as_bytes())
     }
 
-    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_byte_buf<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_byte_buf(self.text().as_bytes().to_vec())
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         match self.below(2) {
             0 => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
     }
 
-    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_unit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         visitor.visit_unit()
     }
 
@@ -164,18 +165,22 @@ impl<'de> Deserializer<'de> for &mut Draw {
         self,
         _name: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Undrawable> {
+    ) -> Result<V::Value, GenerateError> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, GenerateError> {
         let left = self.below(LENGTH_MAX + 1);
-        visitor.visit_seq(Fields { draw: self, left })
+        visitor.visit_seq(Fields { source: self, left })
     }
 
-    fn deserialize_tuple<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Undrawable> {
+    fn deserialize_tuple<V: Visitor<'de>>(
+        self,
+        length: usize,
+        visitor: V,
+    ) -> Result<V::Value, GenerateError> {
         visitor.visit_seq(Fields {
-            draw: self,
+            source: self,
             left: length,
         })
     }
@@ -185,7 +190,7 @@ impl<'de> Deserializer<'de> for &mut Draw {
         _name: &'static str,
         length: usize,
         visitor: V,
-    ) -> Result<V::Value, Undrawable> {
+    ) -> Result<V::Value, GenerateError> {
         self.deserialize_tuple(length, visitor)
     }
 
@@ -194,7 +199,7 @@ impl<'de> Deserializer<'de> for &mut Draw {
         _name: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Undrawable> {
+    ) -> Result<V::Value, GenerateError> {
         self.deserialize_tuple(fields.len(), visitor)
     }
 
@@ -203,71 +208,79 @@ impl<'de> Deserializer<'de> for &mut Draw {
         _name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Undrawable> {
+    ) -> Result<V::Value, GenerateError> {
         let variant = u32::try_from(self.below(variants.len())).unwrap();
-        visitor.visit_enum(Variant { draw: self, variant })
+        visitor.visit_enum(Variant {
+            source: self,
+            variant,
+        })
     }
 
     fn is_human_readable(&self) -> bool {
         false
     }
 
-    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, Undrawable> {
-        Err(Undrawable("a type that does not say what it is".to_owned()))
+    fn deserialize_any<V: Visitor<'de>>(self, _visitor: V) -> Result<V::Value, GenerateError> {
+        Err(GenerateError(
+            "cannot generate a type that needs a self-describing format".to_owned(),
+        ))
     }
 
     serde::forward_to_deserialize_any! { f32 f64 char map identifier ignored_any unit_struct }
 }
 
 struct Fields<'a> {
-    draw: &'a mut Draw,
+    source: &'a mut RandomSource,
     left: usize,
 }
 
 impl<'de> SeqAccess<'de> for Fields<'_> {
-    type Error = Undrawable;
+    type Error = GenerateError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
         &mut self,
         seed: T,
-    ) -> Result<Option<T::Value>, Undrawable> {
+    ) -> Result<Option<T::Value>, GenerateError> {
         if self.left == 0 {
             return Ok(None);
         }
         self.left -= 1;
-        seed.deserialize(&mut *self.draw).map(Some)
+        seed.deserialize(&mut *self.source).map(Some)
     }
 }
 
 struct Variant<'a> {
-    draw: &'a mut Draw,
+    source: &'a mut RandomSource,
     variant: u32,
 }
 
 impl<'de, 'a> EnumAccess<'de> for Variant<'a> {
-    type Error = Undrawable;
+    type Error = GenerateError;
     type Variant = Content<'a>;
 
-    fn variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<(T::Value, Content<'a>), Undrawable> {
-        let name: U32Deserializer<Undrawable> = self.variant.into_deserializer();
-        Ok((seed.deserialize(name)?, Content(self.draw)))
+    fn variant_seed<T: DeserializeSeed<'de>>(
+        self,
+        seed: T,
+    ) -> Result<(T::Value, Content<'a>), GenerateError> {
+        let name: U32Deserializer<GenerateError> = self.variant.into_deserializer();
+        Ok((seed.deserialize(name)?, Content(self.source)))
     }
 }
 
-struct Content<'a>(&'a mut Draw);
+struct Content<'a>(&'a mut RandomSource);
 
 impl<'de> VariantAccess<'de> for Content<'_> {
-    type Error = Undrawable;
+    type Error = GenerateError;
 
-    fn unit_variant(self) -> Result<(), Undrawable> {
+    fn unit_variant(self) -> Result<(), GenerateError> {
         Ok(())
     }
 
-    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, Undrawable> {
+    fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value, GenerateError> {
         seed.deserialize(self.0)
     }
 
-    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, Undrawable> {
+    fn tuple_variant<V: Visitor<'de>>(self, length: usize, visitor: V) -> Result<V::Value, GenerateError> {
         self.0.deserialize_tuple(length, visitor)
     }
 
@@ -275,15 +288,15 @@ impl<'de> VariantAccess<'de> for Content<'_> {
         self,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Undrawable> {
+    ) -> Result<V::Value, GenerateError> {
         self.0.deserialize_tuple(fields.len(), visitor)
     }
 }
 
-/// A cluster of two vendors with a session in it.
+/// Returns a cluster with two vendors and a session.
 fn world() -> World {
     let mut world = World::default();
-    world.unchecked = true;
+    world.skip_invariants = true;
     let first = [
         Command::Initialise {
             cluster: ClusterId(1),
@@ -313,22 +326,23 @@ proptest! {
 
     #[test]
     fn no_command_makes_decide_panic(seed in any::<u64>()) {
-        let mut draw = Draw(seed);
+        let mut source = RandomSource(seed);
         let mut world = world();
-        let mut drawn = 0;
+        let mut generated = 0;
         for number in 0..COMMANDS {
-            let Ok(command) = Command::deserialize(&mut draw) else { continue };
-            drawn += 1;
+            let Ok(command) = Command::deserialize(&mut source) else { continue };
+            generated += 1;
             let at = LogPosition {
-                // An index that is near its end must not be trouble either; it never goes back.
+                // An index near the end of its range must not cause a panic either. The index never
+                // decreases.
                 index: world.index + 1 + number as u64,
                 cluster_time: ullage_model::fat::query::cluster_time(&world.rows).unwrap(),
             };
-            // Rows that contradict each other are told as such; they are no reason to panic.
+            // Inconsistent rows must be reported as an error, not with a panic.
             if let Ok(decision) = decide(&world.rows, at, &command) {
                 world.rows.apply(decision.changes);
             }
         }
-        assert!(drawn > COMMANDS / 2, "only {drawn} commands could be drawn");
+        assert!(generated > COMMANDS / 2, "only {generated} commands could be generated");
     }
 }

@@ -1,13 +1,12 @@
-//! Rows and commands as they lie on disk, and messages between services: each sample must encode to the bytes in `golden/`, and
-//! those bytes must decode to the sample for as long as there are disks that hold them, or services that send them. A layout that changes gets the
-//! next version number and a file of its own; no file here is ever changed or deleted.
+//! Golden tests for rows and commands as they are stored on disk, and for messages between services. Each
+//! sample must encode to the bytes in `golden/`, and those bytes must decode to the sample for as long as any
+//! disk may hold them or any service may send them. A changed layout gets the next version number and a new
+//! file. Existing files are never changed or deleted.
 //!
-//! `ULLAGE_WRITE_GOLDEN=1` writes the files that are missing, and only those.
+//! `ULLAGE_WRITE_GOLDEN=1` writes the missing files, and only those.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "golden/accounts.rs"]
-mod accounts;
 #[path = "golden/admin.rs"]
 mod admin;
 #[path = "golden/checkouts.rs"]
@@ -26,6 +25,8 @@ mod health;
 mod identity;
 #[path = "golden/layouts.rs"]
 mod layouts;
+#[path = "golden/ledgers.rs"]
+mod ledgers;
 #[path = "golden/lifecycle.rs"]
 mod lifecycle;
 #[path = "golden/lock.rs"]
@@ -42,8 +43,8 @@ mod namespace;
 mod outbox;
 #[path = "golden/owner.rs"]
 mod owner;
-#[path = "golden/past.rs"]
-mod past;
+#[path = "golden/placement_history.rs"]
+mod placement_history;
 #[path = "golden/reports.rs"]
 mod reports;
 #[path = "../../model/tests/support/mod.rs"]
@@ -168,7 +169,7 @@ fn system_rows() {
 }
 
 #[test]
-fn vendors_rooms_and_classes() {
+fn vendors_space_and_classes() {
     let request = registration(
         "vendor",
         "zone",
@@ -233,7 +234,7 @@ fn vendors_rooms_and_classes() {
 }
 
 #[test]
-fn how_chunks_do() {
+fn chunk_health_rows() {
     let note = MoveRecord {
         at: ClusterTime(300),
         from: VendorId(1),
@@ -321,7 +322,7 @@ fn sessions_and_leases() {
 }
 
 #[test]
-fn chunks_and_releases() {
+fn chunks_and_garbage_collection() {
     let mut row = chunk(LEASE, 3, 1 << 20, &[VendorId(1), VendorId(2)]);
     row.copies[1].state = CopyState::Damaged;
     check("sample", &row);
@@ -361,7 +362,7 @@ fn chunks_and_releases() {
 }
 
 #[test]
-fn commands_of_the_fat() {
+fn fat_commands() {
     check(
         "tick",
         &Command::Tick {
@@ -411,7 +412,7 @@ fn commands_of_the_fat() {
 }
 
 #[test]
-fn commands_about_who_is_in_the_cluster() {
+fn membership_commands() {
     let open = Command::OpenSession {
         gateway: "gateway".to_owned(),
         instance: 1 << 33,
@@ -450,7 +451,7 @@ fn commands_about_who_is_in_the_cluster() {
 }
 
 #[test]
-fn commands_of_upkeep() {
+fn repair_commands() {
     let place = ChunkLocation { blob: BLOB, index: 7 };
     let vendor = VendorId(9);
     let add = AddCopy {
@@ -499,7 +500,7 @@ fn commands_of_upkeep() {
 }
 
 #[test]
-fn releases_of_vendors() {
+fn vendor_software_releases() {
     let release = "0.3.0".to_owned();
     let command = Command::SetVendorRelease {
         vendor: VendorId(9),

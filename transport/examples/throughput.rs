@@ -26,7 +26,7 @@ fn zeros(mib: usize) -> impl futures::Stream<Item = std::io::Result<Frame<Bytes>
     stream::iter(0..mib * 1024 * 1024 / PART).map(move |_| Ok(Frame::data(part.clone())))
 }
 
-/// Takes a body to its end, or sends one of as many MiB as the request's body says.
+/// `/put` reads a request body to its end. `/get` returns as many MiB as the request body specifies.
 fn api() -> Api<()> {
     let route = |path| Route {
         path,
@@ -59,12 +59,12 @@ async fn transfer(client: Client, target: Target, path: &'static str, mib: usize
             .map_err(|never| match never {})
             .boxed_unsync(),
     };
-    let mut answer = client
+    let mut response = client
         .open(&target, path, HeaderMap::new(), body)
         .await
         .unwrap()
         .into_body();
-    while let Some(frame) = answer.frame().await {
+    while let Some(frame) = response.frame().await {
         drop(frame.unwrap());
     }
 }

@@ -1,10 +1,12 @@
-//! Measures chunk puts per second in process, beside the raw synced-write rate of the same disk.
+//! Measures in-process chunk puts per second, and compares them with the raw synced-write rate of the same
+//! disk.
+//!
 //! `cargo run --release -p ullage-vendor-agent --example intake [DIRECTORY] [SECONDS]`
 
 #![allow(
     clippy::unwrap_used,
     clippy::cast_possible_truncation,
-    reason = "a measurement that goes wrong ends by panicking"
+    reason = "a benchmark fails by panicking"
 )]
 
 #[allow(dead_code, reason = "this program uses only some of the helpers")]
@@ -18,7 +20,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use support::{FakeMetad, SESSION, copy, header, parts, read_grant, start, stored};
+use support::{FakeMetad, SESSION, copy, generate_chunk, header, parts, read_token, start};
 use ullage_model::ids::VendorId;
 use ullage_model::units;
 use ullage_protocol::chunk::{HopReport, ReadRequest};
@@ -60,31 +62,32 @@ fn raw_rate(dir: &Path, bytes: u64, time: Duration) -> f64 {
         file.write_all_at(&block, index * bytes).unwrap();
     }
     file.sync_all().unwrap();
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut count = 0;
-    while begun.elapsed() < time {
+    while started.elapsed() < time {
         file.write_all_at(&block, count % 4 * bytes).unwrap();
         file.sync_data().unwrap();
         count += 1;
     }
-    let rate = count as f64 / begun.elapsed().as_secs_f64();
+    let rate = count as f64 / started.elapsed().as_secs_f64();
     std::fs::remove_file(dir.join("raw")).unwrap();
     rate
 }
 
 async fn puts(agent: &Arc<Agent>, plaintext: u64, time: Duration) -> (f64, u32) {
-    let bytes: Bytes = stored(plaintext, 1);
+    let bytes: Bytes = generate_chunk(plaintext, 1);
     let next = Arc::new(AtomicU32::new(0));
     let done = Arc::new(AtomicU64::new(0));
-    let begun = Instant::now();
+    let started = Instant::now();
     let template = header(VendorId(1), copy(1, 0), plaintext, 1);
     let callers: Vec<_> = (0..CALLERS)
         .map(|_| {
             let (agent, bytes, next, done) = (agent.clone(), bytes.clone(), next.clone(), done.clone());
             let template = template.clone();
             tokio::spawn(async move {
-                // A device of 2 GiB minus what is in hand holds about this many bytes.
-                while begun.elapsed() < time && done.load(Ordering::Relaxed) * plaintext < 1600 << 20 {
+                // A 2 GiB device holds about this many bytes, after the space that it reserves for
+                // compaction.
+                while started.elapsed() < time && done.load(Ordering::Relaxed) * plaintext < 1600 << 20 {
                     let mut header = template.clone();
                     header.chunk.counter = next.fetch_add(1, Ordering::Relaxed);
                     let reports: Vec<HopReport> = agent
@@ -102,21 +105,21 @@ async fn puts(agent: &Arc<Agent>, plaintext: u64, time: Duration) -> (f64, u32) 
         caller.await.unwrap();
     }
     (
-        done.load(Ordering::Relaxed) as f64 / begun.elapsed().as_secs_f64(),
+        done.load(Ordering::Relaxed) as f64 / started.elapsed().as_secs_f64(),
         next.load(Ordering::Relaxed),
     )
 }
 
 async fn reads(agent: &Arc<Agent>, plaintext: u64, last: u32, time: Duration) -> f64 {
     let done = Arc::new(AtomicU64::new(0));
-    let begun = Instant::now();
-    let grant = read_grant(VendorId(1));
+    let started = Instant::now();
+    let grant = read_token(VendorId(1));
     let callers: Vec<_> = (0..CALLERS)
         .map(|caller| {
             let (agent, done, grant) = (agent.clone(), done.clone(), grant.clone());
             tokio::spawn(async move {
                 let mut counter = caller * 7919;
-                while begun.elapsed() < time {
+                while started.elapsed() < time {
                     counter = counter.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                     let request = ReadRequest {
                         session: SESSION,
@@ -138,5 +141,5 @@ async fn reads(agent: &Arc<Agent>, plaintext: u64, last: u32, time: Duration) ->
     for caller in callers {
         caller.await.unwrap();
     }
-    done.load(Ordering::Relaxed) as f64 / begun.elapsed().as_secs_f64()
+    done.load(Ordering::Relaxed) as f64 / started.elapsed().as_secs_f64()
 }

@@ -1,6 +1,8 @@
-//! An agent without threads, as a simulator runs it: tasks on one thread, paused time, everything in memory.
+//! Tests for an agent without threads, as the simulator runs it: tasks on one thread, paused time, and
+//! everything in memory.
 //!
-//! This is a separate program because it checks that the process has no worker threads, which other tests start.
+//! This is a separate binary because it checks that the process has no worker threads, and other tests start
+//! such threads.
 
 #![allow(
     clippy::unwrap_used,
@@ -17,7 +19,9 @@ use futures::StreamExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{FakeMetad, Peers, Running, check_copy, config, copy, environment, header, put_ok, start_with};
+use support::{
+    FakeMetad, Peers, RunningAgent, check_copy, config, copy, environment, header, put_ok, start_with,
+};
 use tokio::runtime::Runtime;
 use tokio::time::Instant;
 use ullage_model::ids::{DeviceId, LeaseId, VendorId};
@@ -32,7 +36,7 @@ const PLAINTEXT: u64 = 100_000;
 
 struct Machine {
     devices: Vec<Arc<MemoryDevice>>,
-    /// How long a group takes to become durable.
+    /// How long a write batch takes to become durable.
     flush: Duration,
     index: MemoryIndex,
     metad: Arc<FakeMetad>,
@@ -49,10 +53,10 @@ impl Machine {
         }
     }
 
-    async fn start(&self, home: &Path) -> Running {
+    async fn start(&self, dir: &Path) -> RunningAgent {
         let peers = Arc::new(Peers::default());
         let environment = self.environment(&peers);
-        start_with(config(home, 0), environment, Arc::clone(&self.metad), &peers).await
+        start_with(config(dir, 0), environment, Arc::clone(&self.metad), &peers).await
     }
 
     fn environment(&self, peers: &Arc<Peers>) -> Environment {
@@ -69,7 +73,7 @@ impl Machine {
         }
     }
 
-    /// Loses what was not durable.
+    /// Discards everything that was not durable.
     fn crash(&mut self) {
         self.index.crash();
         self.restart();
@@ -87,7 +91,7 @@ fn runtime() -> Runtime {
     builder.enable_time().start_paused(true).build().unwrap()
 }
 
-/// Threads of this process that agents start.
+/// Counts the agent worker threads in this process.
 fn workers() -> usize {
     let tasks = std::fs::read_dir("/proc/self/task").unwrap();
     let names =
@@ -101,35 +105,35 @@ fn workers() -> usize {
         .count()
 }
 
-async fn run(machine: &Machine, home: &Path, first: u32, count: u32) {
-    let running = machine.start(home).await;
+async fn run(machine: &Machine, dir: &Path, first: u32, count: u32) {
+    let running = machine.start(dir).await;
     for counter in 0..first {
         check_copy(&running.agent, copy(1, counter), PLAINTEXT).await;
     }
     for counter in first..first + count {
         let before = Instant::now();
         put_ok(&running.agent, copy(1, counter), PLAINTEXT, 2).await;
-        assert!(before.elapsed() >= FLUSH, "becoming durable takes its time");
+        assert!(before.elapsed() >= FLUSH, "a put must wait for the flush");
         check_copy(&running.agent, copy(1, counter), PLAINTEXT).await;
     }
-    assert_eq!(workers(), 0, "nothing runs on threads");
-    // Nothing is said to the agent: it goes with the runtime and all its tasks.
+    assert_eq!(workers(), 0, "the agent must not start worker threads");
+    // The agent is not shut down: it is dropped with the runtime and all its tasks.
 }
 
-/// A sender who lets a byte go now and then is never silent for long, and holds the memory of a whole chunk.
+/// A sender that trickles single bytes is never idle for long, but it holds the memory of a whole chunk.
 #[test]
-fn a_sender_who_only_drips_is_given_up() {
-    let home = tempfile::tempdir().unwrap();
+fn trickling_upload_is_aborted() {
+    let dir = tempfile::tempdir().unwrap();
     let machine = Machine::new();
     runtime().block_on(async {
-        let running = machine.start(home.path()).await;
-        let drip = futures::stream::unfold((), |()| async {
+        let running = machine.start(dir.path()).await;
+        let trickle = futures::stream::unfold((), |()| async {
             tokio::time::sleep(Duration::from_secs(10)).await;
             Some((Ok(ChunkPart::Data(Bytes::from_static(b"x"))), ()))
         });
         let header = header(VendorId(1), copy(1, 1), 1 << 20, 1);
-        let began = Instant::now();
-        let reports = running.agent.put_chunk(header, drip.boxed()).await;
+        let started = Instant::now();
+        let reports = running.agent.put_chunk(header, trickle.boxed()).await;
         let reports: Vec<HopReport> = tokio::time::timeout(Duration::from_secs(600), reports.collect())
             .await
             .unwrap();
@@ -144,21 +148,21 @@ fn a_sender_who_only_drips_is_given_up() {
             "{reports:?}"
         );
         assert!(
-            began.elapsed() > Duration::from_secs(60),
-            "a slow line has its time"
+            started.elapsed() > Duration::from_secs(60),
+            "a slow link must get enough time before the upload is aborted"
         );
         assert_eq!(running.agent.in_flight_bytes(), 0);
     });
 }
 
-/// Eight chunks share a line of 16 KiB/s, so each takes more than eight minutes.
+/// Eight chunks share a link of 16 KiB/s, so each takes more than eight minutes.
 #[test]
-fn chunks_that_share_a_slow_line_are_all_stored() {
-    let home = tempfile::tempdir().unwrap();
+fn chunks_that_share_a_slow_link_are_all_stored() {
+    let dir = tempfile::tempdir().unwrap();
     let machine = Machine::new();
     runtime().block_on(async {
-        let running = machine.start(home.path()).await;
-        let (agent, bytes) = (&running.agent, &support::stored(1 << 20, 1));
+        let running = machine.start(dir.path()).await;
+        let (agent, bytes) = (&running.agent, &support::generate_chunk(1 << 20, 1));
         let send = |counter| async move {
             let slowly = support::parts(bytes, 16 * 1024).then(|part| async {
                 tokio::time::sleep(Duration::from_secs(8)).await;
@@ -175,53 +179,56 @@ fn chunks_that_share_a_slow_line_are_all_stored() {
 }
 
 #[test]
-fn what_was_acknowledged_is_there_after_each_crash() {
-    let home = tempfile::tempdir().unwrap();
+fn acknowledged_copies_survive_repeated_crashes() {
+    let dir = tempfile::tempdir().unwrap();
     let mut machine = Machine::new();
     let mut stored = 0;
     for _ in 0..4 {
-        runtime().block_on(run(&machine, home.path(), stored, 3));
+        runtime().block_on(run(&machine, dir.path(), stored, 3));
         stored += 3;
         machine.crash();
     }
 }
 
-/// A session ends while its objects are being deleted: a copy is judged "keep", and is ordered erased before that is
-/// written. Both records become durable in one group.
+/// A session ends while its objects are being deleted. A copy gets the verdict "keep", and its deletion order
+/// arrives before that verdict is written. Both records become durable in the same batch.
 #[test]
-fn a_copy_that_is_kept_and_erased_in_one_group_leaves_nothing() {
-    let home = tempfile::tempdir().unwrap();
+fn copy_kept_and_deleted_in_the_same_batch_leaves_nothing_behind() {
+    let dir = tempfile::tempdir().unwrap();
     let mut machine = Machine::new();
     machine.flush = Duration::from_secs(1);
     let metad = Arc::clone(&machine.metad);
-    let (erased, other) = (copy(1, 0), copy(2, 0));
+    let (deleted, other) = (copy(1, 0), copy(2, 0));
     runtime().block_on(async {
-        let running = machine.start(home.path()).await;
-        put_ok(&running.agent, erased, 30_000, 1).await;
-        metad.with(|state| state.named.insert(erased));
+        let running = machine.start(dir.path()).await;
+        put_ok(&running.agent, deleted, 30_000, 1).await;
+        metad.with(|state| state.referenced.insert(deleted));
         metad.order_close(LeaseId(1));
         running.agent.trigger_heartbeat();
-        // While the close becomes durable a chunk comes for both devices: they write it when the copy is judged.
+        // While the close is being flushed, a chunk arrives for both devices, so they are busy writing it
+        // when the copy is evaluated.
         tokio::time::sleep(machine.flush / 2).await;
         let agent = Arc::clone(&running.agent);
         let put = tokio::spawn(async move { put_ok(&agent, other, 40_000, 2).await });
         metad
-            .until("a judgement", |state| state.judged.contains(&erased))
+            .until("the copy has been evaluated", |state| {
+                state.evaluated.contains(&deleted)
+            })
             .await;
         assert!(!put.is_finished());
-        metad.erase_and_wait(&running.agent, &[erased]).await;
+        metad.delete_and_wait(&running.agent, &[deleted]).await;
         metad
-            .until("a closed lease", |state| state.close.is_empty())
+            .until("the lease is closed", |state| state.close.is_empty())
             .await;
         put.await.unwrap();
         let listed = running.agent.list_copies(None, 10).await.unwrap();
-        let left = listed.iter().find(|listed| listed.copy == erased).unwrap();
+        let left = listed.iter().find(|listed| listed.copy == deleted).unwrap();
         assert!(left.erased && !left.kept, "{left:?}");
         running.stop().await;
 
-        // Compaction takes the tombstone away when it is not needed any more.
+        // Compaction removes the tombstone once it is no longer needed.
         machine.restart();
-        let running = machine.start(home.path()).await;
+        let running = machine.start(dir.path()).await;
         for _ in 0..100 {
             tokio::time::sleep(machine.flush).await;
             let listed = running.agent.list_copies(None, 10).await.unwrap();

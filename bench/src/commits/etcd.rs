@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use bytes::{Bytes, BytesMut};
-use ullage_integration::daemon::wrapped;
+use ullage_integration::daemon::wrapped_command;
 
 use super::grpc::{Channel, Value, fields, put_bytes};
 use super::{COMMAND_BYTES, CONNECTIONS, KEYS, Service};
@@ -44,7 +44,7 @@ impl Etcd {
                 std::fs::remove_dir_all(&data).context("cannot remove the old etcd data directory")?;
             }
             let (peer, client) = (url(ports[index]), url(ports[NODES + index]));
-            let node = wrapped(wrapper, program)
+            let node = wrapped_command(wrapper, program)
                 .args(["--name", &format!("n{index}"), "--data-dir"])
                 .arg(&data)
                 .args([

@@ -38,7 +38,7 @@ pub async fn measure(scenario: &Scenario) -> anyhow::Result<Round> {
     let put = async |key: &str| s3.put(BUCKET, key, Body::Content(content(key))).await.map(drop);
     let written = run_clients(&keys, timeout, put).await;
     let write_time = started.elapsed();
-    cluster.admin(0).wait_until_well(timeout).await?;
+    cluster.admin(0).wait_until_replicated(timeout).await?;
 
     let sent_before = sent_bytes(&cluster)?;
     let started = Instant::now();
@@ -66,7 +66,7 @@ pub async fn measure(scenario: &Scenario) -> anyhow::Result<Round> {
 fn plan(scenario: &Scenario) -> Plan {
     let agent = |&line| AgentPlan {
         devices: 1,
-        line: Some(line),
+        link: Some(line),
         nat: scenario.nat,
         ..AgentPlan::default()
     };
@@ -99,7 +99,7 @@ async fn run_clients(
 
 fn sent_bytes(cluster: &Cluster) -> anyhow::Result<u64> {
     let agents = cluster.agents.iter();
-    agents.map(|agent| Ok(agent.host.line_bytes()?.from_vendor)).sum()
+    agents.map(|agent| Ok(agent.host.link_bytes()?.from_vendor)).sum()
 }
 
 /// Returns the length of each chunk, and a bit mask of the vendors that hold it.

@@ -4,7 +4,7 @@
 use futures::future::try_join_all;
 use tokio::net::TcpListener;
 use ullage_integration::cluster::plain_tcp::{send_from, send_to};
-use ullage_integration::cluster::{Line, Network, Placement};
+use ullage_integration::cluster::{EmulatedLink, Network, Placement};
 
 use super::report::{format_link, percent};
 
@@ -19,7 +19,7 @@ pub const TABLE_HEADING: &str = "| Mbit/s to/from the vendor, round trip | conne
     share of the uplink | bytes sent per byte read |\n|---|---|---|---|---|";
 
 /// Measures both directions of a link, one after the other.
-pub async fn table_row(line: Line) -> anyhow::Result<String> {
+pub async fn table_row(line: EmulatedLink) -> anyhow::Result<String> {
     let mut network = Network::new(Placement::Namespaces)?;
     let host = network.add_behind_router(Some(line), false)?;
     let in_flight = line.from_vendor_bits_per_s as f64 / 8.0 * line.round_trip.as_secs_f64();
@@ -34,7 +34,7 @@ pub async fn table_row(line: Line) -> anyhow::Result<String> {
         bytes(line.to_vendor_bits_per_s),
     );
     let uplink = try_join_all(listeners.iter().map(|listener| send_from(&host, listener, up))).await?;
-    let sent = host.line_bytes()?.from_vendor as f64 / (up * connections) as f64;
+    let sent = host.link_bytes()?.from_vendor as f64 / (up * connections) as f64;
     let downlink = try_join_all(listeners.iter().map(|listener| send_to(&host, listener, down))).await?;
     let [downlink, uplink] = [downlink, uplink].map(|times| {
         let longest = times.into_iter().max().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The results of `bench lines`, their comparison with the goals, and their Markdown table.
 
-use ullage_integration::cluster::Line;
+use ullage_integration::cluster::EmulatedLink;
 
 use super::scenario::Scenario;
 use crate::stats::median;
@@ -115,7 +115,7 @@ impl Outcome {
     }
 }
 
-pub(super) fn format_link(line: Line) -> String {
+pub(super) fn format_link(line: EmulatedLink) -> String {
     let (to, from) = (line.to_vendor_bits_per_s, line.from_vendor_bits_per_s);
     format!(
         "{}/{}, {} ms",

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use ullage_integration::cluster::Line;
+use ullage_integration::cluster::EmulatedLink;
 
 /// A set of vendors with their network links, and a workload.
 #[derive(Clone, Debug)]
@@ -11,7 +11,7 @@ pub struct Scenario {
     /// Selects the scenario on the command line.
     pub name: &'static str,
     /// The network link of each vendor.
-    pub links: Vec<Line>,
+    pub links: Vec<EmulatedLink>,
     /// Whether the vendors are outbound-only and behind NAT.
     pub nat: bool,
     pub copies: u32,
@@ -43,7 +43,7 @@ impl Scenario {
     }
 
     fn all() -> Vec<Self> {
-        let residential = |name, lines: [Line; 3]| Self {
+        let residential = |name, lines: [EmulatedLink; 3]| Self {
             name,
             links: lines.to_vec(),
             nat: false,
@@ -53,16 +53,16 @@ impl Scenario {
             min_uplink_share: 0.8,
         };
         let (fast, medium, slow) = (
-            Line::mbit(100, 20, 50),
-            Line::mbit(100, 10, 30),
-            Line::mbit(50, 5, 150),
+            EmulatedLink::mbit(100, 20, 50),
+            EmulatedLink::mbit(100, 10, 30),
+            EmulatedLink::mbit(50, 5, 150),
         );
         vec![
             residential("100-20", [fast; 3]),
             residential("100-10", [medium; 3]),
             residential("50-5", [slow; 3]),
-            residential("20-2", [Line::mbit(20, 2, 200); 3]),
-            residential("10-1", [Line::mbit(10, 1, 300); 3]),
+            residential("20-2", [EmulatedLink::mbit(20, 2, 200); 3]),
+            residential("10-1", [EmulatedLink::mbit(10, 1, 300); 3]),
             residential("unequal", [fast, medium, slow]),
             Self {
                 nat: true,
@@ -70,7 +70,7 @@ impl Scenario {
             },
             Self {
                 name: "gigabit",
-                links: vec![Line::mbit(1000, 1000, 100)],
+                links: vec![EmulatedLink::mbit(1000, 1000, 100)],
                 nat: false,
                 copies: 1,
                 clients: 1,
@@ -97,7 +97,7 @@ impl Scenario {
 
     /// Returns the scenario's links without duplicates.
     #[must_use]
-    pub fn distinct_links(&self) -> Vec<Line> {
+    pub fn distinct_links(&self) -> Vec<EmulatedLink> {
         let mut lines = self.links.clone();
         lines.dedup();
         lines

@@ -1,5 +1,6 @@
-//! Chunks that go from vendor to vendor: how often the gateway sends them, hops that cannot be trusted, hops that
-//! stand still; and when paths are probed.
+//! Tests of chain replication, in which each vendor forwards a chunk to the next: how many times the gateway
+//! sends each chunk, hops that corrupt what they forward, and hops that stall. Also tests when paths are
+//! probed.
 
 use super::CHUNK;
 use crate::support::agents::Fault;
@@ -41,21 +42,28 @@ fn links_failed(harness: &Harness, from: VendorId) -> u64 {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_gateway_sends_each_byte_once_and_a_hop_learns_only_of_those_behind_it() {
+async fn gateway_sends_each_byte_once_and_hop_sees_only_downstream_hops() {
     let harness = three_vendors().await;
     let bytes = 12 * CHUNK;
     put_triple(&harness, "key", bytes).await;
     let sent = harness.metrics.uplink_bytes.get();
-    assert!(sent <= bytes + bytes / 10, "{sent} bytes were sent for {bytes}");
+    assert!(
+        sent <= bytes + bytes / 10,
+        "sent {sent} bytes for a body of {bytes} bytes"
+    );
     assert!(
         harness.metrics.sent_bytes.get() >= 3 * bytes,
-        "three copies were stored"
+        "three copies should be stored"
     );
     let mut passed: BTreeMap<ChunkId, Vec<VendorId>> = BTreeMap::new();
     for (vendor, chunk, rest) in harness.agents.sent() {
         let passed = passed.entry(chunk).or_default();
         passed.push(vendor);
-        assert_eq!(passed.len() + rest.len(), 3, "one chain");
+        assert_eq!(
+            passed.len() + rest.len(),
+            3,
+            "each chunk should follow a single chain"
+        );
         assert!(
             !rest.iter().any(|hop| passed.contains(hop)),
             "{passed:?}, {rest:?}"
@@ -65,7 +73,7 @@ async fn the_gateway_sends_each_byte_once_and_a_hop_learns_only_of_those_behind_
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_hop_that_alters_what_it_passes_on_is_named_and_the_copy_sent_again_directly() {
+async fn corrupting_hop_is_identified_and_copy_is_resent_directly() {
     for fault in [
         Fault::AltersBytes,
         Fault::AltersBytesAndDigest,
@@ -74,23 +82,30 @@ async fn a_hop_that_alters_what_it_passes_on_is_named_and_the_copy_sent_again_di
         Fault::BrokenLink,
     ] {
         let harness = three_vendors().await;
-        let liar = VendorId(2);
-        harness.agents.set_faulty(liar, fault);
-        // Until the liar was a hop with others behind it.
+        let faulty_vendor = VendorId(2);
+        harness.agents.set_faulty(faulty_vendor, fault);
+        // Repeat until the faulty vendor has had to forward a chunk to other hops.
         for round in 0..20 {
             put_triple(&harness, &format!("key-{round}"), CHUNK).await;
-            if links_failed(&harness, liar) > 0 {
+            if links_failed(&harness, faulty_vendor) > 0 {
                 break;
             }
         }
-        assert!(links_failed(&harness, liar) > 0, "{fault:?}: the link is named");
-        for sound in [VendorId(1), VendorId(3)] {
-            assert_eq!(links_failed(&harness, sound), 0, "{fault:?}: {sound} was blamed");
+        assert!(
+            links_failed(&harness, faulty_vendor) > 0,
+            "{fault:?}: the failure should be attributed to the faulty vendor's link"
+        );
+        for healthy_vendor in [VendorId(1), VendorId(3)] {
+            assert_eq!(
+                links_failed(&harness, healthy_vendor),
+                0,
+                "{fault:?}: the failure was attributed to healthy vendor {healthy_vendor}"
+            );
             let paths = harness.store.paths();
-            let path = paths.iter().find(|path| path.vendor == sound).unwrap();
+            let path = paths.iter().find(|path| path.vendor == healthy_vendor).unwrap();
             assert!(!path.cooling_down, "{fault:?}: {path:?}");
         }
-        // From then on each gets its chunks from the gateway.
+        // From now on, the gateway sends chunks to each vendor directly.
         let before = harness.metrics.uplink_bytes.get();
         put_triple(&harness, "direct", CHUNK).await;
         assert!(
@@ -98,12 +113,12 @@ async fn a_hop_that_alters_what_it_passes_on_is_named_and_the_copy_sent_again_di
             "{fault:?}"
         );
         harness.agents.set_write_faults(0, &[]);
-        harness.settle().await;
+        harness.wait_until_consistent().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_that_stands_still_in_the_middle_of_an_upload_is_left_within_seconds() {
+async fn upload_fails_over_from_stalled_vendor_within_seconds() {
     let harness = Harness::new(Setup::default()).await;
     put_triple(&harness, "warm", 20 * CHUNK).await;
     for vendor in harness.agents.vendors() {
@@ -123,17 +138,18 @@ async fn a_vendor_that_stands_still_in_the_middle_of_an_upload_is_left_within_se
         let (stored, ()) = tokio::join!(harness.store.put(&request, &mut body), stop);
         stored.unwrap_or_else(|error| panic!("{vendor}: {error}"));
         let took = began.elapsed();
-        // As its luck has it, up to three chunks in a row meet it; the upload itself takes less than a second.
-        let most = 3 * TRANSFER_STALL_TIMEOUT.0 + Duration::from_secs(1);
-        assert!(took < most, "{vendor}: {took:?}");
+        // Depending on the random placement, up to three consecutive chunks hit the stalled vendor. The
+        // upload itself takes less than a second.
+        let time_limit = 3 * TRANSFER_STALL_TIMEOUT.0 + Duration::from_secs(1);
+        assert!(took < time_limit, "{vendor}: {took:?}");
         harness.agents.set_stopped(vendor, false);
         tokio::time::sleep(Duration::from_secs(40)).await;
     }
-    harness.settle().await;
+    harness.wait_until_consistent().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_leave_a_vendor_that_stands_still() {
+async fn reads_fail_over_from_stalled_vendor() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(10 * CHUNK);
     harness.put("key", &body).await.unwrap();
@@ -146,7 +162,7 @@ async fn reads_leave_a_vendor_that_stands_still() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_gone() {
+async fn probes_are_staggered_and_stop_for_revoked_vendors() {
     let harness = Harness::new(Setup::default()).await;
     tokio::time::sleep(20 * PROBE_INTERVAL).await;
     let mut starts = Vec::new();
@@ -158,16 +174,16 @@ async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_g
             probes.len()
         );
         for pair in probes.windows(2) {
-            let between = pair[1] - pair[0];
+            let interval = pair[1] - pair[0];
             assert!(
-                between >= PROBE_INTERVAL / 2 && between <= 2 * PROBE_INTERVAL,
-                "{between:?}"
+                interval >= PROBE_INTERVAL / 2 && interval <= 2 * PROBE_INTERVAL,
+                "{interval:?}"
             );
         }
         starts.push(probes[0]);
     }
     starts.dedup();
-    assert_eq!(starts.len(), 4, "they do not all begin at once");
+    assert_eq!(starts.len(), 4, "the first probes should be staggered");
     let paths = harness.store.paths();
     assert_eq!(paths[2].hops, Some(3));
     assert!(paths[3].round_trip_ms.unwrap() > paths[0].round_trip_ms.unwrap());
@@ -180,7 +196,11 @@ async fn paths_are_probed_at_times_of_their_own_and_not_when_their_vendors_are_g
     tokio::time::sleep(2 * PROBE_INTERVAL).await;
     let probes = harness.agents.probes(VendorId(4)).len();
     tokio::time::sleep(10 * PROBE_INTERVAL).await;
-    assert_eq!(harness.agents.probes(VendorId(4)).len(), probes, "it is gone");
+    assert_eq!(
+        harness.agents.probes(VendorId(4)).len(),
+        probes,
+        "a revoked vendor should not be probed"
+    );
     let paths = harness.store.paths();
     assert!(
         paths[1].loss > 0.5 && paths[1].avoided.is_some(),

@@ -1,7 +1,7 @@
-//! Clients that go away, send slowly or not at all, and do not take what they asked for.
+//! Tests with clients that disconnect, send slowly or not at all, or do not read the response.
 
 use super::CHUNK;
-use crate::support::harness::{Harness, Setup, TestUpload, failed, unannounced};
+use crate::support::harness::{Harness, Setup, TestUpload, into_error, unknown_length_request};
 use bytes::Bytes;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -14,24 +14,24 @@ use ullage_model::namespace::lookup::ByteRange;
 use ullage_model::namespace::request::Conditions;
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_goes_away_leaves_nothing_behind() {
+async fn disconnected_client_leaves_no_data_behind() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body((CHUNKS_PER_SLICE as u64 + 20) * CHUNK);
     for cut_ms in [1, 50, 300, 1000, 2500, 4000] {
         let mut upload = harness.upload("key", &body, Conditions::default());
         upload.pause = Duration::from_millis(10);
-        let request = unannounced();
+        let request = unknown_length_request();
         let cut = Duration::from_millis(cut_ms);
         let put = tokio::time::timeout(cut, harness.store.put(&request, &mut upload)).await;
-        assert!(put.is_err(), "cut after {cut_ms} ms");
+        assert!(put.is_err(), "the upload should be cancelled after {cut_ms} ms");
     }
-    harness.settle().await;
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 0);
     assert_eq!(harness.get("key").await.unwrap(), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn overwriting_and_deleting_do_not_harm_a_slow_read() {
+async fn overwrite_and_delete_do_not_affect_slow_read() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(12 * CHUNK);
     harness.put("key", &body).await.unwrap();
@@ -50,19 +50,23 @@ async fn overwriting_and_deleting_do_not_harm_a_slow_read() {
     }
     assert_eq!(whole, body);
     drop(reading);
-    harness.settle().await;
-    assert_eq!(harness.copies_stored(), 0, "after the read its bytes are erased");
+    harness.wait_until_consistent().await;
+    assert_eq!(
+        harness.copies_stored(),
+        0,
+        "the copies should be deleted once the read has finished"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_comes_too_slowly_loses_its_place_and_one_that_lies_about_its_length_is_refused() {
+async fn rejects_body_that_is_too_slow_or_has_wrong_length() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(2 * CHUNK);
     let mut upload = harness.upload("key", &body, Conditions::default());
     upload.pause = Duration::from_secs(60);
-    let request = unannounced();
+    let request = unknown_length_request();
     assert_eq!(
-        failed(harness.store.put(&request, &mut upload).await.unwrap_err()),
+        into_error(harness.store.put(&request, &mut upload).await.unwrap_err()),
         Error::SlowBody
     );
     for announced in [2 * CHUNK - 1, 2 * CHUNK + 1, 10, 0] {
@@ -71,10 +75,10 @@ async fn a_body_that_comes_too_slowly_loses_its_place_and_one_that_lies_about_it
             bytes: Some(announced),
             ..request.clone()
         };
-        let refused = failed(harness.store.put(&request, &mut upload).await.unwrap_err());
-        assert_eq!(refused, Error::BodyLength { declared: announced });
+        let rejected = into_error(harness.store.put(&request, &mut upload).await.unwrap_err());
+        assert_eq!(rejected, Error::BodyLength { declared: announced });
     }
-    harness.settle().await;
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 0);
 }
 
@@ -96,7 +100,7 @@ impl Upload for ServerSideCopy {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_server_side_copy_from_a_slow_vendor_is_not_treated_as_a_slow_client() {
+async fn server_side_copy_from_slow_vendor_is_not_treated_as_slow_client() {
     let harness = Harness::new(Setup {
         upload_memory: CHUNK,
         ..Setup::default()
@@ -105,7 +109,7 @@ async fn a_server_side_copy_from_a_slow_vendor_is_not_treated_as_a_slow_client()
     let body = harness.body(2 * CHUNK);
     let mut copy = ServerSideCopy(harness.upload("copy", &body, Conditions::default()));
     copy.0.pause = Duration::from_secs(25);
-    let request = unannounced();
+    let request = unknown_length_request();
     let compete_for_memory = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         harness.put("other", &body).await
@@ -117,7 +121,7 @@ async fn a_server_side_copy_from_a_slow_vendor_is_not_treated_as_a_slow_client()
 }
 
 #[tokio::test(start_paused = true)]
-async fn more_uploads_than_memory_wait_or_are_told_to_slow_down() {
+async fn uploads_beyond_memory_limit_wait_or_get_slow_down() {
     let harness = Harness::new(Setup {
         upload_memory: 16 << 20,
         ..Setup::default()
@@ -135,54 +139,57 @@ async fn more_uploads_than_memory_wait_or_are_told_to_slow_down() {
         "{:?}",
         stored.iter().find(|it| it.is_err())
     );
-    // Those that go on sending, however slowly they do within bounds, keep their places.
-    let held = hold(&harness, Duration::from_millis(900));
+    // Uploads keep their memory as long as they send at the minimum rate or faster.
+    let slow_uploads = start_slow_uploads(&harness, Duration::from_millis(900));
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let refused = harness.put("one too many", &body).await.unwrap_err();
-    assert!(matches!(refused, Error::SlowDown(_)), "{refused:?}");
-    held.iter().for_each(tokio::task::JoinHandle::abort);
+    let rejected = harness.put("one too many", &body).await.unwrap_err();
+    assert!(matches!(rejected, Error::SlowDown(_)), "{rejected:?}");
+    slow_uploads.iter().for_each(tokio::task::JoinHandle::abort);
     tokio::time::sleep(Duration::from_secs(1)).await;
     harness.put("one too many", &body).await.unwrap();
 }
 
-/// As many uploads as there is memory for, each with pauses between its bytes.
-fn hold(harness: &Harness, pause: Duration) -> Vec<tokio::task::JoinHandle<Option<Error>>> {
+/// Starts enough uploads to use all upload memory. Each one waits for `pause` between the parts of its body.
+fn start_slow_uploads(harness: &Harness, pause: Duration) -> Vec<tokio::task::JoinHandle<Option<Error>>> {
     let body = harness.body(4 * CHUNK);
-    let hold = |at| {
+    let start_upload = |at| {
         let mut upload = harness.upload(&format!("held-{at}"), &body, Conditions::default());
         upload.pause = pause;
         let store = harness.store.clone();
         tokio::spawn(async move {
-            let request = unannounced();
-            store.put(&request, &mut upload).await.err().map(failed)
+            let request = unknown_length_request();
+            store.put(&request, &mut upload).await.err().map(into_error)
         })
     };
-    (0..16).map(hold).collect()
+    (0..16).map(start_upload).collect()
 }
 
 #[tokio::test(start_paused = true)]
-async fn bodies_that_send_nothing_give_way_to_those_who_wait_for_memory() {
+async fn idle_upload_is_evicted_when_another_waits_for_memory() {
     let harness = Harness::new(Setup {
         upload_memory: 16 << 20,
         ..Setup::default()
     })
     .await;
-    let held = hold(&harness, Duration::from_secs(15));
+    let slow_uploads = start_slow_uploads(&harness, Duration::from_secs(15));
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert!(
-        held.iter().all(|it| !it.is_finished()),
-        "nobody waits for their memory"
+        slow_uploads.iter().all(|it| !it.is_finished()),
+        "no upload should be evicted while none is waiting for memory"
     );
     harness.put("quick", &harness.body(100)).await.unwrap();
-    let gone = held.iter().filter(|it| it.is_finished()).count();
-    assert_eq!(gone, 1, "one made room, the others go on");
-    for ended in held.into_iter().filter(tokio::task::JoinHandle::is_finished) {
+    let evicted = slow_uploads.iter().filter(|it| it.is_finished()).count();
+    assert_eq!(evicted, 1, "exactly one upload should be evicted");
+    for ended in slow_uploads
+        .into_iter()
+        .filter(tokio::task::JoinHandle::is_finished)
+    {
         assert!(matches!(ended.await.unwrap(), Some(Error::SlowDown(_))));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn reads_whose_clients_take_nothing_give_way_and_lose_nothing() {
+async fn stalled_reads_yield_memory_and_resume_without_data_loss() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(3 * CHUNK + 5);
     harness.put("key", &body).await.unwrap();
@@ -194,14 +201,14 @@ async fn reads_whose_clients_take_nothing_give_way_and_lose_nothing() {
     for at in 0..600 {
         let object = harness.store.open(&harness.bucket, harness.name("key"), range);
         let mut stream = object.await.unwrap().found().unwrap().read(0, u64::MAX);
-        // The connection keeps what its client does not take.
+        // Keep the first bytes, as a connection does when its client stops reading.
         match stream.next().await {
             Ok(first) => stalled.push((stream, first.unwrap())),
             Err(error) => panic!("read {at}: {error}"),
         }
     }
     assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
-    // Clients that were only slow read on, while the others still hold what they were handed.
+    // Clients that were only slow resume, while the others still hold their first bytes.
     for at in [599, 400, 250, 0] {
         let (mut stream, first) = stalled.swap_remove(at);
         let mut whole = first.to_vec();

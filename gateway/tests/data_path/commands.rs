@@ -1,7 +1,8 @@
-//! What is the metadata service's to decide: outcomes that are not known, sessions, settings, uploads in parts, leases.
+//! Tests of the commands that the metadata service decides: unknown outcomes, sessions, settings, multipart
+//! uploads and leases.
 
 use super::CHUNK;
-use crate::support::harness::{Harness, ROOT, Setup, TestUpload, failed, parts, unannounced};
+use crate::support::harness::{Harness, ROOT, Setup, TestUpload, into_error, parts, unknown_length_request};
 use crate::support::metad::{MetadFaults, classes};
 use std::time::Duration;
 use ullage_gateway::data::settings::bucket_ref;
@@ -17,7 +18,7 @@ use ullage_model::namespace::rows::{BucketAccess, Metadata, UserPolicy};
 use ullage_model::rejection::Rejection;
 
 #[tokio::test(start_paused = true)]
-async fn unknown_outcomes_are_asked_for_and_never_decided_twice() {
+async fn unknown_outcomes_are_queried_and_commands_never_apply_twice() {
     let harness = Harness::new(Setup::default()).await;
     let faults = MetadFaults {
         lost_before: 20,
@@ -33,7 +34,7 @@ async fn unknown_outcomes_are_asked_for_and_never_decided_twice() {
     for round in 0..40 {
         let key = format!("key-{round}");
         let body = harness.body(if round % 4 == 0 { CHUNK + 1 } else { 100 });
-        // A client never gets a failed precondition for its own win.
+        // A client must never get a precondition failure that was caused by its own successful write.
         harness
             .put_as(&key, &body, "STANDARD", absent.clone())
             .await
@@ -43,19 +44,19 @@ async fn unknown_outcomes_are_asked_for_and_never_decided_twice() {
         assert_eq!(again.unwrap_err(), Error::Rejected(Rejection::PreconditionFailed));
     }
     harness.metad.set_faults(MetadFaults::default());
-    harness.settle().await;
+    harness.wait_until_consistent().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_session_is_replaced_and_its_writes_fail_as_not_done() {
+async fn lost_session_is_replaced_and_its_writes_fail_without_effect() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(3 * CHUNK);
     harness.put("before", &body).await.unwrap();
-    let mut reading = harness.reading("before").await;
+    let mut reading = harness.open_stream("before").await;
     let first = reading.next().await.unwrap().unwrap();
     let mut slow = harness.upload("slow", &body, Conditions::default());
     slow.pause = Duration::from_millis(300);
-    let request = unannounced();
+    let request = unknown_length_request();
     let end = async {
         tokio::time::sleep(Duration::from_secs(1)).await;
         let sessions = harness.metad.read(|rows| query::sessions(rows).unwrap());
@@ -67,7 +68,7 @@ async fn a_lost_session_is_replaced_and_its_writes_fail_as_not_done() {
         }
     };
     let (stored, ()) = tokio::join!(harness.store.put(&request, &mut slow), end);
-    assert_eq!(failed(stored.unwrap_err()), Error::SessionLost);
+    assert_eq!(into_error(stored.unwrap_err()), Error::SessionLost);
     tokio::time::sleep(Duration::from_secs(15)).await;
     harness.put("after", &body).await.unwrap();
     assert_eq!(harness.get("slow").await.unwrap(), None);
@@ -75,20 +76,20 @@ async fn a_lost_session_is_replaced_and_its_writes_fail_as_not_done() {
     while let Some(bytes) = reading.next().await.unwrap() {
         whole.extend_from_slice(&bytes);
     }
-    assert_eq!(whole, body, "a read goes on under the next session");
-    harness.settle().await;
+    assert_eq!(whole, body, "the read should continue under the new session");
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 2 * 3 * 2);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_metadata_service_that_is_slow_is_no_full_store() {
+async fn slow_metadata_service_is_not_reported_as_out_of_space() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(CHUNK + 1);
     harness.metad.set_faults(MetadFaults {
         slow: 2 * SPACE_WAIT_TIMEOUT,
         ..MetadFaults::default()
     });
-    // Clients ask again after this one, and not after a full store.
+    // Clients retry after `Unavailable`, but not after an out-of-space error.
     match harness.put("key", &body).await {
         Err(Error::Unavailable(reason)) => assert!(reason.contains("came in time"), "{reason}"),
         other => panic!("{other:?}"),
@@ -99,7 +100,7 @@ async fn a_metadata_service_that_is_slow_is_no_full_store() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_waits_for_a_stalled_allocation_even_if_its_response_is_lost() {
+async fn write_waits_for_stalled_allocation_even_if_its_response_is_lost() {
     let stall = Duration::from_secs(15);
     for lost_after in [0, 100] {
         let harness = Harness::new(Setup::default()).await;
@@ -120,17 +121,17 @@ async fn a_write_waits_for_a_stalled_allocation_even_if_its_response_is_lost() {
         };
         let (stored, ()) = tokio::join!(harness.put("key", &body), recover);
         stored.unwrap();
-        harness.settle().await;
+        harness.wait_until_consistent().await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn settings_that_change_under_an_upload_are_decided_under_again() {
+async fn upload_is_reevaluated_when_settings_change_during_it() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(CHUNK / 2);
     let mut upload: TestUpload = harness.upload("key", &body, Conditions::default());
     upload.pause = Duration::from_millis(500);
-    let request = unannounced();
+    let request = unknown_length_request();
     let change = async {
         tokio::time::sleep(Duration::from_millis(700)).await;
         let mut class = classes()[0].clone();
@@ -139,24 +140,27 @@ async fn settings_that_change_under_an_upload_are_decided_under_again() {
     };
     let (stored, ()) = tokio::join!(harness.store.put(&request, &mut upload), change);
     stored.unwrap();
-    assert_eq!(upload.asked, 1, "the caller was asked again");
+    assert_eq!(
+        upload.stale_retries, 1,
+        "the caller should be called back once for the stale settings"
+    );
     assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bucket_made_again_elsewhere_is_not_answered_from_the_cache() {
+async fn bucket_recreated_on_another_gateway_is_not_served_from_cache() {
     let harness = Harness::new(Setup::default()).await;
     let other = Store::start(parts(&harness.metad, &harness.agents, &Setup::default()))
         .await
         .unwrap();
     let bucket = other.settings_cache().bucket("bucket").await.unwrap();
     other.delete_bucket(ROOT, &bucket).await.unwrap();
-    let gone = Error::Rejected(Rejection::NoSuchBucket);
-    assert_eq!(harness.get("key").await.unwrap_err(), gone);
+    let no_such_bucket = Error::Rejected(Rejection::NoSuchBucket);
+    assert_eq!(harness.get("key").await.unwrap_err(), no_such_bucket);
     assert_eq!(
         other.settings_cache().bucket("bucket").await.unwrap_err(),
-        gone,
-        "absence is not cached"
+        no_such_bucket,
+        "a missing bucket should not be cached"
     );
     other
         .create_bucket(ROOT, "bucket", "us-east-1", BucketAccess::default())
@@ -174,7 +178,7 @@ async fn a_bucket_made_again_elsewhere_is_not_answered_from_the_cache() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn users_are_known_by_their_access_keys_with_their_secrets() {
+async fn looks_up_user_and_secret_by_access_key() {
     let harness = Harness::new(Setup::default()).await;
     harness
         .store
@@ -184,12 +188,12 @@ async fn users_are_known_by_their_access_keys_with_their_secrets() {
     let user = harness.store.user("AKIA1").await.unwrap();
     assert_eq!((user.secret.as_str(), user.row.name.as_str()), ("secret", "ann"));
     harness.store.delete_access_key("AKIA1").await.unwrap();
-    let gone = harness.store.user("AKIA1").await.unwrap_err();
-    assert_eq!(gone, Error::Rejected(Rejection::NoSuchAccessKey));
+    let error = harness.store.user("AKIA1").await.unwrap_err();
+    assert_eq!(error, Error::Rejected(Rejection::NoSuchAccessKey));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_multipart_upload_becomes_one_object_and_a_repeated_complete_answers_the_same() {
+async fn multipart_upload_becomes_one_object_and_complete_is_idempotent() {
     let harness = Harness::new(Setup::default()).await;
     let bucket = bucket_ref(&harness.bucket);
     let new = NewUpload {
@@ -240,7 +244,7 @@ async fn a_multipart_upload_becomes_one_object_and_a_repeated_complete_answers_t
         .store
         .complete_upload(&request, combine)
         .await
-        .map_err(failed)
+        .map_err(into_error)
         .unwrap();
     assert_eq!(completed.etag, Etag::Multipart([9; 16], 4));
     assert_eq!(harness.get("key").await.unwrap().unwrap(), whole);
@@ -257,7 +261,7 @@ async fn a_multipart_upload_becomes_one_object_and_a_repeated_complete_answers_t
         .store
         .complete_upload(&request, combine)
         .await
-        .map_err(failed)
+        .map_err(into_error)
         .unwrap();
     assert_eq!(again, completed);
     let aborted = harness
@@ -266,11 +270,11 @@ async fn a_multipart_upload_becomes_one_object_and_a_repeated_complete_answers_t
         .await
         .unwrap_err();
     assert_eq!(aborted, Error::Rejected(Rejection::NoSuchUpload));
-    harness.settle().await;
+    harness.wait_until_consistent().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn leases_are_rotated_or_renewed_before_their_end_and_returned_when_idle() {
+async fn leases_are_rotated_or_renewed_before_expiry_and_returned_when_idle() {
     for seed in [1, 2] {
         let harness = Harness::new(Setup {
             seed,
@@ -289,11 +293,12 @@ async fn leases_are_rotated_or_renewed_before_their_end_and_returned_when_idle()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_class_that_was_made_a_moment_ago_is_known_at_once() {
+async fn newly_created_class_is_usable_immediately() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(2 * CHUNK);
     for number in 0..3 {
-        // The gateway has heard of all classes a moment ago, each time of all but this one.
+        // The gateway has just refreshed its list of classes, so in each round only this class is missing
+        // from it.
         let mut class = classes()[0].clone();
         class.name = format!("CLASS-{number}");
         harness.metad.apply(&Command::SetClass((&class).into())).await;

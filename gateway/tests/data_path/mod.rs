@@ -1,9 +1,10 @@
-//! The gateway's data path, with vendors that fail in every way a vendor can. Time is paused: waits cost nothing.
+//! Tests of the gateway's data path, with every kind of vendor failure injected. Tokio's clock is paused, so
+//! waits take no real time.
 
 mod chains;
 mod clients;
 mod commands;
-mod lines;
+mod network_links;
 mod outcomes;
 mod slow_reads;
 mod slow_writes;
@@ -20,7 +21,7 @@ use ullage_model::rejection::Rejection;
 const CHUNK: u64 = 32 * FRAME_BYTES;
 
 #[tokio::test(start_paused = true)]
-async fn bodies_of_every_size_come_back_whole_and_in_ranges() {
+async fn bodies_of_all_sizes_round_trip_in_full_and_by_range() {
     let harness = Harness::new(Setup::default()).await;
     let slices = CHUNKS_PER_SLICE as u64 * CHUNK + 5;
     for bytes in [
@@ -57,12 +58,12 @@ async fn bodies_of_every_size_come_back_whole_and_in_ranges() {
     assert_eq!(harness.get("no such key").await.unwrap(), None);
     assert!(harness.delete("key").await.unwrap());
     assert_eq!(harness.get("key").await.unwrap(), None);
-    harness.settle().await;
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 0);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wrong_kek_is_told_at_the_start() {
+async fn startup_fails_with_wrong_kek() {
     let harness = Harness::new(Setup::default()).await;
     let mut other = parts(&harness.metad, &harness.agents, &Setup::default());
     other.kek = Kek::new(&[8; 32]);
@@ -75,9 +76,10 @@ async fn a_wrong_kek_is_told_at_the_start() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_short_object_is_one_request_and_a_long_one_begins_with_few_bytes() {
+async fn short_object_takes_one_request_and_long_object_starts_with_short_segment() {
     let (short, long) = ullage_gateway::limits::SEGMENT_BYTES;
-    // With two vendors, the first read measures a link to every later object. Unmeasured links get short segments.
+    // With two vendors, the first read measures a link that can serve every later object. Unmeasured links
+    // get short segments.
     let harness = Harness::new(Setup {
         vendors: 2,
         ..Setup::default()
@@ -94,7 +96,7 @@ async fn a_short_object_is_one_request_and_a_long_one_begins_with_few_bytes() {
         let before = harness.agents.reads();
         assert_eq!(harness.get("key").await.unwrap().unwrap(), body);
         assert_eq!(harness.agents.reads() - before, requests, "{bytes} bytes");
-        let came = harness.reading("key").await.next().await.unwrap().unwrap();
-        assert_eq!(came.len() as u64, first, "{bytes} bytes");
+        let first_bytes = harness.open_stream("key").await.next().await.unwrap().unwrap();
+        assert_eq!(first_bytes.len() as u64, first, "{bytes} bytes");
     }
 }

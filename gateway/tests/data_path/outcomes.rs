@@ -1,7 +1,8 @@
-//! Commands whose answers are lost, sessions that end without a word: what clients are told is true.
+//! Tests that clients get correct results when responses to commands are lost and when sessions end without
+//! notice.
 
 use super::CHUNK;
-use crate::support::harness::{Harness, Setup, unannounced};
+use crate::support::harness::{Harness, Setup, unknown_length_request};
 use crate::support::metad::{Loss, MetadFaults};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,12 +26,13 @@ fn faults(finalizes: &[Loss], unresolved: u64) -> MetadFaults {
     }
 }
 
-/// A PUT of an object that must not exist, under these losses: whether it is told to be there, and whether it is.
-async fn check(
+/// Sends a create-only PUT while `losses` are injected. Checks the result with `is_expected_result`, and that
+/// the object exists if and only if `should_exist` is set.
+async fn check_put(
     losses: &[Loss],
     unresolved: u64,
-    told: impl FnOnce(&Result<(), Error>) -> bool,
-    is_there: bool,
+    is_expected_result: impl FnOnce(&Result<(), Error>) -> bool,
+    should_exist: bool,
 ) {
     for bytes in [100, CHUNK + 1] {
         let harness = Harness::new(Setup::default()).await;
@@ -43,28 +45,28 @@ async fn check(
         harness.metad.set_faults(MetadFaults::default());
         assert_eq!(
             harness.get("key").await.unwrap().is_some(),
-            is_there,
+            should_exist,
             "{losses:?}: {put:?}"
         );
         if bytes > CHUNK {
-            assert!(told(&put), "{losses:?}: {put:?}");
-            harness.settle().await;
+            assert!(is_expected_result(&put), "{losses:?}: {put:?}");
+            harness.wait_until_consistent().await;
             return;
         }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_outcome_that_was_applied_is_a_success() {
-    check(&[Loss::After], 0, Result::is_ok, true).await;
-    // However long an election takes, within the request's patience.
-    check(&[Loss::After], 80, Result::is_ok, true).await;
+async fn applied_command_with_unknown_outcome_succeeds() {
+    check_put(&[Loss::After], 0, Result::is_ok, true).await;
+    // It also succeeds after a long election, provided that the request has not timed out.
+    check_put(&[Loss::After], 80, Result::is_ok, true).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unknown_outcome_that_was_not_applied_is_tried_again_under_a_new_sequence() {
-    check(&[Loss::Before], 0, Result::is_ok, true).await;
-    check(
+async fn unapplied_command_with_unknown_outcome_is_retried_with_new_sequence() {
+    check_put(&[Loss::Before], 0, Result::is_ok, true).await;
+    check_put(
         &[Loss::Before, Loss::Before, Loss::After],
         50,
         Result::is_ok,
@@ -74,30 +76,30 @@ async fn an_unknown_outcome_that_was_not_applied_is_tried_again_under_a_new_sequ
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outcome_is_told_after_its_session_has_ended_and_what_was_not_done_is_not_stored() {
-    check(&[Loss::AfterAndEnded], 0, Result::is_ok, true).await;
+async fn outcome_is_reported_after_session_ends_and_unapplied_write_is_not_stored() {
+    check_put(&[Loss::AfterAndEnded], 0, Result::is_ok, true).await;
     let lost = |put: &Result<(), Error>| *put == Err(Error::SessionLost);
-    check(&[Loss::BeforeAndEnded], 0, lost, false).await;
+    check_put(&[Loss::BeforeAndEnded], 0, lost, false).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outcome_that_cannot_be_learned_is_unknown_and_never_a_failed_precondition() {
+async fn unresolvable_outcome_is_reported_as_unknown_not_as_failed_precondition() {
     let began = Instant::now();
     let unknown = |put: &Result<(), Error>| matches!(put, Err(Error::OutcomeUnknown(_)));
-    check(&[Loss::After], 100, unknown, true).await;
+    check_put(&[Loss::After], 100, unknown, true).await;
     assert!(began.elapsed() < 4 * RESOLVE_TIMEOUT, "{:?}", began.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_gateway_that_was_cut_off_past_its_sessions_end_stores_nothing_then_and_everything_afterwards() {
+async fn partition_beyond_session_expiry_fails_pending_write_but_not_later_ones() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(6 * CHUNK);
     harness.put("before", &body).await.unwrap();
-    let mut reading = harness.reading("before").await;
+    let mut reading = harness.open_stream("before").await;
     let mut read = reading.next().await.unwrap().unwrap().to_vec();
     let mut slow = harness.upload("slow", &body, absent());
     slow.pause = Duration::from_secs(3);
-    let request = unannounced();
+    let request = unknown_length_request();
     let outage = async {
         tokio::time::sleep(Duration::from_secs(2)).await;
         harness.metad.set_faults(MetadFaults {
@@ -106,27 +108,33 @@ async fn a_gateway_that_was_cut_off_past_its_sessions_end_stores_nothing_then_an
         });
         tokio::time::sleep(Duration::from_secs(45)).await;
         harness.metad.set_faults(MetadFaults::default());
-        // The first request already finds out, and is stored under another session.
+        // The very first request detects that the session has ended, and is stored under a new session.
         harness
             .put_as("after", &body, "STANDARD", absent())
             .await
             .unwrap();
     };
     let (stored, ()) = tokio::join!(harness.store.put(&request, &mut slow), outage);
-    assert!(stored.is_err(), "its session ended in the middle");
+    assert!(
+        stored.is_err(),
+        "the upload should fail because its session ended"
+    );
     assert_eq!(harness.get("slow").await.unwrap(), None);
     while let Some(bytes) = reading.next().await.unwrap() {
         read.extend_from_slice(&bytes);
     }
-    assert!(read == body, "the read was located again");
+    assert!(
+        read == body,
+        "the read should locate its chunks again and complete"
+    );
     let again = harness.put_as("after", &body, "STANDARD", absent()).await;
     assert_eq!(again.unwrap_err(), Error::Rejected(Rejection::PreconditionFailed));
-    harness.settle().await;
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 2 * 2 * 6);
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_do_not_queue_up_behind_a_metadata_service_that_is_away() {
+async fn requests_do_not_queue_behind_unavailable_metadata_service() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(10);
     harness.metad.set_faults(MetadFaults {
@@ -134,7 +142,7 @@ async fn requests_do_not_queue_up_behind_a_metadata_service_that_is_away() {
         slow: Duration::from_secs(6),
         ..MetadFaults::default()
     });
-    // So long that the session may have ended.
+    // Wait long enough that the session may have expired.
     tokio::time::sleep(Duration::from_secs(45)).await;
     let began = tokio::time::Instant::now();
     let puts = (0..50).map(|_| harness.put("key", &body));
@@ -148,7 +156,7 @@ async fn requests_do_not_queue_up_behind_a_metadata_service_that_is_away() {
     let took = began.elapsed();
     assert!(
         took < Duration::from_secs(30),
-        "{took:?} for requests that nobody answers"
+        "requests took {took:?} to fail while the metadata service was unavailable"
     );
     harness.metad.set_faults(MetadFaults::default());
     harness.put("key", &body).await.unwrap();

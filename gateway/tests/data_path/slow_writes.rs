@@ -1,6 +1,7 @@
-//! Writes to vendors on slow lines: progress instead of deadlines, the choice of chains, and the grace period.
+//! Tests of writes to vendors on slow links: timeouts that depend on progress rather than deadlines, the
+//! choice of chains, and the grace period.
 
-use super::lines::{Line, Lines, Progress};
+use super::network_links::{NetworkLink, Progress, SimulatedLinks};
 use crate::support::harness::{Harness, Setup, parts};
 use crate::support::metad::{MetadFaults, classes, copies_in_fat};
 use std::sync::Arc;
@@ -21,23 +22,24 @@ use ullage_model::units::stored_bytes;
 const MIB: u64 = 1 << 20;
 const CHUNK: u64 = 4 * MIB;
 const CLASS: &str = "WIDE";
-const HOME: Line = Line::mbit(50, 5, 150);
-const SLOW: Line = Line::mbit(2, 1, 300);
+const RESIDENTIAL: NetworkLink = NetworkLink::mbit(50, 5, 150);
+const SLOW: NetworkLink = NetworkLink::mbit(2, 1, 300);
 const THIRD: VendorId = VendorId(3);
 
-/// A gateway with one vendor on each of `lines`, and a class of `copies` whose write quorum is `least`.
-async fn start(lines: &[Line], copies: u32, least: u32) -> Harness {
-    start_with(lines, (copies, least), Setup::default(), async |_| {}).await
+/// Starts a gateway with one vendor on each of `links`, and a class with the given `copies` and
+/// `write_quorum`.
+async fn start(links: &[NetworkLink], copies: u32, write_quorum: u32) -> Harness {
+    start_with(links, (copies, write_quorum), Setup::default(), async |_| {}).await
 }
 
 async fn start_with(
-    lines: &[Line],
-    (copies, least): (u32, u32),
+    links: &[NetworkLink],
+    (copies, write_quorum): (u32, u32),
     setup: Setup,
     prepare: impl AsyncFnOnce(&Harness),
 ) -> Harness {
     let setup = Setup {
-        vendors: lines.len(),
+        vendors: links.len(),
         ..setup
     };
     let mut harness = Harness::new(Setup { ..setup }).await;
@@ -45,7 +47,7 @@ async fn start_with(
     let class = ClassRow {
         name: CLASS.to_owned(),
         copies,
-        least,
+        least: write_quorum,
         zones: 0,
         chunk_bytes: CHUNK,
         ..classes().remove(0)
@@ -57,13 +59,13 @@ async fn start_with(
     prepare(&harness).await;
     let mut parts = parts(&harness.metad, &harness.agents, &setup);
     "gateway with lines".clone_into(&mut parts.name);
-    parts.agents = Arc::new(Lines::new(&harness, lines));
+    parts.agents = Arc::new(SimulatedLinks::new(&harness, links));
     harness.metrics = parts.metrics.clone();
     harness.store = Store::start(parts).await.unwrap();
     harness
 }
 
-/// Stores `bytes` from each of `clients` at once, and returns how long that took.
+/// Stores `bytes` from each of `clients` clients concurrently, and returns how long that took.
 async fn put(harness: &Harness, prefix: &str, clients: u64, bytes: u64) -> Duration {
     let (body, began) = (&harness.body(bytes), Instant::now());
     let put = |client| async move {
@@ -84,13 +86,13 @@ fn copies_at(harness: &Harness, vendor: VendorId) -> usize {
     copies_in_fat(&harness.metad, &[vendor])[&vendor].len()
 }
 
-fn assert_nobody_is_blamed(harness: &Harness) {
+fn assert_no_vendor_is_penalized(harness: &Harness) {
     for path in harness.store.paths() {
         assert!(path.failures < 1e-9 && !path.cooling_down, "{path:?}");
     }
 }
 
-/// The vendors that were asked to forward a chunk.
+/// Returns the vendors that had to forward a chunk.
 fn forwarders(harness: &Harness) -> Vec<VendorId> {
     let sent = harness.agents.sent().into_iter();
     sent.filter(|(_, _, rest)| !rest.is_empty())
@@ -98,64 +100,64 @@ fn forwarders(harness: &Harness) -> Vec<VendorId> {
         .collect()
 }
 
-async fn check_equal_lines(line: Line, copies: u32) {
-    let harness = start(&[line; 3], copies, 2).await;
+async fn check_equal_links(link: NetworkLink, copies: u32) {
+    let harness = start(&[link; 3], copies, 2).await;
     let took = put(&harness, "key", 4, 2 * CHUNK).await;
     let sent = 8 * u64::from(copies) * stored_bytes(CHUNK);
     assert_eq!(
         harness.metrics.uplink_bytes.get(),
         sent,
-        "{line:?}, {copies} copies"
+        "{link:?}, {copies} copies"
     );
     assert_eq!(
         harness.metrics.chunks_under_replicated.get(),
         0,
-        "{line:?}, {copies} copies"
+        "{link:?}, {copies} copies"
     );
     assert_eq!(forwarders(&harness), []);
-    assert_nobody_is_blamed(&harness);
-    // No line carries more than one copy of each of the eight chunks.
-    let busy = Duration::from_millis(8 * stored_bytes(CHUNK) * 1000 / line.to_vendor);
-    assert!(took < busy * 5 / 4 + Duration::from_secs(2), "{line:?}: {took:?}");
+    assert_no_vendor_is_penalized(&harness);
+    // No link carries more than one copy of each of the eight chunks.
+    let busy = Duration::from_millis(8 * stored_bytes(CHUNK) * 1000 / link.to_vendor);
+    assert!(took < busy * 5 / 4 + Duration::from_secs(2), "{link:?}: {took:?}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn every_copy_is_sent_once_and_directly_on_home_lines() {
-    for line in [HOME, Line::mbit(10, 1, 300), SLOW] {
-        check_equal_lines(line, 2).await;
-        check_equal_lines(line, 3).await;
+async fn every_copy_is_sent_once_and_directly_on_residential_links() {
+    for link in [RESIDENTIAL, NetworkLink::mbit(10, 1, 300), SLOW] {
+        check_equal_links(link, 2).await;
+        check_equal_links(link, 3).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn vendors_that_report_no_progress_work_on_slow_lines() {
-    for line in [HOME, SLOW] {
+async fn vendors_that_report_no_progress_work_on_slow_links() {
+    for link in [RESIDENTIAL, SLOW] {
         let progress = Progress::Never;
-        check_equal_lines(Line { progress, ..line }, 3).await;
+        check_equal_links(NetworkLink { progress, ..link }, 3).await;
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_outlasts_its_leases_and_grants_and_the_clients_minimum_rate() {
-    // 256 kbit/s: each chunk takes over two minutes, and the body waits for the ones before it.
-    let line = Line {
+async fn slow_write_outlasts_leases_access_tokens_and_minimum_client_rate() {
+    // At 256 kbit/s, each chunk takes over two minutes, and reading the body waits for the earlier chunks.
+    let link = NetworkLink {
         to_vendor: 32_000,
         from_vendor: 32_000,
         ..SLOW
     };
-    let harness = start(&[line; 2], 2, 2).await;
+    let harness = start(&[link; 2], 2, 2).await;
     let took = put(&harness, "key", 1, 6 * CHUNK).await;
     assert!(took > Duration::from_secs(700), "{took:?}");
     assert_eq!(harness.metrics.uplink_bytes.get(), 12 * stored_bytes(CHUNK));
-    assert_nobody_is_blamed(&harness);
-    harness.settle().await;
+    assert_no_vendor_is_penalized(&harness);
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 12);
 }
 
 #[tokio::test(start_paused = true)]
-async fn chunks_keep_flowing_during_a_slow_commit() {
-    let line = Line::mbit(8, 8, 150);
-    let harness = start(&[line; 2], 2, 2).await;
+async fn chunks_keep_flowing_during_slow_commit() {
+    let link = NetworkLink::mbit(8, 8, 150);
+    let harness = start(&[link; 2], 2, 2).await;
     put(&harness, "first", 1, MIB).await;
     let slow = Duration::from_secs(10);
     harness.metad.set_faults(MetadFaults {
@@ -163,10 +165,10 @@ async fn chunks_keep_flowing_during_a_slow_commit() {
         ..MetadFaults::default()
     });
     let took = put(&harness, "key", 1, 10 * CHUNK).await;
-    // Only the final commit adds to the time on the line.
-    let busy = Duration::from_millis(10 * stored_bytes(CHUNK) * 1000 / line.to_vendor);
+    // Only the final commit adds to the transfer time.
+    let busy = Duration::from_millis(10 * stored_bytes(CHUNK) * 1000 / link.to_vendor);
     assert!(took < busy + slow + Duration::from_secs(4), "{took:?}");
-    assert_nobody_is_blamed(&harness);
+    assert_no_vendor_is_penalized(&harness);
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,7 +179,7 @@ async fn slow_uploads_leave_memory_for_new_ones() {
     };
     let harness = start_with(&[SLOW; 2], (2, 2), setup, async |_| {}).await;
     let later = async {
-        // The first eight chunks took their memory before any was queued. Each takes 17 s.
+        // The first eight chunks allocated their memory before any chunk was queued. Each takes 17 s.
         sleep(Duration::from_secs(145)).await;
         put(&harness, "later", 3, CHUNK).await
     };
@@ -185,42 +187,48 @@ async fn slow_uploads_leave_memory_for_new_ones() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_completes_without_its_slow_copy_and_blames_nobody() {
-    let harness = start(&[Line::LOCAL, Line::LOCAL, SLOW], 3, 2).await;
+async fn write_completes_without_slow_copy_and_penalizes_no_vendor() {
+    let harness = start(&[NetworkLink::LOCAL, NetworkLink::LOCAL, SLOW], 3, 2).await;
     let took = put(&harness, "key", 1, 8 * CHUNK).await;
     assert!(took < 3 * QUORUM_GRACE_MIN, "{took:?}");
     assert_eq!(harness.metrics.chunks_under_replicated.get(), 8);
     assert_eq!(harness.metrics.copies_abandoned.get(), 8);
     assert_eq!(copies_at(&harness, THIRD), 0);
-    assert_nobody_is_blamed(&harness);
+    assert_no_vendor_is_penalized(&harness);
     assert!(harness.get("key-0").await.unwrap().is_some());
 
-    // A copy that fits into the grace period still arrives.
+    // A copy that completes within the grace period is still stored.
     put(&harness, "small", 1, 200_000).await;
     assert_eq!(copies_at(&harness, THIRD), 1);
-    harness.settle().await;
+    harness.wait_until_consistent().await;
     assert_eq!(harness.copies_stored(), 8 * 2 + 3);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_write_waits_for_a_slow_copy_that_its_quorum_needs() {
-    let harness = start(&[Line::LOCAL, Line::LOCAL, SLOW], 3, 3).await;
+async fn write_waits_for_slow_copy_needed_for_quorum() {
+    let harness = start(&[NetworkLink::LOCAL, NetworkLink::LOCAL, SLOW], 3, 3).await;
     put(&harness, "key", 1, 2 * CHUNK).await;
     assert_eq!(copies_at(&harness, THIRD), 2);
-    assert_nobody_is_blamed(&harness);
+    assert_no_vendor_is_penalized(&harness);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_copy_at_a_vendor_on_probation_is_no_quorum_by_itself() {
+async fn copy_on_probation_vendor_alone_does_not_satisfy_quorum() {
     let on_probation = async |harness: &Harness| put_on_probation(harness, VendorId(1)).await;
-    let harness = start_with(&[Line::LOCAL, SLOW], (2, 1), Setup::default(), on_probation).await;
+    let harness = start_with(
+        &[NetworkLink::LOCAL, SLOW],
+        (2, 1),
+        Setup::default(),
+        on_probation,
+    )
+    .await;
     put(&harness, "key", 1, CHUNK).await;
     assert_eq!(copies_at(&harness, VendorId(2)), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slower_vendor_receives_less_data_but_some() {
-    let harness = start(&[HOME, HOME, Line::mbit(20, 2, 150)], 2, 2).await;
+async fn slower_vendor_receives_less_data_but_still_some() {
+    let harness = start(&[RESIDENTIAL, RESIDENTIAL, NetworkLink::mbit(20, 2, 150)], 2, 2).await;
     for round in 0..15 {
         put(&harness, &format!("key-{round}"), 4, MIB).await;
     }
@@ -232,28 +240,43 @@ async fn a_slower_vendor_receives_less_data_but_some() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frozen_vendor_on_a_fast_network_costs_five_seconds() {
-    let harness = start(&[Line::LOCAL; 3], 3, 2).await;
+async fn frozen_vendor_delays_write_by_five_seconds_on_fast_network() {
+    let harness = start(&[NetworkLink::LOCAL; 3], 3, 2).await;
     for round in 0..20 {
         put(&harness, &format!("warm-{round}"), 1, 10_000 + round % 2 * MIB).await;
     }
     harness.agents.set_stopped(THIRD, true);
     let took = put(&harness, "key", 4, 3 * CHUNK).await;
     assert!(took < Duration::from_millis(5100), "{took:?}");
-    assert!(harness.store.paths()[2].cooling_down, "later writes avoid it");
+    assert!(
+        harness.store.paths()[2].cooling_down,
+        "later writes should avoid the frozen vendor"
+    );
 }
 
 #[tokio::test(start_paused = true)]
-async fn invented_progress_does_not_hold_a_write() {
+async fn fabricated_progress_does_not_keep_write_alive() {
     for per_second in [1, 1000, u64::MAX >> 20] {
-        let progress = Progress::Invented(per_second);
-        let harness = start(&[HOME, HOME, Line { progress, ..HOME }], 3, 3).await;
+        let progress = Progress::Fabricated(per_second);
+        let harness = start(
+            &[
+                RESIDENTIAL,
+                RESIDENTIAL,
+                NetworkLink {
+                    progress,
+                    ..RESIDENTIAL
+                },
+            ],
+            3,
+            3,
+        )
+        .await;
         let began = Instant::now();
         let stored = harness
             .put_as("key", &harness.body(MIB), CLASS, Conditions::default())
             .await;
         assert!(stored.is_err());
-        // Three attempts, each ended by the silence limit.
+        // There are three attempts, and each ends with the inactivity timeout.
         assert!(
             began.elapsed() < Duration::from_secs(60),
             "{per_second}: {:?}",
@@ -263,11 +286,11 @@ async fn invented_progress_does_not_hold_a_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn near_vendors_with_slow_uplinks_leave_chains_after_the_first_chunk() {
-    let harness = start(&[Line::mbit(100, 2, 3); 2], 2, 2).await;
+async fn nearby_vendors_with_slow_uplinks_stop_forwarding_after_first_chunk() {
+    let harness = start(&[NetworkLink::mbit(100, 2, 3); 2], 2, 2).await;
     put(&harness, "first", 1, CHUNK).await;
     assert_eq!(forwarders(&harness).len(), 1);
-    assert_nobody_is_blamed(&harness);
+    assert_no_vendor_is_penalized(&harness);
     let took = put(&harness, "second", 1, 2 * CHUNK).await;
     assert_eq!(forwarders(&harness).len(), 1);
     assert!(took < Duration::from_secs(2), "{took:?}");
@@ -288,26 +311,26 @@ async fn vendors_with_limits_or_on_probation_do_not_forward() {
             None => put_on_probation(harness, THIRD).await,
             Some(limits) => {
                 harness.agents.set_traffic(THIRD, limits);
-                // The next heartbeat reports them.
+                // The next heartbeat reports the limits.
                 sleep(Duration::from_secs(2)).await;
             }
         };
-        let harness = start_with(&[Line::LOCAL; 3], (3, 3), Setup::default(), restrict).await;
+        let harness = start_with(&[NetworkLink::LOCAL; 3], (3, 3), Setup::default(), restrict).await;
         put(&harness, "key", 12, MIB).await;
         assert!(!forwarders(&harness).contains(&THIRD));
         assert_eq!(
             harness.metrics.uplink_bytes.get(),
             12 * stored_bytes(MIB),
-            "it is the last hop"
+            "the restricted vendor should be the last hop"
         );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_outbound_only_vendor_is_in_no_chain() {
+async fn outbound_only_vendor_is_never_part_of_chain() {
     let outbound_only =
         async |harness: &Harness| harness.metad.set_address(THIRD, OUTBOUND_ONLY_ADDRESS).await;
-    let harness = start_with(&[Line::LOCAL; 3], (3, 3), Setup::default(), outbound_only).await;
+    let harness = start_with(&[NetworkLink::LOCAL; 3], (3, 3), Setup::default(), outbound_only).await;
     put(&harness, "key", 6, MIB).await;
     for (vendor, _, rest) in harness.agents.sent() {
         assert!(!rest.contains(&THIRD) && (vendor != THIRD || rest.is_empty()));

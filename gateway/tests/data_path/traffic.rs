@@ -1,4 +1,4 @@
-//! Random traffic under faults, against a map.
+//! Runs random traffic with injected faults, and compares the results with a reference map.
 
 use super::CHUNK;
 use crate::support::agents::WRITE_FAULTS;
@@ -10,7 +10,8 @@ use ullage_gateway::error::Error;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::ListRequest;
 
-/// Random puts, overwrites, deletes, ranges, listings under faults against a map.
+/// Runs random puts, overwrites, deletes, range reads and listings, and checks each result against the
+/// reference map.
 async fn random_traffic(seed: u64) {
     let harness = Harness::new(Setup {
         seed,
@@ -91,13 +92,13 @@ async fn random_traffic(seed: u64) {
             "seed {seed}: {key}"
         );
     }
-    harness.settle().await;
+    harness.wait_until_consistent().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn random_traffic_under_faults_is_what_a_map_would_answer() {
+async fn random_traffic_with_faults_matches_reference_map() {
     let seeds = match std::env::var("ULLAGE_TEST_SEED") {
-        Ok(seed) => vec![seed.parse().expect("a seed is a number")],
+        Ok(seed) => vec![seed.parse().expect("ULLAGE_TEST_SEED must be a number")],
         Err(_) => (1..=12).collect(),
     };
     for seed in seeds {

@@ -1,4 +1,5 @@
-//! Vendors that fail, lie, fill up and go: requests are done all the same, or fail without harm.
+//! Tests with vendors that fail, return false receipts, fill up or disappear. Requests either succeed anyway
+//! or fail without side effects.
 
 use super::CHUNK;
 use crate::support::agents::{Agents, Fault, WRITE_FAULTS};
@@ -16,7 +17,7 @@ use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 
 #[tokio::test(start_paused = true)]
-async fn every_fault_of_a_vendor_is_worked_around_within_the_request() {
+async fn write_recovers_from_every_vendor_fault_within_same_request() {
     for fault in WRITE_FAULTS {
         let harness = Harness::new(Setup::default()).await;
         harness.agents.set_write_faults(30, &[fault]);
@@ -29,19 +30,19 @@ async fn every_fault_of_a_vendor_is_worked_around_within_the_request() {
             assert_eq!(harness.get("key").await.unwrap().unwrap(), body, "{fault:?}");
         }
         harness.agents.set_write_faults(0, &[]);
-        harness.settle().await;
+        harness.wait_until_consistent().await;
         assert_eq!(
             harness.copies_stored(),
             3 * 2,
-            "{fault:?}: what failed was cleaned up"
+            "{fault:?}: the failed copies should be cleaned up"
         );
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lying_vendor_loses_its_score() {
+async fn vendor_that_reports_wrong_digest_loses_score() {
     let harness = Harness::new(Setup::default()).await;
-    harness.agents.set_write_faults(100, &[Fault::LyingDigest]);
+    harness.agents.set_write_faults(100, &[Fault::WrongDigest]);
     assert!(matches!(
         harness.put("key", &harness.body(CHUNK)).await,
         Err(Error::NotStored(_))
@@ -57,7 +58,7 @@ async fn a_lying_vendor_loses_its_score() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_full_store_says_so_quickly_and_has_room_again_after_deletes() {
+async fn full_cluster_rejects_writes_quickly_and_accepts_them_after_deletes() {
     let harness = Harness::new(Setup {
         vendors: 2,
         capacity: 40 << 20,
@@ -71,10 +72,10 @@ async fn a_full_store_says_so_quickly_and_has_room_again_after_deletes() {
             Ok(_) => stored += 1,
             Err(error) => break error,
         }
-        assert!(stored < 40, "more was stored than there is room");
+        assert!(stored < 40, "stored more than the vendors' capacity");
     };
     assert!(matches!(error, Error::NoSpace(_)), "{error:?}");
-    assert!(stored >= 12, "only {stored} bodies of 2 MiB went into 40 MiB");
+    assert!(stored >= 12, "only {stored} bodies of 2 MiB fit into 40 MiB");
     let began = tokio::time::Instant::now();
     for _ in 0..20 {
         assert!(matches!(harness.put("more", &body).await, Err(Error::NoSpace(_))));
@@ -90,7 +91,7 @@ async fn a_full_store_says_so_quickly_and_has_room_again_after_deletes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn damaged_copies_are_passed_over_and_reported_and_no_wrong_byte_leaves() {
+async fn damaged_copies_are_skipped_and_reported_and_never_returned() {
     let harness = Harness::new(Setup {
         vendors: 2,
         ..Setup::default()
@@ -133,23 +134,27 @@ async fn damaged_copies_are_passed_over_and_reported_and_no_wrong_byte_leaves() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn vendors_that_registered_a_moment_ago_are_written_to_and_read_from_at_once() {
+async fn newly_registered_vendors_are_usable_immediately_for_writes_and_reads() {
     let setup = Setup::default();
     let agents = Agents::new(setup.vendors, setup.capacity, setup.seed);
     let metad = Metad::start_without_vendors(&agents, setup.seed, |_| {}).await;
-    let gateway = || Harness::over(Arc::clone(&agents), Arc::clone(&metad), Setup::default());
+    let gateway = || Harness::on_cluster(Arc::clone(&agents), Arc::clone(&metad), Setup::default());
     let (one, other) = (gateway().await, gateway().await);
-    let known = |gateway: &Harness| gateway.store.view().vendors.len();
+    let vendor_count = |gateway: &Harness| gateway.store.view().vendors.len();
     metad.register_vendors().await;
-    assert_eq!((known(&one), known(&other)), (0, 0), "none has been told of");
+    assert_eq!(
+        (vendor_count(&one), vendor_count(&other)),
+        (0, 0),
+        "neither gateway should know about the vendors yet"
+    );
     let body = one.body(3 * CHUNK);
     one.put("key", &body).await.unwrap();
-    assert_eq!(known(&one), setup.vendors);
+    assert_eq!(vendor_count(&one), setup.vendors);
     assert_eq!(other.get("key").await.unwrap().unwrap(), body);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_that_is_down_is_read_and_written_around() {
+async fn reads_and_writes_avoid_offline_vendor() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(5 * CHUNK);
     harness.put("key", &body).await.unwrap();
@@ -177,7 +182,7 @@ async fn slow_reads_are_hedged() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn inlining_over_its_budget_falls_back_to_vendors_in_the_same_request() {
+async fn write_falls_back_to_vendors_in_same_request_when_inline_budget_is_exceeded() {
     let harness = Harness::new(Setup {
         inline_budget: 10_000,
         ..Setup::default()
@@ -193,25 +198,27 @@ async fn inlining_over_its_budget_falls_back_to_vendors_in_the_same_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_that_is_removed_costs_one_try_at_most() {
+async fn revoked_vendor_fails_at_most_one_write() {
     let harness = Harness::new(Setup::default()).await;
     let body = harness.body(2 * CHUNK);
     harness.put("before", &body).await.unwrap();
-    // The gateway hears of vendors every few seconds only, and its leases have room there.
+    // The gateway refreshes its vendor list only every few seconds, and its leases still include space on
+    // this vendor.
     harness
         .metad
         .apply(&Command::RevokeVendor { vendor: VendorId(1) })
         .await;
-    let mut refused = Vec::new();
+    let mut rejected = Vec::new();
     for number in 0..10 {
         if let Err(error) = harness.put(&format!("after {number}"), &body).await {
-            refused.push(error);
+            rejected.push(error);
         }
     }
-    assert_eq!(refused.len(), 1, "{refused:?}");
+    assert_eq!(rejected.len(), 1, "{rejected:?}");
 }
 
-/// Eight vendors, of which `stale_after_choice` turn stale, each just after the leader has chosen it.
+/// Starts eight vendors, of which `stale_after_choice` become stale, each just after the leader has chosen
+/// it.
 async fn with_outdated_choices(stale_after_choice: u32) -> Harness {
     let harness = Harness::new(Setup {
         vendors: 8,
@@ -247,7 +254,7 @@ async fn reserve(harness: &Harness) -> Result<(), Error> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_write() {
+async fn write_succeeds_if_vendor_becomes_stale_just_after_being_chosen() {
     let harness = with_outdated_choices(OUTDATED_CHOICE_RETRIES).await;
     let body = harness.body(2 * CHUNK);
     harness.put("key", &body).await.unwrap();
@@ -256,14 +263,14 @@ async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_write() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_that_turns_stale_just_after_it_was_chosen_fails_no_reservation() {
+async fn reservation_succeeds_if_vendor_becomes_stale_just_after_being_chosen() {
     let harness = with_outdated_choices(OUTDATED_CHOICE_RETRIES).await;
     reserve(&harness).await.unwrap();
     assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES);
 }
 
 #[tokio::test(start_paused = true)]
-async fn room_is_not_asked_for_again_without_end() {
+async fn allocation_retries_are_limited() {
     let harness = with_outdated_choices(u32::MAX).await;
     let put = harness.put("key", &harness.body(CHUNK)).await;
     assert!(

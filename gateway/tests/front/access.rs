@@ -1,19 +1,24 @@
-//! Who may do what: operations by principals by resources, with what must come of each written down by hand.
+//! Authorization tests: a matrix of operations, principals and resources, with each expected result written
+//! by hand.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use serde_json::json;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
-/// A policy for one prefix: all of it, and listing it.
-pub(super) const TEAM: &str = r#"{"Version":"2012-10-17","Statement":[
+/// A user policy that allows all actions under one prefix, and listing that prefix.
+pub(super) const TEAM_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Action":"s3:*","Resource":"arn:aws:s3:::private/team/*"},
     {"Effect":"Allow","Action":"s3:ListBucket","Resource":"arn:aws:s3:::private",
      "Condition":{"StringLike":{"s3:prefix":"team/*"}}}]}"#;
 
-/// Everybody reads `public/`, and stores in `inbox/` with a list that gives the owner everything, in `listed/` with any
-/// list that is named; nobody but root reaches `secret/`; the user `none` lists `public/`.
-const RULED: &str = r#"{"Version":"2012-10-17","Statement":[
+/// A bucket policy with these effects:
+/// - Everyone can read `public/`.
+/// - Everyone can write to `inbox/` with the `bucket-owner-full-control` ACL, and to `listed/` with any
+///   canned ACL.
+/// - Only root can access `secret/`.
+/// - The user `none` can list `public/`.
+const BUCKET_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Sid":"read","Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::ruled/public/*"},
     {"Sid":"no","Effect":"Deny","Principal":"*","Action":"s3:*","Resource":"arn:aws:s3:::ruled/secret/*"},
     {"Sid":"inbox","Effect":"Allow","Principal":"*","Action":["s3:PutObject","s3:PutObjectAcl"],
@@ -24,31 +29,32 @@ const RULED: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Sid":"list","Effect":"Allow","Principal":{"AWS":"arn:aws:iam::123456789012:user/none"},
      "Action":"s3:ListBucket","Resource":"arn:aws:s3:::ruled","Condition":{"StringEquals":{"s3:prefix":"public/"}}}]}"#;
 
-/// A policy that concerns nothing that is there.
-pub(super) const HARMLESS: &str = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::private/never"}}"#;
+/// A policy that applies to no existing object.
+pub(super) const NO_OP_POLICY: &str = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::private/never"}}"#;
 
-/// Settings that keep out nobody.
-const BLOCK: &str = "<PublicAccessBlockConfiguration></PublicAccessBlockConfiguration>";
+/// A public access block that blocks nothing.
+const EMPTY_ACCESS_BLOCK: &str = "<PublicAccessBlockConfiguration></PublicAccessBlockConfiguration>";
 
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>k</Key><Value>v</Value></Tag></TagSet></Tagging>";
 const TAGS_MD5: (&str, &str) = ("content-md5", "EbdZDxVT2OADmYhaGBi6mA==");
 
-/// Who asks, in the order of the columns of [`MATRIX`].
+/// The callers, in the order of the columns of [`MATRIX`].
 const PRINCIPALS: [&str; 6] = ["root", "writer", "reader", "team", "none", "anonymous"];
 
-/// Headers of a request in a matrix.
+/// The headers of a request in a matrix.
 pub type Headers = &'static [(&'static str, &'static str)];
 
 const SIZE: Headers = &[("x-amz-object-attributes", "ObjectSize")];
 
 const ACL: Headers = &[("x-amz-acl", "bucket-owner-full-control")];
 
-/// Method, target (`{}` is the principal, `{upload}` an upload to `/private/team/parts`), headers, body; and per
-/// principal: `+` done, `-` AccessDenied, `0` not found, `4` InvalidRequest.
+/// Each row has the method, the target, the headers, the body and the expected results. In the target, `{}`
+/// is the principal and `{upload}` is an upload to `/private/team/parts`. There is one result per principal:
+/// `+` success, `-` AccessDenied, `0` not found, `4` InvalidRequest.
 const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     // A private bucket.
     ("HEAD", "/private", &[], "", "+++---"),
-    // A parameter that the operation ignores is none that a policy's condition sees.
+    // A parameter that the operation ignores is not visible to policy conditions.
     ("HEAD", "/private?prefix=team/", &[], "", "+++---"),
     ("GET", "/private/absent?prefix=team/", &[], "", "000---"),
     ("GET", "/private?location", &[], "", "+++---"),
@@ -62,12 +68,18 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/private?acl", &[], "", "+++---"),
     ("GET", "/private?ownershipControls", &[], "", "+++---"),
     ("GET", "/private?publicAccessBlock", &[], "", "000---"),
-    ("PUT", "/private?publicAccessBlock", &[], BLOCK, "++----"),
+    (
+        "PUT",
+        "/private?publicAccessBlock",
+        &[],
+        EMPTY_ACCESS_BLOCK,
+        "++----",
+    ),
     ("GET", "/private?publicAccessBlock", &[], "", "+++---"),
     ("DELETE", "/private?publicAccessBlock", &[], "", "++----"),
     ("GET", "/private?tagging", &[], "", "000---"),
     ("GET", "/private?cors", &[], "", "000---"),
-    ("PUT", "/private?policy", &[], HARMLESS, "++----"),
+    ("PUT", "/private?policy", &[], NO_OP_POLICY, "++----"),
     ("GET", "/private?policy", &[], "", "+++---"),
     ("DELETE", "/private?policy", &[], "", "++----"),
     ("PUT", "/private?acl", &[("x-amz-acl", "private")], "", "++----"),
@@ -77,7 +89,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("DELETE", "/private?ownershipControls", &[], "", "++----"),
     ("PUT", "/made-{}", &[], "", "++----"),
     ("DELETE", "/made-{}", &[], "", "++0000"),
-    // Its objects.
+    // Objects in the private bucket.
     ("GET", "/private/plain", &[], "", "+++---"),
     ("HEAD", "/private/plain", &[], "", "+++---"),
     ("GET", "/private/plain?tagging", &[], "", "+++---"),
@@ -100,7 +112,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
         "",
         "+++++4",
     ),
-    // A list lets read, and nothing more.
+    // The ACL allows reading the object, and nothing more.
     ("GET", "/private/open?attributes", SIZE, "", "+++---"),
     ("HEAD", "/private/open", &[], "", "++++++"),
     ("GET", "/private/open?acl", &[], "", "+++---"),
@@ -141,7 +153,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("POST", "/private/team/new?uploads", &[], "", "++-+--"),
     ("DELETE", "/private/team/new", &[], "", "++-+--"),
     ("DELETE", "/private/new", &[], "", "++----"),
-    // Copies: both ends count.
+    // CopyObject checks both the source and the destination.
     (
         "PUT",
         "/private/copy",
@@ -205,7 +217,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
         "",
         "++----",
     ),
-    // Parts that are copies: the same.
+    // So does UploadPartCopy.
     (
         "PUT",
         "/private/team/parts?partNumber=1&uploadId={upload}",
@@ -255,20 +267,20 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
         "",
         "00----",
     ),
-    // A bucket whose keys everybody may list: its objects are their own matter.
+    // A bucket that everyone can list. Its objects have their own ACLs.
     ("GET", "/shown", &[], "", "++++++"),
     ("HEAD", "/shown", &[], "", "++++++"),
     ("GET", "/shown?location", &[], "", "+++---"),
     ("GET", "/shown/plain", &[], "", "+++---"),
     ("GET", "/shown/absent", &[], "", "000000"),
     ("PUT", "/shown/new", &[], "new", "++----"),
-    // A bucket that everybody may fill.
+    // A bucket that everyone can write to.
     ("PUT", "/drop/{}", &[], "new", "++++++"),
     ("PUT", "/drop/{}", ACL, "new", "++----"),
     ("GET", "/drop/{}", &[], "", "+++---"),
     ("GET", "/drop", &[], "", "++++++"),
     ("DELETE", "/drop/{}", &[], "", "++++++"),
-    // A bucket without lists, whatever its objects say.
+    // A bucket with ACLs disabled, so the ACLs of its objects are ignored.
     ("GET", "/enforced/open", &[], "", "+++---"),
     // A bucket with a policy.
     ("GET", "/ruled/public/a", &[], "", "++++++"),
@@ -282,7 +294,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/ruled?prefix=public/a", &[], "", "+++---"),
     ("PUT", "/ruled/inbox/a", &[], "new", "++----"),
     ("PUT", "/ruled/inbox/a", ACL, "new", "++++++"),
-    // An empty header names no list.
+    // An empty header does not specify an ACL.
     ("PUT", "/ruled/listed/{}", ACL, "new", "++++++"),
     ("PUT", "/ruled/listed/{}", &[("x-amz-acl", "")], "new", "++----"),
     ("PUT", "/ruled/secret/new", &[], "new", "+-----"),
@@ -292,16 +304,16 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
 
 pub(super) async fn send_as(
     gateway: &Gateway,
-    who: &str,
+    caller: &str,
     method: &str,
     target: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
-    if who == "anonymous" {
+) -> TestResponse {
+    if caller == "anonymous" {
         return anonymous(&gateway.client(), method, target, headers, body.as_bytes()).await;
     }
-    let client = match who {
+    let client = match caller {
         "root" => gateway.client(),
         user => Client::new(gateway.s3, "s3", user, "long enough"),
     };
@@ -315,7 +327,7 @@ pub(super) async fn anonymous(
     target: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Answer {
+) -> TestResponse {
     let mut request = format!(
         "{method} {target} HTTP/1.1\r\nhost: {}\r\ncontent-length: {}\r\n",
         client.address(),
@@ -326,13 +338,17 @@ pub(super) async fn anonymous(
     }
     request += "\r\n";
     let bytes = [request.as_bytes(), body].concat();
-    client.raw(&bytes, method == "HEAD").await.expect("an answer")
+    client
+        .raw(&bytes, method == "HEAD")
+        .await
+        .expect("expected a response")
 }
 
 pub(super) async fn user(gateway: &Gateway, name: &str, policy: serde_json::Value) {
     let new = json!({"name": name, "access_key": name, "secret_key": "long enough", "policy": policy});
-    let made = gateway.admin_client();
-    made.send("POST", "/v1/users", &[], new.to_string().as_bytes())
+    let admin = gateway.admin_client();
+    admin
+        .send("POST", "/v1/users", &[], new.to_string().as_bytes())
         .await
         .expect(200);
 }
@@ -343,17 +359,17 @@ pub(super) async fn root(
     target: &str,
     headers: &[(&str, &str)],
     body: &str,
-) -> Answer {
+) -> TestResponse {
     send_as(gateway, "root", method, target, headers, body).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everybody_may_do_what_the_matrix_says_and_nothing_else() {
+async fn principals_have_exactly_the_permissions_in_the_matrix() {
     let gateway = Gateway::start().await;
     for (name, policy) in [
         ("writer", json!("readwrite")),
         ("reader", json!("readonly")),
-        ("team", serde_json::from_str(TEAM).unwrap()),
+        ("team", serde_json::from_str(TEAM_POLICY).unwrap()),
         ("none", json!("none")),
     ] {
         user(&gateway, name, policy).await;
@@ -388,57 +404,61 @@ async fn everybody_may_do_what_the_matrix_says_and_nothing_else() {
     root(&gateway, "PUT", "/enforced?ownershipControls", &[], enforced)
         .await
         .expect(200);
-    root(&gateway, "PUT", "/ruled?policy", &[], RULED)
+    root(&gateway, "PUT", "/ruled?policy", &[], BUCKET_POLICY)
         .await
         .expect(204);
-    let begun = root(&gateway, "POST", "/private/team/parts?uploads", &[], "").await;
-    let upload = begun.expect(200).element("UploadId").expect("an upload");
+    let initiated = root(&gateway, "POST", "/private/team/parts?uploads", &[], "").await;
+    let upload = initiated
+        .expect(200)
+        .element("UploadId")
+        .expect("missing UploadId");
 
-    let fill = |target: &str, who: &str| target.replace("{}", who).replace("{upload}", &upload);
+    let fill = |target: &str, caller: &str| target.replace("{}", caller).replace("{upload}", &upload);
     let principals: Vec<(usize, &str)> = PRINCIPALS.into_iter().enumerate().collect();
     check_matrix(&gateway, MATRIX, &principals, fill).await;
 }
 
-/// Sends each request of a matrix as each principal, and compares how it ends with what stands at the principal's place.
-/// Method, target (filled in by `fill`), headers, body; and per principal: `+` done, `-` AccessDenied, `0` not found,
-/// `4` InvalidRequest.
+/// Sends each request of a matrix as each principal, and compares the result with that principal's column.
+///
+/// Each row has the method, the target (expanded by `fill`), the headers, the body, and one result per
+/// principal: `+` success, `-` AccessDenied, `0` not found, `4` InvalidRequest.
 pub async fn check_matrix(
     gateway: &Gateway,
     matrix: &[(&str, &str, Headers, &str, &str)],
     principals: &[(usize, &str)],
     fill: impl Fn(&str, &str) -> String,
 ) {
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (method, target, headers, body, expected) in matrix {
         assert_eq!(expected.len(), principals.len(), "{target}");
-        for (place, who) in principals {
-            let answer = send_as(gateway, who, method, &fill(target, who), headers, body).await;
-            let code = answer.element("Code");
-            let is = |wanted: &str| *method == "HEAD" || code.as_deref() == Some(wanted);
-            let got = match answer.status {
+        for (column, caller) in principals {
+            let response = send_as(gateway, caller, method, &fill(target, caller), headers, body).await;
+            let code = response.element("Code");
+            let has_code = |expected_code: &str| *method == "HEAD" || code.as_deref() == Some(expected_code);
+            let got = match response.status {
                 200..300 => '+',
-                403 if is("AccessDenied") => '-',
+                403 if has_code("AccessDenied") => '-',
                 404 => '0',
-                400 if is("InvalidRequest") => '4',
+                400 if has_code("InvalidRequest") => '4',
                 _ => '!',
             };
-            if expected.chars().nth(*place) != Some(got) {
-                wrong.push(format!(
-                    "{who}: {method} {target} {headers:?}: {got} of {expected}: {} {}",
-                    answer.status,
-                    answer.text()
+            if expected.chars().nth(*column) != Some(got) {
+                mismatches.push(format!(
+                    "{caller}: {method} {target} {headers:?}: got {got}, expected row {expected}: {} {}",
+                    response.status,
+                    response.text()
                 ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{}", mismatches.join("\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_key_of_many_is_judged_for_itself() {
+async fn delete_objects_authorizes_each_key_separately() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/private", &[], "").await.expect(200);
-    user(&gateway, "team", serde_json::from_str(TEAM).unwrap()).await;
+    user(&gateway, "team", serde_json::from_str(TEAM_POLICY).unwrap()).await;
     let keys = ["team/a", "b", "team/c", "d"];
     for key in keys {
         root(&gateway, "PUT", &format!("/private/{key}"), &[], "old")
@@ -452,11 +472,11 @@ async fn each_key_of_many_is_judged_for_itself() {
     let document = format!("<Delete>{objects}</Delete>");
     let sum = Checksum::of(ChecksumAlgorithm::Crc32, document.as_bytes()).to_base64();
     let headers = [("x-amz-checksum-crc32", sum.as_str())];
-    let answer = send_as(&gateway, "team", "POST", "/private?delete", &headers, &document)
+    let response = send_as(&gateway, "team", "POST", "/private?delete", &headers, &document)
         .await
         .expect(200);
     let keys_in = |element: &str| {
-        let parts = answer.elements(element);
+        let parts = response.elements(element);
         let key = |part: &String| {
             part.split("<Key>")
                 .nth(1)?
@@ -466,15 +486,15 @@ async fn each_key_of_many_is_judged_for_itself() {
         };
         parts.iter().filter_map(key).collect::<Vec<_>>()
     };
-    assert_eq!(keys_in("Deleted"), ["team/a", "team/c"], "{}", answer.text());
-    assert_eq!(keys_in("Error"), ["b", "d"], "{}", answer.text());
-    assert_eq!(answer.elements("Code"), ["AccessDenied", "AccessDenied"]);
+    assert_eq!(keys_in("Deleted"), ["team/a", "team/c"], "{}", response.text());
+    assert_eq!(keys_in("Error"), ["b", "d"], "{}", response.text());
+    assert_eq!(response.elements("Code"), ["AccessDenied", "AccessDenied"]);
     for (key, status) in [("team/a", 404), ("b", 200), ("team/c", 404), ("d", 200)] {
         root(&gateway, "GET", &format!("/private/{key}"), &[], "")
             .await
             .expect(status);
     }
-    let answer = send_as(
+    let response = send_as(
         &gateway,
         "anonymous",
         "POST",
@@ -484,19 +504,20 @@ async fn each_key_of_many_is_judged_for_itself() {
     )
     .await
     .expect(200);
-    assert_eq!(answer.elements("Code").len(), 4, "{}", answer.text());
+    assert_eq!(response.elements("Code").len(), 4, "{}", response.text());
     root(&gateway, "GET", "/private/b", &[], "").await.expect(200);
 }
 
-/// Before a document is read, and memory for it and its answer taken.
+/// The bucket is checked before the body is read, and before memory is reserved for the body and the
+/// response.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_that_is_not_there_is_said_to_be_so_before_its_document_is_read() {
+async fn missing_bucket_is_reported_before_request_body_is_read() {
     let gateway = Gateway::start().await;
     const MD5: (&str, &str) = ("content-md5", "AAAAAAAAAAAAAAAAAAAAAA==");
     for (method, target) in [("POST", "/absent?delete"), ("PUT", "/absent/k?tagging")] {
-        for who in ["root", "anonymous"] {
-            let answer = send_as(&gateway, who, method, target, &[MD5], "no document").await;
-            answer.expect_error(404, "NoSuchBucket");
+        for caller in ["root", "anonymous"] {
+            let response = send_as(&gateway, caller, method, target, &[MD5], "no document").await;
+            response.expect_error(404, "NoSuchBucket");
         }
     }
 }

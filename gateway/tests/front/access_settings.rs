@@ -1,12 +1,12 @@
-//! The settings of access themselves: policies of buckets and users, lists, ownership.
+//! Tests of the access settings themselves: bucket and user policies, ACLs, and object ownership.
 
 use super::Gateway;
-use super::access::{HARMLESS, TEAM, root, send_as, user};
+use super::access::{NO_OP_POLICY, TEAM_POLICY, root, send_as, user};
 use super::client::Client;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
+async fn bucket_policy_is_stored_verbatim_or_rejected_and_never_locks_out_root() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/private", &[], "").await.expect(200);
     user(&gateway, "alice", json!("readwrite")).await;
@@ -23,7 +23,7 @@ async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
     ] {
         put(bad).await.expect_error(400, "MalformedPolicy");
     }
-    let long = HARMLESS.replace("never", &"n".repeat(21_000));
+    let long = NO_OP_POLICY.replace("never", &"n".repeat(21_000));
     put(&long).await.expect_error(400, "MaxMessageLengthExceeded");
     root(&gateway, "GET", "/private?policy", &[], "")
         .await
@@ -31,11 +31,11 @@ async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
 
     let public = r#"{ "Statement" : [ {"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::private/*"} ] }"#;
     put(public).await.expect(204);
-    let kept = root(&gateway, "GET", "/private?policy", &[], "")
+    let stored = root(&gateway, "GET", "/private?policy", &[], "")
         .await
         .expect(200);
     assert_eq!(
-        (kept.text().as_str(), kept.header("content-type")),
+        (stored.text().as_str(), stored.header("content-type")),
         (public, Some("application/json"))
     );
     let status = root(&gateway, "GET", "/private?policyStatus", &[], "")
@@ -49,8 +49,8 @@ async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
         .await
         .expect(200);
 
-    let shut = r#"{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::private","arn:aws:s3:::private/*"]}]}"#;
-    send_as(&gateway, "alice", "PUT", "/private?policy", &[], shut)
+    let deny_all = r#"{"Statement":[{"Effect":"Deny","Principal":"*","Action":"s3:*","Resource":["arn:aws:s3:::private","arn:aws:s3:::private/*"]}]}"#;
+    send_as(&gateway, "alice", "PUT", "/private?policy", &[], deny_all)
         .await
         .expect(204);
     for (method, target) in [
@@ -58,8 +58,8 @@ async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
         ("PUT", "/private/k"),
         ("DELETE", "/private?policy"),
     ] {
-        let refused = send_as(&gateway, "alice", method, target, &[], "").await;
-        refused.expect_error(403, "AccessDenied");
+        let rejected = send_as(&gateway, "alice", method, target, &[], "").await;
+        rejected.expect_error(403, "AccessDenied");
     }
     send_as(&gateway, "anonymous", "GET", "/private/k", &[], "")
         .await
@@ -74,7 +74,7 @@ async fn policies_are_kept_as_written_or_not_at_all_and_never_shut_root_out() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_users_policy_changes_and_counts_at_once() {
+async fn user_policy_change_takes_effect_immediately() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     root(&gateway, "PUT", "/private", &[], "").await.expect(200);
@@ -94,22 +94,26 @@ async fn a_users_policy_changes_and_counts_at_once() {
         let body = json!({"user": "alice", "policy": policy}).to_string();
         admin.send("PUT", "/v1/users/policy", &[], body.as_bytes()).await
     };
-    let shown = async || {
-        let shown = admin.send("GET", "/v1/users/policy?user=alice", &[], b"").await;
-        shown.expect(200).json()["policy"].clone()
+    let get_policy = async || {
+        let get_policy = admin.send("GET", "/v1/users/policy?user=alice", &[], b"").await;
+        get_policy.expect(200).json()["policy"].clone()
     };
     assert_eq!((put().await, list().await), (403, Vec::<String>::new()));
-    let team: serde_json::Value = serde_json::from_str(TEAM).unwrap();
+    let team: serde_json::Value = serde_json::from_str(TEAM_POLICY).unwrap();
     set(team.clone()).await.expect(200);
-    assert_eq!((put().await, shown().await), (200, team));
+    assert_eq!((put().await, get_policy().await), (200, team));
     set(json!("readonly")).await.expect(200);
-    assert_eq!((put().await, shown().await), (403, json!("readonly")));
+    assert_eq!((put().await, get_policy().await), (403, json!("readonly")));
     assert_eq!(list().await, ["private"]);
     set(json!({"Statement": {"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::p*"}}))
         .await
         .expect(200);
     root(&gateway, "PUT", "/other", &[], "").await.expect(200);
-    assert_eq!(list().await, ["private"], "those it may list");
+    assert_eq!(
+        list().await,
+        ["private"],
+        "only the buckets that the user may list should be returned"
+    );
     for bad in [
         json!("admin"),
         json!({}),
@@ -137,7 +141,7 @@ async fn a_users_policy_changes_and_counts_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_are_answered_and_taken_as_documents() {
+async fn acls_can_be_read_and_written_as_xml_documents() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/private", &[], "").await.expect(200);
     root(
@@ -165,7 +169,7 @@ async fn lists_are_answered_and_taken_as_documents() {
         Some("http://acs.amazonaws.com/groups/global/AllUsers")
     );
     assert_eq!(get("/private?acl").await.elements("Permission"), ["FULL_CONTROL"]);
-    // What is answered is taken again.
+    // A returned ACL is accepted as input.
     put("/private?acl", &[], &open.text()).await.expect(200);
     assert_eq!(get("/private?acl").await.text(), open.text());
     send_as(&gateway, "anonymous", "GET", "/private", &[], "")
@@ -178,7 +182,8 @@ async fn lists_are_answered_and_taken_as_documents() {
         .await
         .expect_error(403, "AccessDenied");
 
-    // Making one's own bucket again changes nothing, and says so to whoever asks for a change.
+    // Re-creating a bucket that the caller owns changes nothing. If the request specifies different settings,
+    // it fails.
     put("/private", &[], "").await.expect(200);
     put("/private", &[("x-amz-acl", "public-read")], "")
         .await
@@ -211,7 +216,7 @@ async fn lists_are_answered_and_taken_as_documents() {
         .await
         .expect_error(404, "NoSuchKey");
 
-    // A copy's list is its own, and so is that of what replaces an object.
+    // Neither a copy nor an overwrite inherits the ACL.
     put("/private/copy", &[("x-amz-copy-source", "private/k")], "")
         .await
         .expect(200);
@@ -226,10 +231,10 @@ async fn lists_are_answered_and_taken_as_documents() {
         .await
         .expect(200);
     let upload = [("x-amz-acl", "public-read")];
-    let begun = root(&gateway, "POST", "/private/parts?uploads", &upload, "")
+    let initiated = root(&gateway, "POST", "/private/parts?uploads", &upload, "")
         .await
         .expect(200);
-    let id = begun.element("UploadId").unwrap();
+    let id = initiated.element("UploadId").unwrap();
     let part = put(&format!("/private/parts?partNumber=1&uploadId={id}"), &[], "part")
         .await
         .expect(200);
@@ -243,7 +248,7 @@ async fn lists_are_answered_and_taken_as_documents() {
         .await
         .expect(200);
 
-    // Where lists do not count, those that grant something are refused.
+    // If ACLs are disabled, an ACL that grants access to others is rejected.
     let enforced = [("x-amz-object-ownership", "BucketOwnerEnforced")];
     put("/enforced", &enforced, "").await.expect(200);
     let controls = get("/enforced?ownershipControls").await;

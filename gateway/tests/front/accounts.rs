@@ -1,4 +1,4 @@
-//! Several accounts: who owns what, and who may reach it. Here is what the files share.
+//! Tests of ownership and access across several accounts. This file contains the shared helpers.
 
 mod acls;
 mod matrix;
@@ -7,13 +7,13 @@ mod policies;
 
 use crate::front::Gateway;
 use crate::front::access::send_as;
-use crate::front::client::Answer;
+use crate::front::client::TestResponse;
 use serde_json::{Value, json};
 use ullage_model::ids::AccountId;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
-/// The accounts `owner` and `guest`. Each has a root of that name, a user `…-admin` who may do all of S3, and a user `…-plain`
-/// without any policy. The bucket `shared` is the owner's.
+/// The accounts `owner` and `guest`. Each has a root user with the account's name, a user `…-admin` who may
+/// perform all S3 actions, and a user `…-plain` without any policy. The bucket `shared` belongs to `owner`.
 struct Accounts {
     gateway: Gateway,
     owner: AccountId,
@@ -33,40 +33,48 @@ impl Accounts {
         accounts
     }
 
-    /// `request` is a method and a target.
-    async fn send(&self, who: &str, request: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        let (method, target) = request.split_once(' ').expect("a method and a target");
+    /// `request` is a method and a target, separated by a space.
+    async fn send(&self, caller: &str, request: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
+        let (method, target) = request
+            .split_once(' ')
+            .expect("the request should be a method and a target");
         let sum = Checksum::of(ChecksumAlgorithm::Md5, body.as_bytes()).to_base64();
         let headers = [headers, &[("content-md5", sum.as_str())]].concat();
-        send_as(&self.gateway, who, method, target, &headers, body).await
+        send_as(&self.gateway, caller, method, target, &headers, body).await
     }
 
-    async fn check(&self, who: &str, request: &str, headers: &[(&str, &str)], status: u16) -> Answer {
-        let answer = self.send(who, request, headers, "").await;
+    async fn check(
+        &self,
+        caller: &str,
+        request: &str,
+        headers: &[(&str, &str)],
+        status: u16,
+    ) -> TestResponse {
+        let response = self.send(caller, request, headers, "").await;
         assert_eq!(
-            answer.status,
+            response.status,
             status,
-            "{who}: {request} {headers:?}: {}",
-            answer.text()
+            "{caller}: {request} {headers:?}: {}",
+            response.text()
         );
-        answer
+        response
     }
 
-    async fn put_policy(&self, bucket: &str, statements: Value) -> Answer {
+    async fn put_policy(&self, bucket: &str, statements: Value) -> TestResponse {
         let policy = json!({"Version": "2012-10-17", "Statement": statements});
         self.send("root", &format!("PUT /{bucket}?policy"), &[], &policy.to_string())
             .await
     }
 
-    /// Lets the guest's account do everything in `shared`.
-    async fn invite(&self) {
+    /// Allows the guest account to perform all actions on `shared`.
+    async fn grant_guest_access(&self) {
         self.put_policy("shared", allow(&self.guest.to_string()))
             .await
             .expect(204);
     }
 }
 
-/// A statement that allows everything.
+/// Returns a statement that allows `principal` to perform all actions.
 fn allow(principal: &str) -> Value {
     json!({"Effect": "Allow", "Principal": {"AWS": principal}, "Action": "s3:*", "Resource": "*"})
 }
@@ -81,7 +89,7 @@ async fn account(gateway: &Gateway, name: &str) -> AccountId {
             .json()
     };
     let email = format!("{name}@example.com");
-    let made = post(
+    let created = post(
         "/v1/accounts",
         json!({"name": name, "email": email, "access_key": name, "secret_key": "long enough"}),
     )
@@ -90,8 +98,8 @@ async fn account(gateway: &Gateway, name: &str) -> AccountId {
         let key = format!("{name}-{user}");
         post("/v1/users", json!({"account": name, "name": user, "access_key": key, "secret_key": "long enough", "policy": policy})).await;
     }
-    made["account"]
+    created["account"]
         .as_str()
         .and_then(AccountId::parse)
-        .expect("a number")
+        .expect("missing account ID")
 }

@@ -1,7 +1,7 @@
-//! The admin API: who may ask, and what it answers.
+//! Tests of the admin API: its authorization and its responses.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use crate::support::metad::MetadFaults;
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -21,7 +21,7 @@ async fn only_health_and_metrics_are_public() {
         metrics.contains("ullage_gateway_requests_total{operation=\"ListBuckets\",status=\"200\"} 1"),
         "{metrics}"
     );
-    // What buckets hold is there only where the settings ask for it.
+    // Per-bucket metrics are served only if the settings enable them.
     for target in [
         "/v1/status",
         "/v1/users",
@@ -33,14 +33,14 @@ async fn only_health_and_metrics_are_public() {
     ] {
         assert_eq!(admin.unsigned("GET", target).await.status, 403, "{target}");
     }
-    // A signature for S3 is none for the admin API.
+    // A signature for S3 is not valid for the admin API.
     let s3 = Client::new(gateway.admin, "s3", super::ACCESS_KEY, super::SECRET_KEY);
     assert_eq!(s3.send("GET", "/v1/status", &[], b"").await.status, 400);
     assert_eq!(admin.send("GET", "/v1/nothing", &[], b"").await.status, 404);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_are_made_and_have_their_rights() {
+async fn created_users_have_the_permissions_of_their_policies() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     gateway
@@ -50,21 +50,22 @@ async fn users_are_made_and_have_their_rights() {
         .expect(200);
     for (name, policy) in [("writer", "readwrite"), ("reader", "readonly")] {
         let new = json!({"name": name, "access_key": name, "secret_key": "long enough", "policy": policy});
-        let made = admin
+        let created = admin
             .send("POST", "/v1/users", &[], new.to_string().as_bytes())
             .await
             .expect(200)
             .json();
-        assert_eq!(made["name"], name);
+        assert_eq!(created["name"], name);
         let again = admin
             .send("POST", "/v1/users", &[], new.to_string().as_bytes())
             .await;
         assert_eq!(again.status, 409, "{}", again.text());
     }
-    let odd = json!({"name": "x", "access_key": "a/b", "secret_key": "long enough", "policy": "readwrite"});
+    let invalid =
+        json!({"name": "x", "access_key": "a/b", "secret_key": "long enough", "policy": "readwrite"});
     assert_eq!(
         admin
-            .send("POST", "/v1/users", &[], odd.to_string().as_bytes())
+            .send("POST", "/v1/users", &[], invalid.to_string().as_bytes())
             .await
             .status,
         400
@@ -98,8 +99,8 @@ async fn users_are_made_and_have_their_rights() {
         .await
         .expect_error(403, "AccessDenied");
 
-    let of = |name: &str| Client::new(gateway.admin, "ullage", name, "long enough");
-    let own = of("writer")
+    let admin_client_for = |name: &str| Client::new(gateway.admin, "ullage", name, "long enough");
+    let own = admin_client_for("writer")
         .send("GET", "/v1/fat/user", &[], b"")
         .await
         .expect(200)
@@ -108,13 +109,19 @@ async fn users_are_made_and_have_their_rights() {
     assert_eq!(own["objects"][0]["place"], "inline");
     assert_eq!(own["next"], Value::Null);
     assert_eq!(
-        of("reader")
+        admin_client_for("reader")
             .send("GET", "/v1/fat/user?user=writer", &[], b"")
             .await
             .status,
         403
     );
-    assert_eq!(of("writer").send("GET", "/v1/status", &[], b"").await.status, 403);
+    assert_eq!(
+        admin_client_for("writer")
+            .send("GET", "/v1/status", &[], b"")
+            .await
+            .status,
+        403
+    );
     let all = admin
         .send("GET", "/v1/fat/user?user=writer", &[], b"")
         .await
@@ -126,8 +133,8 @@ async fn users_are_made_and_have_their_rights() {
         .send("DELETE", "/v1/keys/writer", &[], b"")
         .await
         .expect(200);
-    let gone = user("writer").send("GET", "/bucket/k", &[], b"").await;
-    gone.expect_error(403, "InvalidAccessKeyId");
+    let rejected = user("writer").send("GET", "/bucket/k", &[], b"").await;
+    rejected.expect_error(403, "InvalidAccessKeyId");
     assert_eq!(
         admin.send("DELETE", "/v1/keys/writer", &[], b"").await.status,
         404
@@ -137,7 +144,7 @@ async fn users_are_made_and_have_their_rights() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_at_every_address_is_named_by_the_host_that_the_caller_used() {
+async fn wildcard_s3_address_is_reported_with_host_that_caller_used() {
     let gateway = Gateway::start_at("0.0.0.0:0", |_| ()).await;
     let port = gateway.s3.port();
     for (host, expected) in [
@@ -154,37 +161,40 @@ async fn s3_at_every_address_is_named_by_the_host_that_the_caller_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_announces_maintenance_is_told_until_when() {
+async fn maintenance_response_includes_end_time() {
     let gateway = Gateway::start_upgraded().await;
     let admin = gateway.admin_client();
     for seconds in [3600, 86_400] {
         let terms = json!({ "for_ms": seconds * 1000 }).to_string();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
-        let said = admin
+        let vendor = admin
             .send("POST", "/v1/vendors/1/maintenance", &[], terms.as_bytes())
             .await
             .expect(200)
             .json();
-        assert_eq!(said["plan"], "maintenance", "{said}");
-        // Texts of this form are in the order of their times.
-        let until = said["maintenance_until"].as_str().unwrap_or_default();
-        let [soonest, latest] =
+        assert_eq!(vendor["plan"], "maintenance", "{vendor}");
+        // Timestamps in this format sort chronologically.
+        let until = vendor["maintenance_until"].as_str().unwrap_or_default();
+        let [earliest, latest] =
             [now - 60, now + 60].map(|from| UnixMs::from_seconds(from + seconds).iso8601());
-        assert!(*soonest < *until && *until < *latest, "{soonest} {latest} {said}");
+        assert!(
+            *earliest < *until && *until < *latest,
+            "maintenance should end between {earliest} and {latest}: {vendor}"
+        );
     }
-    let over = admin
+    let cancelled = admin
         .send("POST", "/v1/vendors/1/cancel", &[], b"")
         .await
         .expect(200)
         .json();
     assert!(
-        over["maintenance_until"].is_null() && over["plan"] == "stay",
-        "{over}"
+        cancelled["maintenance_until"].is_null() && cancelled["plan"] == "stay",
+        "{cancelled}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn documents_have_the_shapes_that_the_command_line_reads() {
+async fn responses_have_the_fields_that_the_cli_reads() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     let status = admin.send("GET", "/v1/status", &[], b"").await.expect(200).json();
@@ -197,7 +207,7 @@ async fn documents_have_the_shapes_that_the_command_line_reads() {
         "release_queue",
         "cluster_time_ms",
     ] {
-        assert!(!status[field].is_null(), "{field} in {status}");
+        assert!(!status[field].is_null(), "{field} is missing from {status}");
     }
     assert!(
         status["room"]["free"].as_u64().is_some_and(|free| free > 1 << 30),
@@ -299,10 +309,10 @@ async fn documents_have_the_shapes_that_the_command_line_reads() {
     let paths = admin.send("GET", "/v1/paths", &[], b"").await.expect(200).json();
     assert!(paths[0]["score"].is_number(), "{paths}");
 
-    // Every vendor's own table agrees with the FAT.
+    // Every vendor's local FAT matches the FAT.
     for vendor in vendors.as_array().expect("vendors") {
         let number = &vendor["vendor"];
-        let of = |list: Value| {
+        let copy_ids = |list: Value| {
             let copies = list["copies"].as_array().cloned().expect("copies");
             copies
                 .into_iter()
@@ -314,12 +324,12 @@ async fn documents_have_the_shapes_that_the_command_line_reads() {
             .await
             .expect(200)
             .json();
-        let own = admin
+        let local_fat = admin
             .send("GET", &format!("/v1/vendors/{number}/copies"), &[], b"")
             .await
             .expect(200)
             .json();
-        assert_eq!(of(table), of(own));
+        assert_eq!(copy_ids(table), copy_ids(local_fat));
     }
     assert_eq!(
         admin.send("GET", "/v1/vendors/999/copies", &[], b"").await.status,
@@ -328,7 +338,7 @@ async fn documents_have_the_shapes_that_the_command_line_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_invitations_and_revocations_are_for_the_root_keys() {
+async fn membership_invitations_and_revocations_require_root_keys() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     let node = format!("{:016x}", gateway.metad.node());
@@ -342,14 +352,14 @@ async fn members_invitations_and_revocations_are_for_the_root_keys() {
         let document = document.to_string();
         admin.send("POST", target, &[], document.as_bytes()).await
     };
-    // A single node refuses every change of its members. Its reasons show that the requests have reached it.
-    let expect_refusal = |response: Answer, reason: &str| {
+    // A single node rejects every membership change. The error messages show that the requests reached it.
+    let expect_rejection = |response: TestResponse, reason: &str| {
         let error = response.expect(400).json();
         assert_eq!(error["code"], "Refused", "{error}");
         assert!(error.to_string().contains(reason), "{error}");
     };
     let added = post("/v1/metad", json!({"address": "b:9310", "replaces": null})).await;
-    expect_refusal(added, "not started as a member of a group");
+    expect_rejection(added, "not started as a member of a group");
     for bad in [
         json!({"address": "nowhere"}),
         json!({"address": "b:99999"}),
@@ -360,7 +370,7 @@ async fn members_invitations_and_revocations_are_for_the_root_keys() {
         assert_ne!(error["code"], "Refused", "{bad}");
     }
     let transferred = post("/v1/metad/transfer", json!({"to": node})).await;
-    expect_refusal(transferred, "it leads already");
+    expect_rejection(transferred, "it leads already");
     let before = admin
         .send("GET", "/v1/upgrade", &[], b"")
         .await
@@ -375,27 +385,27 @@ async fn members_invitations_and_revocations_are_for_the_root_keys() {
         edit_member: Some(|member: &mut Member| member.silent_ms = Some(20_000)),
         ..MetadFaults::default()
     });
-    let refused = post("/v1/upgrade", json!({})).await;
+    let rejected = post("/v1/upgrade", json!({})).await;
     assert_eq!(
-        (refused.status, &refused.json()["code"]),
+        (rejected.status, &rejected.json()["code"]),
         (409, &json!("NodeSilent"))
     );
-    // The metadata service checks the level itself, whatever the gateway has read.
+    // The metadata service checks the format level itself, regardless of what the gateway has read.
     gateway.metad.set_faults(MetadFaults {
         edit_member: Some(|member: &mut Member| member.format_level = Some(FORMAT_LEVEL + 1)),
         ..MetadFaults::default()
     });
-    expect_refusal(post("/v1/upgrade", json!({})).await, "not every member knows");
+    expect_rejection(post("/v1/upgrade", json!({})).await, "not every member knows");
     gateway.metad.set_faults(MetadFaults::default());
     let removed = admin.send("DELETE", &format!("/v1/metad/{node}"), &[], b"").await;
-    expect_refusal(removed, "it is the only voter");
+    expect_rejection(removed, "it is the only voter");
 
     let invited = post("/v1/invitations", json!({"life_ms": 60_000})).await;
     let token = invited.expect(200).json()["token"].as_str().map(str::to_owned);
     assert!(token.is_some_and(|token| token.starts_with("ullage-join-")));
-    for life in [0, u64::MAX] {
-        let answer = post("/v1/invitations", json!({"life_ms": life})).await;
-        assert_eq!(answer.status, 400, "{life}");
+    for ttl_ms in [0, u64::MAX] {
+        let invitation = post("/v1/invitations", json!({"life_ms": ttl_ms})).await;
+        assert_eq!(invitation.status, 400, "{ttl_ms}");
     }
     post("/v1/vendors/4/revoke", json!({})).await.expect(200);
     let vendors = admin
@@ -409,7 +419,7 @@ async fn members_invitations_and_revocations_are_for_the_root_keys() {
     assert!(
         paths[3]["discarded"]
             .as_str()
-            .is_some_and(|why| why.starts_with("revoked")),
+            .is_some_and(|cause| cause.starts_with("revoked")),
         "{paths}"
     );
 
@@ -433,30 +443,37 @@ async fn members_invitations_and_revocations_are_for_the_root_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_panic_in_one_request_is_one_500() {
+async fn panic_in_handler_fails_only_that_request_with_500() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     let mut connection = admin.connect().await;
     connection
         .send(admin.head("GET", "/v1/vendors/666/copies", &[], 0).as_bytes())
         .await;
-    let answer = connection.answer(false).await.expect("an answer");
+    let response = connection.response(false).await.expect("expected a response");
     assert_eq!(
-        (answer.status, &answer.json()["code"]),
+        (response.status, &response.json()["code"]),
         (500, &json!("InternalError"))
     );
     connection
         .send(admin.head("GET", "/v1/status", &[], 0).as_bytes())
         .await;
-    assert_eq!(connection.answer(false).await.expect("an answer").status, 200);
+    assert_eq!(
+        connection
+            .response(false)
+            .await
+            .expect("expected a response")
+            .status,
+        200
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_gives_a_users_account_by_name_is_told_to_give_its_number() {
+async fn error_suggests_account_number_when_user_is_qualified_by_account_name() {
     let gateway = Gateway::start_upgraded().await;
-    for (user, is_told) in [("winery%2Fcooper", true), ("000000000001%2Fcooper", false)] {
+    for (user, has_hint) in [("winery%2Fcooper", true), ("000000000001%2Fcooper", false)] {
         let path = format!("/v1/users/policy?user={user}");
-        let refused = gateway.admin_client().send("GET", &path, &[], b"").await;
-        assert_eq!(refused.expect(404).text().contains("NUMBER/NAME"), is_told);
+        let rejected = gateway.admin_client().send("GET", &path, &[], b"").await;
+        assert_eq!(rejected.expect(404).text().contains("NUMBER/NAME"), has_hint);
     }
 }

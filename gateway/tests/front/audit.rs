@@ -1,4 +1,4 @@
-//! The audit log: which changes leave a line, and what it says.
+//! Tests of the audit log: which changes are logged, and what each line contains.
 
 use super::Gateway;
 use serde_json::json;
@@ -10,8 +10,8 @@ use tracing::{Event, Metadata, Subscriber};
 
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Keeps the audit log's lines, of all tests of this process.
-struct Kept;
+/// Collects the audit log lines of all tests in this process.
+struct AuditLogCollector;
 
 struct Line(String);
 
@@ -21,7 +21,7 @@ impl Visit for Line {
     }
 }
 
-impl Subscriber for Kept {
+impl Subscriber for AuditLogCollector {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
         metadata.is_event() && metadata.target() == ullage_gateway::api::audit::AUDIT
     }
@@ -45,39 +45,40 @@ impl Subscriber for Kept {
     fn exit(&self, _: &Id) {}
 }
 
-fn line_with(wanted: &[&str]) -> bool {
+fn has_line_with(fragments: &[&str]) -> bool {
     let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
     lines
         .iter()
-        .any(|line| wanted.iter().all(|word| line.contains(word)))
+        .any(|line| fragments.iter().all(|fragment| line.contains(fragment)))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_leave_lines_that_say_what_was_made() {
-    tracing::subscriber::set_global_default(Kept).expect("no other test keeps lines");
+async fn changes_are_logged_with_operation_and_outcome() {
+    tracing::subscriber::set_global_default(AuditLogCollector)
+        .expect("no other test should install a global subscriber");
     let gateway = Gateway::start().await;
     let client = gateway.client();
-    let made = client.send("PUT", "/audited", &[], b"").await.expect(200);
-    let request = |id: Option<&str>| format!("request_id={}", id.expect("an id"));
+    let created = client.send("PUT", "/audited", &[], b"").await.expect(200);
+    let request = |id: Option<&str>| format!("request_id={}", id.expect("missing request ID"));
     let line = [
-        request(made.header("x-amz-request-id")),
+        request(created.header("x-amz-request-id")),
         "access_key=\"AKROOT\"".into(),
         "operation=\"CreateBucket\" bucket=\"audited\" outcome=\"done\"".into(),
     ];
-    assert!(line_with(&line.each_ref().map(String::as_str)), "{line:?}");
+    assert!(has_line_with(&line.each_ref().map(String::as_str)), "{line:?}");
     client.send("PUT", "/audited/k", &[], b"").await.expect(200);
-    let kept = client.send("DELETE", "/audited", &[], b"").await;
-    kept.expect_error(409, "BucketNotEmpty");
-    let id = request(kept.header("x-amz-request-id"));
-    assert!(line_with(&[
+    let not_empty = client.send("DELETE", "/audited", &[], b"").await;
+    not_empty.expect_error(409, "BucketNotEmpty");
+    let id = request(not_empty.header("x-amz-request-id"));
+    assert!(has_line_with(&[
         &id,
         "operation=\"DeleteBucket\"",
         "outcome=\"BucketNotEmpty\""
     ]));
     client.send("DELETE", "/audited/k", &[], b"").await.expect(204);
-    let gone = client.send("DELETE", "/audited", &[], b"").await.expect(204);
-    let id = request(gone.header("x-amz-request-id"));
-    assert!(line_with(&[
+    let deleted = client.send("DELETE", "/audited", &[], b"").await.expect(204);
+    let id = request(deleted.header("x-amz-request-id"));
+    assert!(has_line_with(&[
         &id,
         "operation=\"DeleteBucket\"",
         "bucket=\"audited\"",
@@ -89,11 +90,16 @@ async fn changes_leave_lines_that_say_what_was_made() {
     let admin = gateway.admin_client();
     for (status, outcome) in [(200, "outcome=\"done\""), (409, "outcome=\"Refused\"")] {
         let body = new.to_string();
-        let made = admin.send("POST", "/v1/users", &[], body.as_bytes());
-        made.await.expect(status);
-        let who = "user=\"root\"";
-        assert!(line_with(&[who, "made=\"ann\"", "access_key=\"AKANN\"", outcome]));
-        assert!(line_with(&[who, "path=\"/v1/users\"", outcome]));
+        let created = admin.send("POST", "/v1/users", &[], body.as_bytes());
+        created.await.expect(status);
+        let root_user = "user=\"root\"";
+        assert!(has_line_with(&[
+            root_user,
+            "made=\"ann\"",
+            "access_key=\"AKANN\"",
+            outcome
+        ]));
+        assert!(has_line_with(&[root_user, "path=\"/v1/users\"", outcome]));
     }
-    assert!(!line_with(&["never in a log"]));
+    assert!(!has_line_with(&["never in a log"]));
 }

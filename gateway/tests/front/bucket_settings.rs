@@ -1,12 +1,13 @@
-//! Documents of a bucket's settings: set, read, deleted, gone with the bucket.
+//! Tests of bucket configuration documents: they can be set, read and deleted, and are removed with the
+//! bucket.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
 
-async fn put(client: &Client, target: &str, document: &str) -> Answer {
+async fn put(client: &Client, target: &str, document: &str) -> TestResponse {
     let md5 = STANDARD.encode(Md5::digest(document));
     let headers = [("content-md5", md5.as_str())];
     client.send("PUT", target, &headers, document.as_bytes()).await
@@ -20,7 +21,7 @@ fn tagging(tags: impl IntoIterator<Item = (String, String)>) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tags_of_a_bucket_live_and_go_with_it() {
+async fn bucket_tags_can_be_set_and_are_deleted_with_bucket() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     let target = "/first?tagging";
@@ -40,7 +41,7 @@ async fn tags_of_a_bucket_live_and_go_with_it() {
     assert_eq!(read.header("content-type"), Some("application/xml"));
     assert_eq!(read.elements("Key"), ["cask", "place"]);
     assert_eq!(read.elements("Value"), ["12", "cellar 2"]);
-    // The settings have changed under what the gateway knew: writes go on.
+    // Writes still succeed although the gateway's cached settings are now stale.
     client.send("PUT", "/first/key", &[], b"1").await.expect(200);
 
     let unchecked = client.send("PUT", target, &[], document.as_bytes()).await;
@@ -59,7 +60,7 @@ async fn tags_of_a_bucket_live_and_go_with_it() {
     put(&client, target, &many(50)).await.expect(204);
     let all = client.send("GET", target, &[], b"").await.expect(200);
     assert_eq!(all.elements("Key").len(), 50);
-    // The longest that S3 allows, in the longest characters there are.
+    // The longest tags that S3 allows, in four-byte characters.
     let longest = (0..50).map(|n| {
         let key = format!("{n:02}{}", "𠀀".repeat(126));
         (key, "𠀀".repeat(256))
@@ -88,8 +89,8 @@ const RULES: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>https://*.test<
     <AllowedMethod>GET</AllowedMethod><AllowedMethod>PUT</AllowedMethod><AllowedHeader>x-amz-*</AllowedHeader>\
     <ExposeHeader>ETag</ExposeHeader><MaxAgeSeconds>60</MaxAgeSeconds></CORSRule></CORSConfiguration>";
 
-/// Asks without a signature whether a page may send a request.
-async fn preflight(gateway: &Gateway, target: &str, fields: &[(&str, &str)]) -> Answer {
+/// Sends an unsigned CORS preflight request.
+async fn preflight(gateway: &Gateway, target: &str, fields: &[(&str, &str)]) -> TestResponse {
     let fields: String = fields
         .iter()
         .map(|(name, value)| format!("{name}: {value}\r\n"))
@@ -98,12 +99,12 @@ async fn preflight(gateway: &Gateway, target: &str, fields: &[(&str, &str)]) -> 
         "OPTIONS {target} HTTP/1.1\r\nhost: {}\r\n{fields}\r\n",
         gateway.s3
     );
-    let answer = gateway.client().raw(head.as_bytes(), false).await;
-    answer.expect("an answer")
+    let response = gateway.client().raw(head.as_bytes(), false).await;
+    response.expect("expected a response")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pages_of_other_origins_may_do_what_the_rules_allow() {
+async fn cors_rules_control_cross_origin_requests() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
@@ -112,10 +113,10 @@ async fn pages_of_other_origins_may_do_what_the_rules_allow() {
     let origin = ("origin", "https://page.test");
     let get = ("access-control-request-method", "GET");
     for target in ["/first/key", "/nowhere/key"] {
-        let refused = preflight(&gateway, target, &[origin, get]).await;
-        refused.expect_error(403, "AccessForbidden");
-        assert_eq!(refused.element("ResourceType").as_deref(), Some("BUCKET"));
-        assert_eq!(refused.element("Method").as_deref(), Some("GET"));
+        let rejected = preflight(&gateway, target, &[origin, get]).await;
+        rejected.expect_error(403, "AccessForbidden");
+        assert_eq!(rejected.element("ResourceType").as_deref(), Some("BUCKET"));
+        assert_eq!(rejected.element("Method").as_deref(), Some("GET"));
     }
     let untouched = client.send("GET", "/first/none", &[origin], b"").await;
     assert_eq!((untouched.status, untouched.header("vary")), (404, None));
@@ -128,12 +129,12 @@ async fn pages_of_other_origins_may_do_what_the_rules_allow() {
     assert_eq!(read.elements("AllowedMethod"), ["GET", "PUT"]);
     assert_eq!(read.element("MaxAgeSeconds").as_deref(), Some("60"));
 
-    let put_asked = ("access-control-request-method", "PUT");
+    let put_method = ("access-control-request-method", "PUT");
     let headers = ("access-control-request-headers", "X-Amz-Date");
     let allowed = preflight(
         &gateway,
         "/first/key?X-Amz-Signature=0",
-        &[origin, put_asked, headers],
+        &[origin, put_method, headers],
     )
     .await;
     for (name, value) in [
@@ -154,15 +155,15 @@ async fn pages_of_other_origins_may_do_what_the_rules_allow() {
     let delete = ("access-control-request-method", "DELETE");
     let other = ("origin", "https://page.example");
     for fields in [[origin, delete], [other, get]] {
-        let refused = preflight(&gateway, "/first", &fields).await;
-        refused.expect_error(403, "AccessForbidden");
-        assert_eq!(refused.header("access-control-allow-origin"), None);
+        let rejected = preflight(&gateway, "/first", &fields).await;
+        rejected.expect_error(403, "AccessForbidden");
+        assert_eq!(rejected.header("access-control-allow-origin"), None);
     }
     preflight(&gateway, "/first", &[get])
         .await
         .expect_error(400, "BadRequest");
 
-    // Answers say it too, well or not, to whoever asks.
+    // Ordinary responses carry the CORS headers too, for both successes and errors, and for any caller.
     let stored = client
         .send("PUT", "/first/key", &[origin], b"1")
         .await
@@ -173,21 +174,24 @@ async fn pages_of_other_origins_may_do_what_the_rules_allow() {
         "GET /first/key HTTP/1.1\r\nhost: {}\r\norigin: https://page.test\r\n\r\n",
         gateway.s3
     );
-    let unknown = client.raw(unsigned.as_bytes(), false).await.expect("an answer");
+    let unknown = client
+        .raw(unsigned.as_bytes(), false)
+        .await
+        .expect("expected a response");
     unknown.expect_error(403, "AccessDenied");
-    for answer in [&stored, &missing, &unknown] {
-        let allowed = answer.header("access-control-allow-origin");
+    for response in [&stored, &missing, &unknown] {
+        let allowed = response.header("access-control-allow-origin");
         assert_eq!(allowed, Some("https://page.test"));
-        assert_eq!(answer.header("access-control-expose-headers"), Some("ETag"));
+        assert_eq!(response.header("access-control-expose-headers"), Some("ETag"));
         assert!(
-            answer
+            response
                 .header("vary")
                 .is_some_and(|vary| vary.starts_with("Origin"))
         );
     }
-    let strange = client.send("GET", "/first/key", &[other], b"").await.expect(200);
-    assert_eq!(strange.header("access-control-allow-origin"), None);
-    assert!(strange.header("vary").is_some());
+    let other_origin = client.send("GET", "/first/key", &[other], b"").await.expect(200);
+    assert_eq!(other_origin.header("access-control-allow-origin"), None);
+    assert!(other_origin.header("vary").is_some());
     let plain = client.send("GET", "/first/key", &[], b"").await.expect(200);
     assert_eq!(
         (plain.header("access-control-allow-origin"), plain.header("vary")),
@@ -200,7 +204,7 @@ async fn pages_of_other_origins_may_do_what_the_rules_allow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
+async fn bucket_quota_is_enforced_and_usage_is_exact() {
     let gateway = Gateway::start().await;
     let (client, admin) = (gateway.client(), gateway.admin_client());
     client.send("PUT", "/first", &[], b"").await.expect(200);
@@ -211,12 +215,15 @@ async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
     };
     assert_eq!(set("none-such", "{\"bytes\": 1}").await.status, 404);
     assert_eq!(set("first", "{\"byte\": 1}").await.status, 400);
-    let shown = set("first", "{\"bytes\": 20, \"objects\": 3}")
+    let quota_info = set("first", "{\"bytes\": 20, \"objects\": 3}")
         .await
         .expect(200)
         .json();
     assert_eq!(
-        (shown["quota_bytes"].as_u64(), shown["quota_objects"].as_u64()),
+        (
+            quota_info["quota_bytes"].as_u64(),
+            quota_info["quota_objects"].as_u64()
+        ),
         (Some(20), Some(3))
     );
 
@@ -224,8 +231,8 @@ async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
     let full = client.send("PUT", "/first/b", &[], &[b'b'; 6]).await;
     full.expect_error(403, "QuotaExceeded");
     let absent = [("if-none-match", "*")];
-    let held = client.send("PUT", "/first/a", &absent, &[b'b'; 6]).await;
-    held.expect_error(412, "PreconditionFailed");
+    let conditional = client.send("PUT", "/first/a", &absent, &[b'b'; 6]).await;
+    conditional.expect_error(412, "PreconditionFailed");
     client.send("PUT", "/first/b", &[], &[b'b'; 5]).await.expect(200);
     client.send("PUT", "/first/a", &[], &[b'c'; 15]).await.expect(200);
     let copied = [("x-amz-copy-source", "/first/a")];
@@ -235,7 +242,7 @@ async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
         .send("POST", "/first/c?uploads", &[], b"")
         .await
         .expect(200);
-    let id = upload.element("UploadId").expect("an upload");
+    let id = upload.element("UploadId").expect("missing UploadId");
     let part = format!("/first/c?partNumber=1&uploadId={id}");
     let full = client.send("PUT", &part, &[], b"x").await;
     full.expect_error(403, "QuotaExceeded");
@@ -264,30 +271,30 @@ async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
         .await
         .expect(200)
         .json();
-    let facts = |at: usize, name: &str| listed["buckets"][at][name].clone();
+    let field = |at: usize, name: &str| listed["buckets"][at][name].clone();
     assert_eq!(
-        (facts(0, "name"), facts(1, "name")),
+        (field(0, "name"), field(1, "name")),
         ("first".into(), "second".into())
     );
     assert_eq!(
-        (facts(0, "bytes"), facts(0, "versions"), facts(0, "uploads")),
+        (field(0, "bytes"), field(0, "versions"), field(0, "uploads")),
         (15.into(), 1.into(), 1.into())
     );
-    assert_eq!(facts(0, "part_bytes"), 5);
+    assert_eq!(field(0, "part_bytes"), 5);
     assert_eq!(
-        (facts(1, "bytes"), facts(1, "quota_bytes")),
+        (field(1, "bytes"), field(1, "quota_bytes")),
         (100.into(), serde_json::Value::Null)
     );
-    let stranger = gateway.client().send("GET", "/v1/buckets", &[], b"").await;
-    assert_ne!(stranger.status, 200);
+    let via_s3 = gateway.client().send("GET", "/v1/buckets", &[], b"").await;
+    assert_ne!(via_s3.status, 200);
 
-    // A client that waits for leave is refused before it sends.
+    // A client that waits for 100 Continue is rejected before it sends the body.
     let mut connection = client.connect().await;
     let head = client.head("PUT", "/first/large", &[("expect", "100-continue")], 1000);
     connection.send(head.as_bytes()).await;
-    let refused = connection.answer(false).await.expect("an answer");
-    refused.expect_error(403, "QuotaExceeded");
-    assert_eq!(refused.interim, 0, "leave to send was given");
+    let rejected = connection.response(false).await.expect("expected a response");
+    rejected.expect_error(403, "QuotaExceeded");
+    assert_eq!(rejected.interim, 0, "the gateway should not send 100 Continue");
 
     set("first", "{}").await.expect(200);
     client
@@ -302,7 +309,7 @@ async fn a_quota_set_by_an_operator_holds_and_usage_is_exact() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_may_come_from_a_file_with_a_byte_order_mark() {
+async fn accepts_policy_with_byte_order_mark() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/buck", &[], b"").await.expect(200);
@@ -320,7 +327,7 @@ async fn a_policy_may_come_from_a_file_with_a_byte_order_mark() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_operator_makes_a_bucket_with_its_settings_and_again_changes_nothing() {
+async fn admin_api_creates_bucket_with_settings_idempotently() {
     let gateway = Gateway::start().await;
     let (client, admin) = (gateway.client(), gateway.admin_client());
     let set = async |bucket: &str, document: &str| {
@@ -333,27 +340,27 @@ async fn an_operator_makes_a_bucket_with_its_settings_and_again_changes_nothing(
             r#"{{"Version": "2012-10-17", "Statement": [{{{allow}, "Resource": "arn:aws:s3:::{resource}/*"}}]}}"#
         )
     };
-    let wanted = format!(r#"{{"versioning": "enabled", "policy": {}}}"#, policy("made"));
+    let settings = format!(r#"{{"versioning": "enabled", "policy": {}}}"#, policy("made"));
     for _ in 0..2 {
-        let made = set("made", &wanted).await.expect(200).json();
+        let created = set("made", &settings).await.expect(200).json();
         assert_eq!(
-            (&made["name"], &made["versioning"]),
+            (&created["name"], &created["versioning"]),
             (&"made".into(), &"enabled".into())
         );
-        assert_eq!(made["policy"]["Statement"][0]["Effect"], "Allow", "{made}");
+        assert_eq!(created["policy"]["Statement"][0]["Effect"], "Allow", "{created}");
     }
     client.send("PUT", "/made/key", &[], b"for all").await.expect(200);
     assert_eq!(
         client.unsigned("GET", "/made/key").await.expect(200).body,
         b"for all"
     );
-    // What is not said stays.
-    let kept = set("made", "{}").await.expect(200).json();
-    assert_eq!(kept["versioning"], "enabled");
-    let shown = admin.send("GET", "/v1/buckets/made", &[], b"").await;
-    assert_eq!(shown.expect(200).json(), kept);
+    // Omitted settings are left unchanged.
+    let unchanged = set("made", "{}").await.expect(200).json();
+    assert_eq!(unchanged["versioning"], "enabled");
+    let fetched = admin.send("GET", "/v1/buckets/made", &[], b"").await;
+    assert_eq!(fetched.expect(200).json(), unchanged);
 
-    // One that is refused makes nothing.
+    // A rejected request creates nothing.
     for (bucket, document) in [
         ("never", format!(r#"{{"policy": {}}}"#, policy("another"))),
         ("never", r#"{"versioning": "off"}"#.to_owned()),
@@ -372,6 +379,6 @@ async fn an_operator_makes_a_bucket_with_its_settings_and_again_changes_nothing(
         .send("PUT", "/made?publicAccessBlock", &[], block.as_bytes())
         .await
         .expect(200);
-    assert_eq!(set("made", &wanted).await.status, 403);
+    assert_eq!(set("made", &settings).await.status, 403);
     gateway.metad.check_invariants();
 }

@@ -1,9 +1,9 @@
-//! Checksums of every kind: sent, made, kept, shown.
+//! Tests that checksums of every algorithm are verified, computed, stored and returned.
 
 mod framing;
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use base64::Engine as _;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
@@ -20,9 +20,9 @@ const ALGORITHMS: [&str; 10] = [
     "XXHASH3",
     "XXHASH128",
 ];
-/// Those that are stored when the cluster's upgrade has been finalized.
-const LATER: usize = 5;
-const SHOWN: [(&str, &str); 1] = [("x-amz-checksum-mode", "ENABLED")];
+/// The algorithms from this index on are accepted only after the cluster's upgrade has been finalized.
+const FIRST_NEW_ALGORITHM: usize = 5;
+const CHECKSUM_MODE: [(&str, &str); 1] = [("x-amz-checksum-mode", "ENABLED")];
 
 async fn bucket(gateway: &Gateway) -> Client {
     let client = gateway.client();
@@ -35,7 +35,7 @@ fn header(algorithm: &str) -> String {
 }
 
 fn checksum_of(algorithm: &str, bytes: &[u8]) -> String {
-    let algorithm = ChecksumAlgorithm::parse(algorithm).expect("an algorithm");
+    let algorithm = ChecksumAlgorithm::parse(algorithm).expect("unknown checksum algorithm");
     Checksum::of(algorithm, bytes).to_base64()
 }
 
@@ -45,45 +45,48 @@ fn decode(text: &String) -> Vec<u8> {
         .expect("base64")
 }
 
-fn shown<'a>(answer: &'a Answer, algorithm: &str) -> (Option<&'a str>, Option<&'a str>) {
+fn checksum_headers<'a>(response: &'a TestResponse, algorithm: &str) -> (Option<&'a str>, Option<&'a str>) {
     (
-        answer.header(&header(algorithm)),
-        answer.header("x-amz-checksum-type"),
+        response.header(&header(algorithm)),
+        response.header("x-amz-checksum-type"),
     )
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_sent_checksum_is_verified_kept_and_shown() {
+async fn client_checksum_is_verified_stored_and_returned() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
         let wrong = checksum_of(algorithm, b"other");
         let name = header(algorithm);
-        let refused = client
+        let rejected = client
             .send("PUT", "/first/key", &[(name.as_str(), &wrong)], b"hello")
             .await;
-        refused.expect_error(400, "BadDigest");
-        let refused = client
+        rejected.expect_error(400, "BadDigest");
+        let rejected = client
             .send("PUT", "/first/key", &[(name.as_str(), "AAAA")], b"hello")
             .await;
-        refused.expect_error(400, "InvalidRequest");
+        rejected.expect_error(400, "InvalidRequest");
         let stored = client
             .send("PUT", "/first/key", &[(name.as_str(), &right)], b"hello")
             .await;
         assert_eq!(
-            shown(&stored.expect(200), algorithm),
+            checksum_headers(&stored.expect(200), algorithm),
             (Some(right.as_str()), Some("FULL_OBJECT"))
         );
         for method in ["GET", "HEAD"] {
-            let read = client.send(method, "/first/key", &SHOWN, b"").await.expect(200);
+            let read = client
+                .send(method, "/first/key", &CHECKSUM_MODE, b"")
+                .await
+                .expect(200);
             assert_eq!(
-                shown(&read, algorithm),
+                checksum_headers(&read, algorithm),
                 (Some(right.as_str()), Some("FULL_OBJECT")),
                 "{method}"
             );
-            let silent = client.send(method, "/first/key", &[], b"").await.expect(200);
-            assert_eq!(shown(&silent, algorithm), (None, None));
+            let without_mode = client.send(method, "/first/key", &[], b"").await.expect(200);
+            assert_eq!(checksum_headers(&without_mode, algorithm), (None, None));
         }
         let list = client
             .send("GET", "/first?list-type=2&prefix=key", &[], b"")
@@ -94,28 +97,28 @@ async fn a_sent_checksum_is_verified_kept_and_shown() {
     }
 }
 
-/// A checksum behind the last byte of a body whose chunks nobody signed, as SDKs send it.
+/// The checksum follows a body of unsigned chunks, which is how the SDKs send it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_checksum_behind_the_body_is_as_good_as_one_before_it() {
+async fn trailing_checksum_is_equivalent_to_header_checksum() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
     for algorithm in ALGORITHMS {
         let right = checksum_of(algorithm, b"hello");
         let wrong = checksum_of(algorithm, b"other");
         let name = header(algorithm);
-        let send = async |promised: &str, trailer: &str, value: &str| {
+        let send = async |announced: &str, trailer: &str, value: &str| {
             let body = format!("5\r\nhello\r\n0\r\n{trailer}:{value}\r\n\r\n");
             let headers = [
                 ("content-encoding", "aws-chunked"),
                 ("x-amz-content-sha256", "STREAMING-UNSIGNED-PAYLOAD-TRAILER"),
                 ("x-amz-decoded-content-length", "5"),
-                ("x-amz-trailer", promised),
+                ("x-amz-trailer", announced),
             ];
             client.send("PUT", "/first/key", &headers, body.as_bytes()).await
         };
         client.send("DELETE", "/first/key", &[], b"").await.expect(204);
         send(&name, &name, &wrong).await.expect_error(400, "BadDigest");
-        // What was promised comes, and nothing else.
+        // The trailer must be the one that `x-amz-trailer` announced.
         let other = if algorithm == "CRC32" {
             "x-amz-checksum-sha1"
         } else {
@@ -130,38 +133,43 @@ async fn a_checksum_behind_the_body_is_as_good_as_one_before_it() {
             .await
             .expect_error(404, "NoSuchKey");
         send(&name, &name, &right).await.expect(200);
-        let read = client.send("GET", "/first/key", &SHOWN, b"").await.expect(200);
+        let read = client
+            .send("GET", "/first/key", &CHECKSUM_MODE, b"")
+            .await
+            .expect(200);
         assert_eq!(read.body, b"hello");
         assert_eq!(
-            shown(&read, algorithm),
+            checksum_headers(&read, algorithm),
             (Some(right.as_str()), Some("FULL_OBJECT"))
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_that_asked_for_checksums_take_no_others_and_none_less() {
+async fn multipart_upload_with_checksum_algorithm_rejects_other_or_missing_checksums() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
-    let asked = [
+    let requested = [
         ("x-amz-checksum-algorithm", "SHA256"),
         ("x-amz-checksum-type", "COMPOSITE"),
     ];
-    let begun = client.send("POST", "/first/whole?uploads=", &asked, b"").await;
-    let begun = begun.expect(200);
-    assert_eq!(begun.header("x-amz-checksum-algorithm"), Some("SHA256"));
-    assert_eq!(begun.header("x-amz-checksum-type"), Some("COMPOSITE"));
-    let upload = begun.element("UploadId").expect("an id");
+    let initiated = client
+        .send("POST", "/first/whole?uploads=", &requested, b"")
+        .await;
+    let initiated = initiated.expect(200);
+    assert_eq!(initiated.header("x-amz-checksum-algorithm"), Some("SHA256"));
+    assert_eq!(initiated.header("x-amz-checksum-type"), Some("COMPOSITE"));
+    let upload = initiated.element("UploadId").expect("missing UploadId");
     let right = checksum_of("SHA256", b"hello");
     let wrong = checksum_of("SHA256", b"other");
     let other = checksum_of("CRC32", b"hello");
     let part = |number: u32| format!("/first/whole?partNumber={number}&uploadId={upload}");
     let send =
         async |number, headers: &[(&str, &str)]| client.send("PUT", &part(number), headers, b"hello").await;
-    let refused = send(1, &[("x-amz-checksum-sha256", &wrong)]).await;
-    refused.expect_error(400, "BadDigest");
-    let refused = send(1, &[("x-amz-checksum-crc32", &other)]).await;
-    refused.expect_error(400, "InvalidRequest");
+    let rejected = send(1, &[("x-amz-checksum-sha256", &wrong)]).await;
+    rejected.expect_error(400, "BadDigest");
+    let rejected = send(1, &[("x-amz-checksum-crc32", &other)]).await;
+    rejected.expect_error(400, "InvalidRequest");
     let missing = send(1, &[]).await;
     missing.expect_error(400, "InvalidRequest");
     assert!(missing.text().contains(
@@ -169,7 +177,7 @@ async fn uploads_that_asked_for_checksums_take_no_others_and_none_less() {
     ));
     let sent = send(1, &[("x-amz-checksum-sha256", &right)]).await.expect(200);
     send(2, &[("x-amz-checksum-sha256", &right)]).await.expect(200);
-    let etag = sent.header("etag").expect("an ETag");
+    let etag = sent.header("etag").expect("missing ETag");
 
     let whole = format!("/first/whole?uploadId={upload}");
     let complete = async |parts: &[(u32, &str)], headers: &[(&str, &str)]| {
@@ -182,8 +190,8 @@ async fn uploads_that_asked_for_checksums_take_no_others_and_none_less() {
     };
     let sha256 = |value: &str| format!("<ChecksumSHA256>{value}</ChecksumSHA256>");
     let crc32 = format!("<ChecksumCRC32>{other}</ChecksumCRC32>");
-    let of_part = right;
-    let (right, wrong) = (sha256(&of_part), sha256(&wrong));
+    let part_checksum = right;
+    let (right, wrong) = (sha256(&part_checksum), sha256(&wrong));
     let missing = complete(&[(1, "")], &[]).await;
     missing.expect_error(400, "InvalidRequest");
     assert!(missing.text().contains(
@@ -217,36 +225,39 @@ async fn uploads_that_asked_for_checksums_take_no_others_and_none_less() {
     complete(&[(1, &right)], &[("x-amz-mp-object-size", "5")])
         .await
         .expect(200);
-    let wanted = [("x-amz-object-attributes", "Checksum,ObjectParts")];
-    let told = client
-        .send("GET", "/first/whole?attributes=", &wanted, b"")
+    let attributes = [("x-amz-object-attributes", "Checksum,ObjectParts")];
+    let attributes_response = client
+        .send("GET", "/first/whole?attributes=", &attributes, b"")
         .await
         .expect(200);
-    assert_eq!(told.element("ChecksumType").as_deref(), Some("COMPOSITE"));
-    let checksums = told.elements("ChecksumSHA256");
-    assert_eq!(checksums.len(), 2, "{}", told.text());
-    // Here, and only here, S3 leaves out how many parts there are.
-    assert_eq!(checksums[0], checksum_of("SHA256", &decode(&of_part)));
-    assert_eq!(checksums[1], of_part);
+    assert_eq!(
+        attributes_response.element("ChecksumType").as_deref(),
+        Some("COMPOSITE")
+    );
+    let checksums = attributes_response.elements("ChecksumSHA256");
+    assert_eq!(checksums.len(), 2, "{}", attributes_response.text());
+    // This is the only response in which S3 omits the part count from the checksum.
+    assert_eq!(checksums[0], checksum_of("SHA256", &decode(&part_checksum)));
+    assert_eq!(checksums[1], part_checksum);
 }
 
-/// Stores two parts and completes the upload, once with a wrong checksum and then with the right one; answers the
-/// parts' checksums.
+/// Uploads two parts and completes the upload, first with a wrong checksum and then with the right one.
+/// Returns the checksums of the parts.
 async fn multipart(
     client: &Client,
     (algorithm, kind): (&str, &str),
     parts: &[Vec<u8>],
     (wrong, right): (&str, &str),
 ) -> Vec<String> {
-    let asked = [
+    let requested = [
         ("x-amz-checksum-algorithm", algorithm),
         ("x-amz-checksum-type", kind),
     ];
-    let begun = client
-        .send("POST", "/first/whole?uploads=", &asked, b"")
+    let initiated = client
+        .send("POST", "/first/whole?uploads=", &requested, b"")
         .await
         .expect(200);
-    let upload = begun.element("UploadId").expect("an id");
+    let upload = initiated.element("UploadId").expect("missing UploadId");
     let (mut document, mut checksums) = (String::new(), Vec::new());
     for (number, bytes) in (1..).zip(parts) {
         let target = format!("/first/whole?partNumber={number}&uploadId={upload}");
@@ -255,14 +266,14 @@ async fn multipart(
         let sent = sent
             .each_ref()
             .map(|(name, value)| (name.as_str(), value.as_str()));
-        // Where the object's checksum is made of all bytes, that of a part may be left to the store.
+        // With a full-object checksum, the client may omit the part checksum, and the gateway computes it.
         let sent = if kind == "COMPOSITE" { &sent[..] } else { &[] };
         let part = client.send("PUT", &target, sent, bytes).await.expect(200);
         let checksum = part
             .header(&header(algorithm))
-            .expect("the upload's algorithm")
+            .expect("missing checksum for the upload's algorithm")
             .to_owned();
-        let etag = part.header("etag").expect("an ETag");
+        let etag = part.header("etag").expect("missing ETag");
         document += &format!(
             "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag>\
              <Checksum{algorithm}>{checksum}</Checksum{algorithm}></Part>"
@@ -277,18 +288,21 @@ async fn multipart(
         client.send("POST", &target, &claims, document.as_bytes()).await
     };
     complete(wrong).await.expect_error(400, "BadDigest");
-    let made = complete(right).await.expect(200);
+    let completed = complete(right).await.expect(200);
     assert_eq!(
-        made.element(&format!("Checksum{algorithm}")).as_deref(),
+        completed.element(&format!("Checksum{algorithm}")).as_deref(),
         Some(right)
     );
-    let read = client.send("HEAD", "/first/whole", &SHOWN, b"").await.expect(200);
-    assert_eq!(shown(&read, algorithm), (Some(right), Some(kind)));
+    let read = client
+        .send("HEAD", "/first/whole", &CHECKSUM_MODE, b"")
+        .await
+        .expect(200);
+    assert_eq!(checksum_headers(&read, algorithm), (Some(right), Some(kind)));
     checksums
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn checksums_of_parts_become_that_of_the_object() {
+async fn part_checksums_are_combined_into_object_checksum() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
     let parts = [vec![7; 5 * MIB], vec![9; 1000]];
@@ -310,79 +324,84 @@ async fn checksums_of_parts_become_that_of_the_object() {
             let claims = (wrong.as_str(), &*checksum_of(algorithm, &whole));
             multipart(&client, (algorithm, "FULL_OBJECT"), &parts, claims).await;
         }
-        let asked = [
+        let requested = [
             ("x-amz-checksum-algorithm", algorithm),
             ("x-amz-checksum-type", "COMPOSITE"),
         ];
         if !composite {
-            let refused = client.send("POST", "/first/whole?uploads=", &asked, b"").await;
-            refused.expect_error(400, "InvalidRequest");
+            let rejected = client
+                .send("POST", "/first/whole?uploads=", &requested, b"")
+                .await;
+            rejected.expect_error(400, "InvalidRequest");
             continue;
         }
-        let of_parts = [
+        let part_checksums = [
             checksum_of(algorithm, &parts[0]),
             checksum_of(algorithm, &parts[1]),
         ];
-        let joined: Vec<u8> = of_parts.iter().flat_map(decode).collect();
+        let joined: Vec<u8> = part_checksums.iter().flat_map(decode).collect();
         let expected = format!("{}-2", checksum_of(algorithm, &joined));
         let claims = (&*format!("{wrong}-2"), expected.as_str());
         let sent = multipart(&client, (algorithm, "COMPOSITE"), &parts, claims).await;
-        assert_eq!(sent, of_parts);
+        assert_eq!(sent, part_checksums);
     }
 }
 
-/// Metadata nodes of the release before could not read what such a checksum is stored with.
+/// Metadata nodes of the previous release could not decode the rows that store these checksums.
 #[tokio::test(flavor = "multi_thread")]
-async fn later_checksums_are_stored_when_the_upgrade_has_been_finalized() {
+async fn newer_checksum_algorithms_require_finalized_upgrade() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     client
         .send("PUT", "/first/source", &[], b"hello")
         .await
         .expect(200);
-    let begun = client.send("POST", "/first/plain?uploads=", &[], b"").await;
-    let upload = begun.expect(200).element("UploadId").expect("an id");
+    let initiated = client.send("POST", "/first/plain?uploads=", &[], b"").await;
+    let upload = initiated
+        .expect(200)
+        .element("UploadId")
+        .expect("missing UploadId");
     let part = format!("/first/plain?partNumber=1&uploadId={upload}");
     let whole = format!("/first/plain?uploadId={upload}");
     let requests = |algorithm: &'static str| {
         let sent = (header(algorithm), checksum_of(algorithm, b"hello"));
-        let asked = ("x-amz-checksum-algorithm".to_owned(), algorithm.to_owned());
+        let requested = ("x-amz-checksum-algorithm".to_owned(), algorithm.to_owned());
         let source = ("x-amz-copy-source".to_owned(), "first/source".to_owned());
         [
             ("PUT", "/first/key", vec![sent.clone()], "hello"),
             ("PUT", part.as_str(), vec![sent], "hello"),
-            ("POST", "/first/key?uploads=", vec![asked.clone()], ""),
-            ("PUT", "/first/copy", vec![asked, source], ""),
+            ("POST", "/first/key?uploads=", vec![requested.clone()], ""),
+            ("PUT", "/first/copy", vec![requested, source], ""),
         ]
     };
     for (status, upgraded) in [(501, false), (200, true)] {
         if upgraded {
             gateway.metad.finalize_upgrade().await;
         }
-        for algorithm in &ALGORITHMS[LATER..] {
+        for algorithm in &ALGORITHMS[FIRST_NEW_ALGORITHM..] {
             for (method, target, headers, body) in requests(algorithm) {
                 let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-                let answer = client.send(method, target, &headers, body.as_bytes()).await;
+                let response = client.send(method, target, &headers, body.as_bytes()).await;
                 assert_eq!(
-                    answer.status,
+                    response.status,
                     status,
                     "{method} {target} {headers:?}: {}",
-                    answer.text()
+                    response.text()
                 );
-                let says_why = answer.text().contains("ullage admin upgrade finalize");
-                assert_eq!(says_why, !upgraded, "{}", answer.text());
+                let has_hint = response.text().contains("ullage admin upgrade finalize");
+                assert_eq!(has_hint, !upgraded, "{}", response.text());
             }
         }
     }
-    // The object's checksum is such a one only if the upload asked for it.
+    // The object can have a checksum of a newer algorithm only if the upload was created with that algorithm.
     let sent = client.send("PUT", &part, &[], b"hello").await.expect(200);
     let document = format!(
         "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
-        sent.header("etag").expect("an ETag")
+        sent.header("etag").expect("missing ETag")
     );
     let claimed = [("x-amz-checksum-sha512", &*checksum_of("SHA512", b"hello"))];
-    let refused = client.send("POST", &whole, &claimed, document.as_bytes()).await;
-    refused.expect_error(400, "InvalidRequest");
+    let rejected = client.send("POST", &whole, &claimed, document.as_bytes()).await;
+    rejected.expect_error(400, "InvalidRequest");
     client
         .send("POST", &whole, &[], document.as_bytes())
         .await
@@ -390,7 +409,7 @@ async fn later_checksums_are_stored_when_the_upgrade_has_been_finalized() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_header_is_no_checksum() {
+async fn empty_checksum_header_is_ignored() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     for algorithm in ALGORITHMS {

@@ -1,4 +1,4 @@
-//! A client on a raw socket that signs with aws-sigv4's own signer.
+//! A test client that uses a raw socket and signs requests with the `aws-sigv4` crate.
 
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{
@@ -12,10 +12,9 @@ use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// How long an answer may take.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A user's client of one listener.
+/// A client for one user and one listener.
 #[derive(Clone, Debug)]
 pub struct Client {
     address: SocketAddr,
@@ -25,17 +24,17 @@ pub struct Client {
     secret_key: String,
 }
 
-/// An answer, read to its end.
+/// A response that has been read in full.
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     headers: Vec<(String, String)>,
     pub body: Vec<u8>,
-    /// Answers before it with a status of 1xx.
+    /// The number of 1xx responses that preceded this one.
     pub interim: usize,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn header(&self, name: &str) -> Option<&str> {
         let found = self.headers.iter().find(|(known, _)| known == name);
         found.map(|(_, value)| value.as_str())
@@ -66,11 +65,11 @@ impl Answer {
         self
     }
 
-    /// Requires an S3 error, complete in all its parts.
+    /// Asserts that this is a well-formed S3 error with the given status and code.
     #[track_caller]
     pub fn expect_error(&self, status: u16, code: &str) {
-        let have = (self.status, self.element("Code").unwrap_or_default());
-        assert_eq!(have, (status, code.to_owned()), "{}", self.text());
+        let actual = (self.status, self.element("Code").unwrap_or_default());
+        assert_eq!(actual, (status, code.to_owned()), "{}", self.text());
         assert_eq!(
             self.element("RequestId").as_deref(),
             self.header("x-amz-request-id")
@@ -94,7 +93,7 @@ impl Client {
         }
     }
 
-    /// The same client, naming another host.
+    /// Returns a copy of this client that sends a different `Host` header.
     pub fn at_host(&self, host: &str) -> Self {
         Self {
             host: host.to_owned(),
@@ -102,12 +101,13 @@ impl Client {
         }
     }
 
-    /// The signed head of a request whose body is `body`; `target` is encoded already.
+    /// Returns the signed head of a request with a body of `length` bytes. `target` must already be
+    /// percent-encoded.
     pub fn head(&self, method: &str, target: &str, headers: &[(&str, &str)], length: usize) -> String {
         let host = &self.host;
         let mut settings = SigningSettings::default();
         settings.percent_encoding_mode = PercentEncodingMode::Single;
-        // The header is among those signed below.
+        // The `x-amz-content-sha256` header is added to the signed headers below.
         settings.payload_checksum_kind = PayloadChecksumKind::NoHeader;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
         let identity = Credentials::new(&self.access_key, &self.secret_key, None, None, "tests").into();
@@ -142,27 +142,33 @@ impl Client {
         head + "\r\n"
     }
 
-    /// Sends a signed request and reads its answer.
-    pub async fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+    /// Sends a signed request and reads the response.
+    pub async fn send(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> TestResponse {
         let mut bytes = self.head(method, target, headers, body.len()).into_bytes();
         bytes.extend_from_slice(body);
-        let answer = self.raw(&bytes, method == "HEAD").await;
-        answer.unwrap_or_else(|| panic!("{method} {target}: no answer"))
+        let response = self.raw(&bytes, method == "HEAD").await;
+        response.unwrap_or_else(|| panic!("{method} {target}: no response"))
     }
 
     /// Sends a request without a signature.
-    pub async fn unsigned(&self, method: &str, target: &str) -> Answer {
+    pub async fn unsigned(&self, method: &str, target: &str) -> TestResponse {
         let head = format!("{method} {target} HTTP/1.1\r\nhost: {}\r\n\r\n", self.address);
         self.raw(head.as_bytes(), method == "HEAD")
             .await
-            .expect("an answer")
+            .expect("expected a response")
     }
 
-    /// Sends bytes as they are; `None` if the server closes without an answer.
-    pub async fn raw(&self, bytes: &[u8], is_head: bool) -> Option<Answer> {
+    /// Sends the bytes unchanged. Returns `None` if the server closes the connection without a response.
+    pub async fn raw(&self, bytes: &[u8], is_head: bool) -> Option<TestResponse> {
         let mut connection = Connection::open(self.address).await;
         connection.send(bytes).await;
-        connection.answer(is_head).await
+        connection.response(is_head).await
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -173,18 +179,19 @@ impl Client {
         Connection::open(self.address).await
     }
 
-    /// A connection into which little fits that nobody reads.
-    pub async fn connect_narrow(&self) -> Connection {
-        let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
-        socket.set_recv_buffer_size(4096).expect("a small buffer");
+    /// Opens a connection with a small receive buffer, so that little unread data fits into it.
+    pub async fn connect_with_small_buffer(&self) -> Connection {
+        let socket = tokio::net::TcpSocket::new_v4().expect("failed to create a socket");
+        socket
+            .set_recv_buffer_size(4096)
+            .expect("failed to set the receive buffer size");
         Connection {
-            stream: socket.connect(self.address).await.expect("a connection"),
+            stream: socket.connect(self.address).await.expect("failed to connect"),
             buffered: Vec::new(),
         }
     }
 }
 
-/// One connection.
 pub struct Connection {
     stream: TcpStream,
     buffered: Vec<u8>,
@@ -193,12 +200,13 @@ pub struct Connection {
 impl Connection {
     async fn open(address: SocketAddr) -> Self {
         Self {
-            stream: TcpStream::connect(address).await.expect("a connection"),
+            stream: TcpStream::connect(address).await.expect("failed to connect"),
             buffered: Vec::new(),
         }
     }
 
-    /// Sends as much as the server takes: it may refuse early.
+    /// Sends as much as the server accepts. Write errors are ignored, because the server may reject the
+    /// request early.
     pub async fn send(&mut self, bytes: &[u8]) {
         let _ = self.stream.write_all(bytes).await;
     }
@@ -207,66 +215,67 @@ impl Connection {
         let _ = self.stream.shutdown().await;
     }
 
-    /// The next answer; `None` when the connection ends before one is complete.
-    pub async fn answer(&mut self, is_head: bool) -> Option<Answer> {
-        tokio::time::timeout(PATIENCE, self.read_answer(is_head))
+    /// Reads the next response. Returns `None` if the connection closes before the response is complete.
+    pub async fn response(&mut self, is_head: bool) -> Option<TestResponse> {
+        tokio::time::timeout(RESPONSE_TIMEOUT, self.read_response(is_head))
             .await
-            .expect("an answer in time")
+            .expect("timed out waiting for a response")
     }
 
-    async fn read_answer(&mut self, is_head: bool) -> Option<Answer> {
-        let mut answer = Answer::default();
+    async fn read_response(&mut self, is_head: bool) -> Option<TestResponse> {
+        let mut response = TestResponse::default();
         loop {
             let end = loop {
                 let at = self.buffered.windows(4).position(|window| window == b"\r\n\r\n");
                 match at {
                     Some(at) => break at + 4,
-                    None => self.more().await?,
+                    None => self.fill_buffer().await?,
                 }
             };
-            let head = String::from_utf8(self.buffered.drain(..end).collect()).expect("an ASCII head");
+            let head = String::from_utf8(self.buffered.drain(..end).collect())
+                .expect("the response head should be ASCII");
             let mut lines = head.lines();
-            answer.status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
-            if answer.status < 200 {
-                answer.interim += 1;
+            response.status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
+            if response.status < 200 {
+                response.interim += 1;
                 continue;
             }
             let fields = lines.filter_map(|line| line.split_once(": "));
-            answer.headers = fields
+            response.headers = fields
                 .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
                 .collect();
             break;
         }
-        let bodiless = is_head || matches!(answer.status, 204 | 304);
-        let length = answer
+        let bodiless = is_head || matches!(response.status, 204 | 304);
+        let length = response
             .header("content-length")
             .and_then(|text| text.parse().ok())
             .unwrap_or(0);
-        if answer.header("transfer-encoding") == Some("chunked") {
-            answer.body = self.chunks().await?;
+        if response.header("transfer-encoding") == Some("chunked") {
+            response.body = self.chunks().await?;
         } else if !bodiless {
             while self.buffered.len() < length {
-                self.more().await?;
+                self.fill_buffer().await?;
             }
-            answer.body = self.buffered.drain(..length).collect();
+            response.body = self.buffered.drain(..length).collect();
         }
-        Some(answer)
+        Some(response)
     }
 
-    /// The body of an answer whose length was not known when it began.
+    /// Reads a response body in chunked transfer encoding.
     async fn chunks(&mut self) -> Option<Vec<u8>> {
         let mut body = Vec::new();
         loop {
             let end = loop {
                 match self.buffered.windows(2).position(|window| window == b"\r\n") {
                     Some(at) => break at,
-                    None => self.more().await?,
+                    None => self.fill_buffer().await?,
                 }
             };
             let size: Vec<u8> = self.buffered.drain(..end + 2).collect();
             let size = usize::from_str_radix(std::str::from_utf8(&size).ok()?.trim(), 16).ok()?;
             while self.buffered.len() < size + 2 {
-                self.more().await?;
+                self.fill_buffer().await?;
             }
             body.extend(self.buffered.drain(..size));
             self.buffered.drain(..2);
@@ -276,32 +285,33 @@ impl Connection {
         }
     }
 
-    async fn more(&mut self) -> Option<()> {
+    async fn fill_buffer(&mut self) -> Option<()> {
         let read = self.stream.read_buf(&mut self.buffered).await.ok()?;
         (read > 0).then_some(())
     }
 
-    /// Some bytes as they come.
-    pub async fn some_bytes(&mut self) -> Vec<u8> {
-        self.more().await.expect("bytes");
+    /// Waits for more bytes and returns everything that is buffered. Panics if the connection has closed.
+    pub async fn read_some(&mut self) -> Vec<u8> {
+        self.fill_buffer().await.expect("bytes");
         std::mem::take(&mut self.buffered)
     }
 
-    /// Some bytes as they come; none at the end.
+    /// Waits for more bytes and returns everything that is buffered, which may be nothing once the connection
+    /// has closed.
     pub async fn read(&mut self) -> Vec<u8> {
-        let _ = self.more().await;
+        let _ = self.fill_buffer().await;
         std::mem::take(&mut self.buffered)
     }
 
-    /// All bytes until the server closes.
-    pub async fn rest(&mut self) -> Vec<u8> {
-        while self.more().await.is_some() {}
+    /// Reads until the server closes the connection.
+    pub async fn read_to_end(&mut self) -> Vec<u8> {
+        while self.fill_buffer().await.is_some() {}
         std::mem::take(&mut self.buffered)
     }
 
-    /// Whether the server closes, without another byte.
+    /// Returns whether the server closes the connection without sending another byte.
     pub async fn is_closed(&mut self) -> bool {
-        tokio::time::timeout(PATIENCE, self.more())
+        tokio::time::timeout(RESPONSE_TIMEOUT, self.fill_buffer())
             .await
             .is_ok_and(|more| more.is_none())
     }

@@ -1,15 +1,15 @@
-//! Conditions: one table of operations, conditions and answers.
+//! Tests of conditional requests, driven by one table of operations, conditions and expected statuses.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const LONG_AGO: &str = "Wed, 21 Oct 2015 07:28:00 GMT";
-const FAR_OFF: &str = "Fri, 21 Oct 2095 07:28:00 GMT";
+const FAR_FUTURE: &str = "Fri, 21 Oct 2095 07:28:00 GMT";
 
-/// What a request does with the key.
+/// The operation that a request performs on the key.
 #[derive(Clone, Copy, Debug)]
-enum Does {
+enum Operation {
     Get,
     Head,
     Put,
@@ -20,71 +20,75 @@ enum Does {
     Delete,
 }
 
-/// Operations, conditions, status where the key is `hello`, status where there is no key.
-type Row<'a> = (&'a [Does], &'a [(&'a str, &'a str)], u16, u16);
+/// The operations, the conditional headers, the expected status if the key contains `hello`, and the expected
+/// status if the key does not exist.
+type Row<'a> = (&'a [Operation], &'a [(&'a str, &'a str)], u16, u16);
 
-async fn act(client: &Client, does: Does, key: &str, headers: &[(&str, &str)]) -> Answer {
+async fn perform(client: &Client, operation: Operation, key: &str, headers: &[(&str, &str)]) -> TestResponse {
     let target = format!("/first/{key}");
-    match does {
-        Does::Get => client.send("GET", &target, headers, b"").await,
-        Does::Head => client.send("HEAD", &target, headers, b"").await,
-        Does::Put => client.send("PUT", &target, headers, b"hello").await,
-        Does::Delete => client.send("DELETE", &target, headers, b"").await,
-        Does::CopyTo => {
+    match operation {
+        Operation::Get => client.send("GET", &target, headers, b"").await,
+        Operation::Head => client.send("HEAD", &target, headers, b"").await,
+        Operation::Put => client.send("PUT", &target, headers, b"hello").await,
+        Operation::Delete => client.send("DELETE", &target, headers, b"").await,
+        Operation::CopyTo => {
             let headers = [&[("x-amz-copy-source", "first/other")], headers].concat();
             client.send("PUT", &target, &headers, b"").await
         }
-        Does::CopyFrom => copy(client, key, "/first/goal", headers).await,
-        Does::PartFrom => {
-            let begun = client.send("POST", "/first/goal?uploads=", &[], b"").await;
-            let upload = begun.expect(200).element("UploadId").expect("an id");
+        Operation::CopyFrom => copy(client, key, "/first/goal", headers).await,
+        Operation::PartFrom => {
+            let initiated = client.send("POST", "/first/goal?uploads=", &[], b"").await;
+            let upload = initiated
+                .expect(200)
+                .element("UploadId")
+                .expect("missing UploadId");
             let part = format!("/first/goal?partNumber=1&uploadId={upload}");
-            let answer = copy(client, key, &part, headers).await;
+            let response = copy(client, key, &part, headers).await;
             let listed = client
                 .send("GET", &format!("/first/goal?uploadId={upload}"), &[], b"")
                 .await;
-            let parts = usize::from(answer.status == 200);
+            let parts = usize::from(response.status == 200);
             assert_eq!(listed.expect(200).elements("Part").len(), parts, "{headers:?}");
-            answer
+            response
         }
-        Does::Complete => {
-            let begun = client
+        Operation::Complete => {
+            let initiated = client
                 .send("POST", &format!("{target}?uploads="), &[], b"")
                 .await
                 .expect(200);
-            let upload = begun.element("UploadId").expect("an id");
+            let upload = initiated.element("UploadId").expect("missing UploadId");
             let part = format!("{target}?partNumber=1&uploadId={upload}");
             let part = client.send("PUT", &part, &[], b"hello").await.expect(200);
             let document = format!(
                 "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part>\
                  </CompleteMultipartUpload>",
-                part.header("etag").expect("an ETag")
+                part.header("etag").expect("missing ETag")
             );
             let whole = format!("{target}?uploadId={upload}");
-            let answer = client.send("POST", &whole, headers, document.as_bytes()).await;
-            if answer.status != 200 {
+            let response = client.send("POST", &whole, headers, document.as_bytes()).await;
+            if response.status != 200 {
                 client.send("DELETE", &whole, &[], b"").await.expect(204);
             }
-            answer
+            response
         }
     }
 }
 
-/// Copies the key, under conditions on it.
-async fn copy(client: &Client, key: &str, target: &str, headers: &[(&str, &str)]) -> Answer {
+/// Copies `key` to `target`, with `headers` as conditions on the source.
+async fn copy(client: &Client, key: &str, target: &str, headers: &[(&str, &str)]) -> TestResponse {
     let source = format!("first/{key}");
-    let named = headers
+    let prefixed = headers
         .iter()
         .map(|(name, value)| (format!("x-amz-copy-source-{name}"), *value));
-    let named: Vec<_> = named.collect();
+    let prefixed: Vec<_> = prefixed.collect();
     let mut all = vec![("x-amz-copy-source", source.as_str())];
-    all.extend(named.iter().map(|(name, value)| (name.as_str(), *value)));
+    all.extend(prefixed.iter().map(|(name, value)| (name.as_str(), *value)));
     client.send("PUT", target, &all, b"").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_operation_keeps_the_conditions_that_it_has() {
-    use Does::{Complete, CopyFrom, CopyTo, Delete, Get, Head, PartFrom, Put};
+async fn every_operation_enforces_the_conditions_it_supports() {
+    use Operation::{Complete, CopyFrom, CopyTo, Delete, Get, Head, PartFrom, Put};
     let gateway = Gateway::start_upgraded().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
@@ -113,9 +117,9 @@ async fn every_operation_keeps_the_conditions_that_it_has() {
         (reads, &[("if-none-match", "*")], 304, 404),
         (reads, &[("if-none-match", "\"a\"")], 200, 404),
         (reads, &[("if-modified-since", LONG_AGO)], 200, 404),
-        (reads, &[("if-modified-since", FAR_OFF)], 304, 404),
+        (reads, &[("if-modified-since", FAR_FUTURE)], 304, 404),
         (reads, &[("if-unmodified-since", LONG_AGO)], 412, 404),
-        (reads, &[("if-unmodified-since", FAR_OFF)], 200, 404),
+        (reads, &[("if-unmodified-since", FAR_FUTURE)], 200, 404),
         (
             reads,
             &[("if-match", etag), ("if-unmodified-since", LONG_AGO)],
@@ -124,7 +128,7 @@ async fn every_operation_keeps_the_conditions_that_it_has() {
         ),
         (
             reads,
-            &[("if-none-match", "\"a\""), ("if-modified-since", FAR_OFF)],
+            &[("if-none-match", "\"a\""), ("if-modified-since", FAR_FUTURE)],
             200,
             404,
         ),
@@ -133,7 +137,7 @@ async fn every_operation_keeps_the_conditions_that_it_has() {
         (copies, &[("if-match", "\"a\"")], 412, 404),
         (copies, &[("if-none-match", list)], 412, 404),
         (copies, &[("if-none-match", "\"a\"")], 200, 404),
-        (copies, &[("if-modified-since", FAR_OFF)], 412, 404),
+        (copies, &[("if-modified-since", FAR_FUTURE)], 412, 404),
         (copies, &[("if-modified-since", LONG_AGO)], 200, 404),
         (copies, &[("if-unmodified-since", LONG_AGO)], 412, 404),
         (
@@ -165,9 +169,10 @@ async fn every_operation_keeps_the_conditions_that_it_has() {
             404,
         ),
         (writes, &[("if-match", "*"), ("if-none-match", etag)], 412, 404),
-        // Dates of writes: one says something for reads only, the other is not offered.
-        (writes, &[("if-modified-since", FAR_OFF)], 200, 200),
-        (writes, &[("if-unmodified-since", FAR_OFF)], 501, 501),
+        // Date conditions on writes: `If-Modified-Since` applies only to reads, and `If-Unmodified-Since` is
+        // not supported.
+        (writes, &[("if-modified-since", FAR_FUTURE)], 200, 200),
+        (writes, &[("if-unmodified-since", FAR_FUTURE)], 501, 501),
         (deletes, &[("if-match", list)], 204, 404),
         (deletes, &[("if-match", "*")], 204, 404),
         (deletes, &[("if-match", "\"a\"")], 412, 404),
@@ -207,44 +212,54 @@ async fn every_operation_keeps_the_conditions_that_it_has() {
             204,
         ),
     ];
-    for (operations, headers, there, absent) in table {
-        for does in *operations {
+    for (operations, headers, status_if_present, status_if_absent) in table {
+        for operation in *operations {
             client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
-            let answer = act(&client, *does, "key", headers).await;
-            assert_eq!(answer.status, *there, "{does:?} {headers:?}: {}", answer.text());
-            if *there >= 400 {
+            let response = perform(&client, *operation, "key", headers).await;
+            assert_eq!(
+                response.status,
+                *status_if_present,
+                "{operation:?} {headers:?}: {}",
+                response.text()
+            );
+            if *status_if_present >= 400 {
                 let kept = client.send("GET", "/first/key", &[], b"").await.expect(200);
-                assert_eq!(kept.body, b"hello", "{does:?} {headers:?} changed something");
+                assert_eq!(
+                    kept.body, b"hello",
+                    "{operation:?} {headers:?} failed but changed the object"
+                );
             }
             client.send("DELETE", "/first/none", &[], b"").await.expect(204);
-            let answer = act(&client, *does, "none", headers).await;
+            let response = perform(&client, *operation, "none", headers).await;
             assert_eq!(
-                answer.status,
-                *absent,
-                "{does:?} {headers:?} of nothing: {}",
-                answer.text()
+                response.status,
+                *status_if_absent,
+                "{operation:?} {headers:?} on a missing key: {}",
+                response.text()
             );
         }
     }
 }
 
-/// The conditions that Amazon S3 has for directory buckets.
+/// Amazon S3 supports these conditions for directory buckets.
 #[tokio::test(flavor = "multi_thread")]
-async fn deletes_look_at_size_and_time() {
+async fn conditional_delete_checks_size_and_modification_time() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
     let put = async || client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
     put().await;
     let by_size = ("x-amz-if-match-size", "5");
-    let refused = client.send("DELETE", "/first/key", &[by_size], b"").await;
-    refused.expect_error(501, "NotImplemented");
-    assert!(refused.text().contains("ullage admin upgrade finalize"));
+    let rejected = client.send("DELETE", "/first/key", &[by_size], b"").await;
+    rejected.expect_error(501, "NotImplemented");
+    assert!(rejected.text().contains("ullage admin upgrade finalize"));
     gateway.metad.finalize_upgrade().await;
 
     let modified = async |target: &str| {
         let head = client.send("HEAD", target, &[], b"").await.expect(200);
-        head.header("last-modified").expect("a time").to_owned()
+        head.header("last-modified")
+            .expect("missing Last-Modified")
+            .to_owned()
     };
     let now = modified("/first/key").await;
     let by_time = "x-amz-if-match-last-modified-time";
@@ -256,9 +271,9 @@ async fn deletes_look_at_size_and_time() {
             "x-amz-if-match-size",
         ),
     ] {
-        let refused = client.send("DELETE", "/first/key", &headers, b"").await;
-        refused.expect_error(412, "PreconditionFailed");
-        assert_eq!(refused.element("Condition").as_deref(), Some(failed));
+        let rejected = client.send("DELETE", "/first/key", &headers, b"").await;
+        rejected.expect_error(412, "PreconditionFailed");
+        assert_eq!(rejected.element("Condition").as_deref(), Some(failed));
     }
     client
         .send("DELETE", "/first/key", &[by_size, (by_time, &now)], b"")
@@ -269,7 +284,7 @@ async fn deletes_look_at_size_and_time() {
         .await
         .expect_error(404, "NoSuchKey");
 
-    // Each key of DeleteObjects for itself.
+    // DeleteObjects evaluates the conditions of each key separately.
     put().await;
     client
         .send("PUT", "/first/long", &[], b"longer")
@@ -289,21 +304,21 @@ async fn deletes_look_at_size_and_time() {
     );
     let sum = Checksum::of(ChecksumAlgorithm::Crc32, document.as_bytes()).to_base64();
     let headers = [("x-amz-checksum-crc32", sum.as_str())];
-    let answer = client
+    let response = client
         .send("POST", "/first?delete=", &headers, document.as_bytes())
         .await;
-    let answer = answer.expect(200);
-    assert_eq!(answer.elements("Deleted").len(), 2, "{}", answer.text());
-    assert_eq!(answer.elements("Code"), ["PreconditionFailed"]);
-    let left = client
+    let response = response.expect(200);
+    assert_eq!(response.elements("Deleted").len(), 2, "{}", response.text());
+    assert_eq!(response.elements("Code"), ["PreconditionFailed"]);
+    let remaining = client
         .send("GET", "/first?list-type=2", &[], b"")
         .await
         .expect(200);
-    assert_eq!(left.elements("Key"), ["long"]);
+    assert_eq!(remaining.elements("Key"), ["long"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_named_version_is_looked_at_itself() {
+async fn conditional_delete_with_version_id_checks_that_version() {
     let gateway = Gateway::start_upgraded().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
@@ -315,13 +330,18 @@ async fn a_named_version_is_looked_at_itself() {
     let mut versions = Vec::new();
     for body in [&b"old"[..], b"newer"] {
         let stored = client.send("PUT", "/first/key", &[], body).await.expect(200);
-        versions.push(stored.header("x-amz-version-id").expect("a version").to_owned());
+        versions.push(
+            stored
+                .header("x-amz-version-id")
+                .expect("missing version ID")
+                .to_owned(),
+        );
     }
     let old = format!("/first/key?versionId={}", versions[0]);
-    let refused = client
+    let rejected = client
         .send("DELETE", &old, &[("x-amz-if-match-size", "5")], b"")
         .await;
-    refused.expect_error(412, "PreconditionFailed");
+    rejected.expect_error(412, "PreconditionFailed");
     client
         .send("DELETE", &old, &[("x-amz-if-match-size", "3")], b"")
         .await

@@ -1,7 +1,8 @@
-//! The console's server as a browser meets it: sessions, tokens, and what is done in a user's name.
+//! Tests of the console's server from a browser's point of view: sessions, tokens, and requests made on
+//! behalf of a user.
 
 use crate::front::access::user;
-use crate::front::client::{Answer, Client};
+use crate::front::client::{Client, TestResponse};
 use crate::front::{ACCESS_KEY, Gateway, SECRET_KEY};
 use serde_json::json;
 use std::fmt::Write as _;
@@ -32,40 +33,40 @@ impl Browser {
         }
     }
 
-    pub(super) async fn of(gateway: &Gateway, access_key: &str, secret: &str) -> Self {
+    pub(super) async fn signed_in(gateway: &Gateway, access_key: &str, secret: &str) -> Self {
         let mut browser = Self::new(gateway);
-        let answer = browser.sign_in(access_key, secret, &[JSON]).await.expect(200);
-        browser.keep(&answer);
+        let response = browser.sign_in(access_key, secret, &[JSON]).await.expect(200);
+        browser.store_session(&response);
         browser
     }
 
-    /// The root user's, who has made the bucket `cellar`.
-    async fn of_root(gateway: &Gateway) -> Self {
-        let root = Self::of(gateway, ACCESS_KEY, SECRET_KEY).await;
-        root.ask("PUT", "s3?bucket=cellar").await.expect(200);
+    /// Signs in as the root user and creates the bucket `cellar`.
+    async fn signed_in_as_root(gateway: &Gateway) -> Self {
+        let root = Self::signed_in(gateway, ACCESS_KEY, SECRET_KEY).await;
+        root.request("PUT", "s3?bucket=cellar").await.expect(200);
         root
     }
 
-    fn keep(&mut self, answer: &Answer) {
-        answer
+    fn store_session(&mut self, response: &TestResponse) {
+        response
             .header("set-cookie")
             .unwrap()
             .split(';')
             .next()
             .unwrap()
             .clone_into(&mut self.cookie);
-        answer.json()["token"]
+        response.json()["token"]
             .as_str()
             .unwrap()
             .clone_into(&mut self.token);
     }
 
-    async fn sign_in(&self, access_key: &str, secret: &str, headers: &[(&str, &str)]) -> Answer {
+    async fn sign_in(&self, access_key: &str, secret: &str, headers: &[(&str, &str)]) -> TestResponse {
         let keys = json!({"access_key": access_key, "secret_key": secret});
         self.send("POST", "session", headers, &keys.to_string()).await
     }
 
-    pub(super) async fn ask(&self, method: &str, route: &str) -> Answer {
+    pub(super) async fn request(&self, method: &str, route: &str) -> TestResponse {
         self.send(method, route, &[], "").await
     }
 
@@ -75,13 +76,13 @@ impl Browser {
         route: &str,
         headers: &[(&str, &str)],
         body: &str,
-    ) -> Answer {
+    ) -> TestResponse {
         self.open(method, &format!("/console/api/{route}"), headers, body)
             .await
     }
 
-    async fn open(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        // Under the domain of buckets, and beside another program's cookie.
+    async fn open(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> TestResponse {
+        // The host is under the bucket domain, and the request also carries another application's cookie.
         let mut text = format!(
             "{method} {path} HTTP/1.1\r\nhost: console.s3.test:9001\r\ncontent-length: {}\r\n\
              cookie: other=ü; {}\r\nx-ullage-token: {}\r\n",
@@ -99,20 +100,20 @@ impl Browser {
     }
 }
 
-fn reader_of(prefix: &str) -> serde_json::Value {
+fn read_policy(prefix: &str) -> serde_json::Value {
     json!({"Version": "2012-10-17", "Statement": [
         {"Effect": "Allow", "Action": "s3:GetObject", "Resource": format!("arn:aws:s3:::cellar/{prefix}*")}
     ]})
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_page_is_public_and_under_a_strict_policy() {
+async fn page_is_public_and_has_strict_content_security_policy() {
     let browser = Browser::new(&Gateway::start().await);
-    let way = browser
+    let redirect = browser
         .open("GET", "/", &[("accept", "text/html,*/*")], "")
         .await
         .expect(302);
-    assert_eq!(way.header("location"), Some("console/"));
+    assert_eq!(redirect.header("location"), Some("console/"));
     for path in [
         "/console/",
         "/console/app.js",
@@ -122,8 +123,8 @@ async fn the_page_is_public_and_under_a_strict_policy() {
         let file = browser.open("GET", path, &[], "").await.expect(200);
         let policy = file.header("content-security-policy").unwrap();
         assert!(policy.starts_with("default-src 'none'") && !policy.contains("unsafe"));
-        let known = [("if-none-match", file.header("etag").unwrap())];
-        browser.open("GET", path, &known, "").await.expect(304);
+        let cached = [("if-none-match", file.header("etag").unwrap())];
+        browser.open("GET", path, &cached, "").await.expect(304);
     }
     browser
         .open("GET", "/console/../Cargo.toml", &[], "")
@@ -132,7 +133,7 @@ async fn the_page_is_public_and_under_a_strict_policy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_the_right_keys_sign_in() {
+async fn sign_in_requires_correct_keys() {
     let browser = Browser::new(&Gateway::start().await);
     let long = "k".repeat(2000);
     for (key, secret) in [
@@ -142,9 +143,9 @@ async fn only_the_right_keys_sign_in() {
         ("", ""),
         (&long, "x"),
     ] {
-        let refused = browser.sign_in(key, secret, &[JSON]).await.expect(403);
+        let rejected = browser.sign_in(key, secret, &[JSON]).await.expect(403);
         assert_eq!(
-            (refused.json()["code"].as_str(), refused.header("set-cookie")),
+            (rejected.json()["code"].as_str(), rejected.header("set-cookie")),
             (Some("WrongKeys"), None)
         );
     }
@@ -152,9 +153,9 @@ async fn only_the_right_keys_sign_in() {
         .sign_in(ACCESS_KEY, &long.repeat(5), &[JSON])
         .await
         .expect(400);
-    let as_a_form = [("content-type", "text/plain; application/json")];
+    let form_content_type = [("content-type", "text/plain; application/json")];
     browser
-        .sign_in(ACCESS_KEY, SECRET_KEY, &as_a_form)
+        .sign_in(ACCESS_KEY, SECRET_KEY, &form_content_type)
         .await
         .expect(400);
 
@@ -173,11 +174,11 @@ async fn only_the_right_keys_sign_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_needs_a_session_and_every_change_its_token() {
+async fn every_route_requires_session_and_every_change_requires_token() {
     let gateway = Gateway::start_upgraded().await;
-    let root = Browser::of_root(&gateway).await;
-    let other_token = Browser::of(&gateway, ACCESS_KEY, SECRET_KEY).await.token;
-    let own = [
+    let root = Browser::signed_in_as_root(&gateway).await;
+    let other_token = Browser::signed_in(&gateway, ACCESS_KEY, SECRET_KEY).await.token;
+    let console_routes = [
         ("GET", "/session"),
         ("PUT", "/session"),
         ("DELETE", "/session"),
@@ -188,9 +189,9 @@ async fn every_route_needs_a_session_and_every_change_its_token() {
         ("OPTIONS", "/s3"),
     ];
     let admin: Vec<_> = routes().map(|route| (route.method, route.path)).collect();
-    for (method, path) in admin.iter().chain(&own) {
+    for (method, path) in admin.iter().chain(&console_routes) {
         let route = path[1..].replace("{}", "1");
-        Browser::new(&gateway).ask(method, &route).await.expect(401);
+        Browser::new(&gateway).request(method, &route).await.expect(401);
         root.send(method, &route, &[("sec-fetch-site", "same-site")], "")
             .await
             .expect(403);
@@ -198,112 +199,115 @@ async fn every_route_needs_a_session_and_every_change_its_token() {
             .into_iter()
             .filter(|_| *method != "GET" || route.starts_with("v1/"))
         {
-            let refused = Browser {
+            let rejected = Browser {
                 token,
                 ..root.clone()
             }
-            .ask(method, &route)
+            .request(method, &route)
             .await;
-            assert_eq!(refused.json()["code"], "InvalidToken", "{method} {route}");
+            assert_eq!(rejected.json()["code"], "InvalidToken", "{method} {route}");
         }
     }
     root.send("GET", "session", &[("cookie", &root.cookie)], "")
         .await
         .expect(400);
-    // The cookie is worth nothing outside the console, nor with any character changed.
+    // The cookie is not valid outside the console, or if any of its characters is changed.
     root.open("GET", "/v1/status", &[], "").await.expect(403);
     for (at, letter) in root.cookie.char_indices() {
         let mut forged = root.clone();
         forged
             .cookie
             .replace_range(at..=at, if letter == '9' { "8" } else { "9" });
-        forged.ask("GET", "session").await.expect(401);
+        forged.request("GET", "session").await.expect(401);
     }
-    root.ask("HEAD", "s3?bucket=cellar").await.expect(200);
+    root.request("HEAD", "s3?bucket=cellar").await.expect(200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_ends_when_idle_when_old_when_signed_out_and_with_its_key() {
+async fn session_ends_on_idle_timeout_max_age_sign_out_and_key_deletion() {
     let gateway = Gateway::start().await;
-    let pass = |minutes: u64| {
+    let advance_minutes = |minutes: u64| {
         gateway
             .clock
             .ahead_ms
             .fetch_add(minutes * 60_000, Ordering::Relaxed)
     };
-    user(&gateway, "anna", reader_of("")).await;
-    let anna = Browser::of(&gateway, "anna", USER_SECRET).await;
-    let root = Browser::of(&gateway, ACCESS_KEY, SECRET_KEY).await;
-    root.ask("DELETE", "v1/keys/anna").await.expect(200);
-    anna.ask("GET", "session").await.expect(401);
-    let out = root.ask("DELETE", "session").await.expect(200);
-    assert!(out.header("set-cookie").unwrap().ends_with("Max-Age=0"));
-    root.ask("GET", "session").await.expect(401);
+    user(&gateway, "anna", read_policy("")).await;
+    let anna = Browser::signed_in(&gateway, "anna", USER_SECRET).await;
+    let root = Browser::signed_in(&gateway, ACCESS_KEY, SECRET_KEY).await;
+    root.request("DELETE", "v1/keys/anna").await.expect(200);
+    anna.request("GET", "session").await.expect(401);
+    let signed_out = root.request("DELETE", "session").await.expect(200);
+    assert!(signed_out.header("set-cookie").unwrap().ends_with("Max-Age=0"));
+    root.request("GET", "session").await.expect(401);
 
-    let idle = Browser::of(&gateway, ACCESS_KEY, SECRET_KEY).await;
-    pass(20);
+    let idle = Browser::signed_in(&gateway, ACCESS_KEY, SECRET_KEY).await;
+    advance_minutes(20);
     assert_eq!(
-        idle.ask("GET", "session").await.expect(200).header("set-cookie"),
+        idle.request("GET", "session")
+            .await
+            .expect(200)
+            .header("set-cookie"),
         None
     );
-    pass(10);
-    idle.ask("PUT", "session").await.expect(401);
+    advance_minutes(10);
+    idle.request("PUT", "session").await.expect(401);
 
-    let mut busy = Browser::of(&gateway, ACCESS_KEY, SECRET_KEY).await;
+    let mut busy = Browser::signed_in(&gateway, ACCESS_KEY, SECRET_KEY).await;
     for _ in 1..36 {
-        pass(20);
-        let renewed = busy.ask("PUT", "session").await.expect(200);
-        busy.keep(&renewed);
+        advance_minutes(20);
+        let renewed = busy.request("PUT", "session").await.expect(200);
+        busy.store_session(&renewed);
     }
-    pass(20);
-    busy.ask("GET", "session").await.expect(401);
+    advance_minutes(20);
+    busy.request("GET", "session").await.expect(401);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_gateway_takes_the_session_and_counts_by_itself() {
+async fn second_gateway_accepts_session_and_keeps_its_own_counters() {
     let first = Gateway::start().await;
     let cluster = (Arc::clone(&first.agents), Arc::clone(&first.metad));
-    let second = Gateway::start_in(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await;
-    let here = Browser::of_root(&first).await;
-    let there = Browser {
+    let second = Gateway::start_in_cluster(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await;
+    let on_first = Browser::signed_in_as_root(&first).await;
+    let on_second = Browser {
         client: second.admin_client(),
-        ..here.clone()
+        ..on_first.clone()
     };
-    there
+    on_second
         .send("PUT", "s3?bucket=cellar&key=k", &[], "wine")
         .await
         .expect(200);
     second.ready.set(false);
-    there.ask("GET", "s3").await.expect(503);
-    let totals = there.ask("GET", "v1/rates").await.expect(200).json();
+    on_second.request("GET", "s3").await.expect(503);
+    let totals = on_second.request("GET", "v1/rates").await.expect(200).json();
     assert_eq!(
         ["requests", "errors", "received_bytes"].map(|name| totals[name].as_u64().unwrap()),
         [2, 1, 4]
     );
     assert_ne!(
         totals["gateway"],
-        here.ask("GET", "v1/rates").await.json()["gateway"]
+        on_first.request("GET", "v1/rates").await.json()["gateway"]
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_may_what_the_policies_allow() {
+async fn user_is_limited_to_what_policies_allow() {
     let gateway = Gateway::start_upgraded().await;
-    let root = Browser::of_root(&gateway).await;
-    user(&gateway, "anna", reader_of("anna/")).await;
-    let anna = Browser::of(&gateway, "anna", USER_SECRET).await;
-    assert_eq!(anna.ask("GET", "session").await.json()["root"], false);
+    let root = Browser::signed_in_as_root(&gateway).await;
+    user(&gateway, "anna", read_policy("anna/")).await;
+    let anna = Browser::signed_in(&gateway, "anna", USER_SECRET).await;
+    assert_eq!(anna.request("GET", "session").await.json()["root"], false);
     for (key, status) in [("anna/k", 200), ("bert/k", 403)] {
         let object = format!("s3?bucket=cellar&key={key}");
         root.send("PUT", &object, &[], "wine").await.expect(200);
-        anna.ask("GET", &object).await.expect(status);
-        anna.ask("DELETE", &object)
+        anna.request("GET", &object).await.expect(status);
+        anna.request("DELETE", &object)
             .await
             .expect_error(403, "AccessDenied");
     }
     for Route { method, path, .. } in routes().filter(|route| route.access == Access::Root) {
-        let refused = anna.ask(method, &path[1..].replace("{}", "1")).await;
-        assert_eq!(refused.json()["code"], "AccessDenied", "{method} {path}");
+        let rejected = anna.request(method, &path[1..].replace("{}", "1")).await;
+        assert_eq!(rejected.json()["code"], "AccessDenied", "{method} {path}");
     }
     let form = "Action=ListUsers&Version=2010-05-08";
     assert_eq!(
@@ -323,19 +327,19 @@ async fn a_user_may_what_the_policies_allow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_see_the_browsers_address_behind_a_trusted_proxy() {
+async fn policies_see_browser_address_behind_trusted_proxy() {
     let proxies = TrustedProxies::parse(&["127.0.0.1"]).unwrap();
-    let gateway = Gateway::start_set(|settings| settings.config.trusted_proxies = proxies).await;
+    let gateway = Gateway::start_with_settings(|settings| settings.config.trusted_proxies = proxies).await;
     let object = "s3?bucket=cellar&key=k";
-    Browser::of_root(&gateway)
+    Browser::signed_in_as_root(&gateway)
         .await
-        .ask("PUT", object)
+        .request("PUT", object)
         .await
         .expect(200);
-    let mut policy = reader_of("");
+    let mut policy = read_policy("");
     policy["Statement"][0]["Condition"] = json!({"IpAddress": {"aws:SourceIp": "192.0.2.1"}});
     user(&gateway, "anna", policy).await;
-    let anna = Browser::of(&gateway, "anna", USER_SECRET).await;
+    let anna = Browser::signed_in(&gateway, "anna", USER_SECRET).await;
     for (address, status) in [("192.0.2.1", 200), ("192.0.2.2", 403)] {
         anna.send("GET", object, &[("x-forwarded-for", address)], "")
             .await
@@ -344,9 +348,9 @@ async fn policies_see_the_browsers_address_behind_a_trusted_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_never_run_and_no_rule_of_a_bucket_opens_them_to_other_pages() {
+async fn objects_are_never_executable_and_bucket_cors_rules_do_not_apply() {
     let gateway = Gateway::start().await;
-    let root = Browser::of_root(&gateway).await;
+    let root = Browser::signed_in_as_root(&gateway).await;
     let rules = "<CORSConfiguration><CORSRule><AllowedOrigin>http://other.test</AllowedOrigin>\
         <AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>";
     let md5 = Checksum::of(ChecksumAlgorithm::Md5, rules.as_bytes()).to_base64();
@@ -382,10 +386,10 @@ async fn objects_never_run_and_no_rule_of_a_bucket_opens_them_to_other_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_key_is_stored_and_shared_under_its_own_name() {
+async fn keys_with_special_characters_can_be_stored_and_shared() {
     let gateway = Gateway::start().await;
-    let root = Browser::of_root(&gateway).await;
-    root.ask("DELETE", "s3?bucket=cellar&key=").await.expect(400);
+    let root = Browser::signed_in_as_root(&gateway).await;
+    root.request("DELETE", "s3?bucket=cellar&key=").await.expect(400);
     for (key, encoded) in [
         ("a/../b", "a%2F..%2Fb"),
         ("/x//y ", "%2Fx%2F%2Fy%20"),
@@ -396,9 +400,10 @@ async fn any_key_is_stored_and_shared_under_its_own_name() {
             .await
             .expect(200);
         for version in [None, Some("null")] {
-            let asked = json!({"bucket": "cellar", "key": key, "seconds": 3600, "version_id": version});
+            let link_request =
+                json!({"bucket": "cellar", "key": key, "seconds": 3600, "version_id": version});
             let link = root
-                .send("POST", "link", &[JSON], &asked.to_string())
+                .send("POST", "link", &[JSON], &link_request.to_string())
                 .await
                 .expect(200)
                 .json();
@@ -416,24 +421,24 @@ async fn any_key_is_stored_and_shared_under_its_own_name() {
         ("key", json!("..")),
         ("endpoint", json!("javascript:alert(1)")),
     ] {
-        let mut asked = json!({"bucket": "cellar", "key": "k", "seconds": 60});
-        asked[field] = value;
-        root.send("POST", "link", &[JSON], &asked.to_string())
+        let mut link_request = json!({"bucket": "cellar", "key": "k", "seconds": 60});
+        link_request[field] = value;
+        root.send("POST", "link", &[JSON], &link_request.to_string())
             .await
             .expect(400);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_never_repeats_the_cookie() {
+async fn s3_errors_never_echo_session_cookie() {
     let gateway = Gateway::start().await;
-    let cookies = format!("other=1; {}", Browser::of_root(&gateway).await.cookie);
+    let cookies = format!("other=1; {}", Browser::signed_in_as_root(&gateway).await.cookie);
     let page = Client::new(gateway.s3, "s3", ACCESS_KEY, "not the secret");
-    let refused = page
+    let rejected = page
         .send("GET", "/console/api/x", &[("cookie", &cookies)], b"")
         .await;
-    refused.expect_error(403, "SignatureDoesNotMatch");
-    assert!(!refused.text().contains("ullage-session"), "{}", refused.text());
+    rejected.expect_error(403, "SignatureDoesNotMatch");
+    assert!(!rejected.text().contains("ullage-session"), "{}", rejected.text());
     // A client may sign other cookies, such as a load balancer's.
     gateway
         .client()

@@ -1,10 +1,10 @@
-//! Copies as clients make them.
+//! Tests of server-side copies.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use crate::support::metad::MetadFaults;
 
-async fn buckets(gateway: &Gateway) -> Client {
+async fn create_buckets(gateway: &Gateway) -> Client {
     let client = gateway.client();
     for bucket in ["/from", "/goal"] {
         client.send("PUT", bucket, &[], b"").await.expect(200);
@@ -12,14 +12,14 @@ async fn buckets(gateway: &Gateway) -> Client {
     client
 }
 
-async fn copy(client: &Client, target: &str, source: &str, headers: &[(&str, &str)]) -> Answer {
+async fn copy(client: &Client, target: &str, source: &str, headers: &[(&str, &str)]) -> TestResponse {
     let headers = [&[("x-amz-copy-source", source)], headers].concat();
     client.send("PUT", target, &headers, b"").await
 }
 
-/// The text of an element, with its quotes.
-fn unescaped(answer: &Answer, name: &str) -> Option<String> {
-    answer.element(name).map(|text| text.replace("&quot;", "\""))
+/// Returns the text of an element, with `&quot;` unescaped.
+fn unescaped(response: &TestResponse, name: &str) -> Option<String> {
+    response.element(name).map(|text| text.replace("&quot;", "\""))
 }
 
 async fn body(client: &Client, target: &str) -> Vec<u8> {
@@ -27,11 +27,11 @@ async fn body(client: &Client, target: &str) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_is_the_same_object_and_outlives_its_source() {
+async fn copy_is_identical_to_source_and_outlives_it() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let headers = [("content-type", "text/odd"), ("x-amz-meta-cask", "12")];
-    // In the FAT itself, and at vendors.
+    // These lengths cover both inline objects and objects stored on vendors.
     for length in [0, 5, 100_000, 9 << 20] {
         let bytes: Vec<u8> = (0..length).map(|at: usize| (at % 251) as u8).collect();
         let stored = client
@@ -62,9 +62,9 @@ async fn a_copy_is_the_same_object_and_outlives_its_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_are_replaced_on_demand_and_to_itself_only_then() {
+async fn replace_directive_replaces_headers_and_is_required_for_self_copy() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let old = [("x-amz-meta-cask", "12"), ("content-type", "text/old")];
     client.send("PUT", "/from/key", &old, b"hello").await.expect(200);
     copy(&client, "/from/key", "from/key", &[])
@@ -93,9 +93,9 @@ async fn headers_are_replaced_on_demand_and_to_itself_only_then() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_into_another_class_moves_the_bytes() {
+async fn copy_to_another_class_rewrites_the_data() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let bytes: Vec<u8> = (0..5 << 20).map(|at: usize| (at % 241) as u8).collect();
     let stored = client.send("PUT", "/from/key", &[], &bytes).await.expect(200);
     let class = [("x-amz-storage-class", "SINGLE")];
@@ -110,7 +110,7 @@ async fn a_copy_into_another_class_moves_the_bytes() {
     let got = client.send("GET", "/goal/key", &[], b"").await.expect(200);
     assert!(got.body == bytes);
     assert_eq!(got.header("x-amz-storage-class"), Some("SINGLE"));
-    // And back: who names no class asks for STANDARD.
+    // Copy it back. A request without a storage class selects STANDARD.
     copy(
         &client,
         "/goal/key",
@@ -124,17 +124,17 @@ async fn a_copy_into_another_class_moves_the_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_has_the_checksum_that_is_asked_for() {
+async fn copy_has_requested_checksum() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let class = ("x-amz-storage-class", "SINGLE");
     for length in [0, 5, 5 << 20] {
         let bytes = vec![7; length];
         client.send("PUT", "/from/key", &[], &bytes).await.expect(200);
         for algorithm in ["CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"] {
             let header = format!("x-amz-checksum-{}", algorithm.to_lowercase());
-            let asked = ("x-amz-checksum-algorithm", algorithm);
-            for headers in [vec![asked], vec![asked, class]] {
+            let requested = ("x-amz-checksum-algorithm", algorithm);
+            for headers in [vec![requested], vec![requested, class]] {
                 let copied = copy(&client, "/goal/key", "from/key", &headers).await.expect(200);
                 let element = copied.element(&format!("Checksum{algorithm}"));
                 assert!(element.is_some(), "{algorithm}: {}", copied.text());
@@ -143,7 +143,8 @@ async fn a_copy_has_the_checksum_that_is_asked_for() {
                 let got = client.send("GET", "/goal/key", &mode, b"").await.expect(200);
                 assert!(got.body == bytes);
                 assert_eq!(got.header(&header), element.as_deref());
-                // The gateway verifies what a client sends: so the value is the bytes'.
+                // The gateway verifies checksums that clients send, so a successful PUT proves that the value
+                // is correct.
                 let sent = [(header.as_str(), element.as_deref().unwrap_or_default())];
                 client.send("PUT", "/goal/same", &sent, &bytes).await.expect(200);
             }
@@ -152,11 +153,11 @@ async fn a_copy_has_the_checksum_that_is_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conditions_hold_at_both_ends() {
+async fn copy_enforces_source_and_destination_conditions() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let stored = client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
-    let etag = stored.header("etag").expect("an ETag").to_owned();
+    let etag = stored.header("etag").expect("missing ETag").to_owned();
     for (header, value, status) in [
         ("x-amz-copy-source-if-match", etag.as_str(), 200),
         ("x-amz-copy-source-if-match", "\"other\"", 412),
@@ -166,8 +167,8 @@ async fn conditions_hold_at_both_ends() {
         ("if-match", etag.as_str(), 200),
         ("if-match", "\"other\"", 412),
     ] {
-        let answer = copy(&client, "/goal/key", "from/key", &[(header, value)]).await;
-        assert_eq!(answer.status, status, "{header}: {value}: {}", answer.text());
+        let response = copy(&client, "/goal/key", "from/key", &[(header, value)]).await;
+        assert_eq!(response.status, status, "{header}: {value}: {}", response.text());
     }
     copy(&client, "/goal/new", "from/key", &[("if-none-match", "*")])
         .await
@@ -176,9 +177,9 @@ async fn conditions_hold_at_both_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_copied_is_refused_with_s3s_words() {
+async fn invalid_copies_are_rejected_with_s3_error_codes() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
     for (source, headers, status, code) in [
         ("from/none", &[][..], 404, "NoSuchKey"),
@@ -223,18 +224,24 @@ async fn what_cannot_be_copied_is_refused_with_s3s_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_are_read_once_though_settings_change_meanwhile() {
+async fn copy_reads_source_once_even_if_settings_change_meanwhile() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let bytes: Vec<u8> = (0..3 << 20).map(|at: usize| (at % 239) as u8).collect();
     client.send("PUT", "/from/key", &[], &bytes).await.expect(200);
     let crc32 = ("x-amz-checksum-algorithm", "CRC32");
-    let begun = client.send("POST", "/goal/parts?uploads=", &[crc32], b"").await;
-    let upload = begun.expect(200).element("UploadId").expect("an id");
+    let initiated = client.send("POST", "/goal/parts?uploads=", &[crc32], b"").await;
+    let upload = initiated
+        .expect(200)
+        .element("UploadId")
+        .expect("missing UploadId");
     let part = format!("/goal/parts?partNumber=1&uploadId={upload}");
     let single = ("x-amz-storage-class", "SINGLE");
-    let begun = client.send("POST", "/goal/single?uploads=", &[single], b"").await;
-    let upload = begun.expect(200).element("UploadId").expect("an id");
+    let initiated = client.send("POST", "/goal/single?uploads=", &[single], b"").await;
+    let upload = initiated
+        .expect(200)
+        .element("UploadId")
+        .expect("missing UploadId");
     let moved_part = format!("/goal/single?partNumber=1&uploadId={upload}");
     let range = ("x-amz-copy-source-range", "bytes=1-3000000");
     let changing = |settings_changes| MetadFaults {
@@ -250,18 +257,15 @@ async fn bytes_are_read_once_though_settings_change_meanwhile() {
         let before = read_bytes(&gateway).await;
         copy(&client, target, "from/key", &headers).await.expect(200);
         let once = read_bytes(&gateway).await - before;
-        assert!(once > 0, "{target}: nothing is read");
-        // Settings that settle, and such that do not: in neither case are bytes read for each attempt.
+        assert!(once > 0, "{target}: the copy should read the source");
+        // Whether or not the settings stop changing, the source is not read again for each attempt.
         for (changes, status) in [(2, 200), (1000, 409)] {
             gateway.metad.set_faults(changing(changes));
             let before = read_bytes(&gateway).await;
             let copied = copy(&client, target, "from/key", &headers).await;
             let reads = read_bytes(&gateway).await - before;
             assert_eq!(copied.status, status, "{target}: {}", copied.text());
-            assert!(
-                reads < 2 * once,
-                "{target}: {reads} bytes read in place of {once}"
-            );
+            assert!(reads < 2 * once, "{target}: read {reads} bytes instead of {once}");
             gateway.metad.set_faults(MetadFaults::default());
         }
     }
@@ -269,9 +273,9 @@ async fn bytes_are_read_once_though_settings_change_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plus_in_the_name_of_the_source_is_a_blank() {
+async fn plus_in_copy_source_is_decoded_as_space() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     client
         .send("PUT", "/from/my%20file.txt", &[], b"blank")
         .await
@@ -280,7 +284,7 @@ async fn a_plus_in_the_name_of_the_source_is_a_blank() {
         copy(&client, "/goal/copy", source, &[]).await.expect(200);
         assert_eq!(body(&client, "/goal/copy").await, b"blank", "{source}");
     }
-    // A plus of the key's own is sent as %2B, and the answer names the key that was looked for.
+    // A literal plus in the key is sent as %2B, and the error contains the key that was looked up.
     let absent = copy(&client, "/goal/copy", "from/my%2Bfile.txt", &[]).await;
     absent.expect_error(404, "NoSuchKey");
     assert_eq!(absent.element("Key").as_deref(), Some("my+file.txt"));
@@ -297,11 +301,15 @@ async fn a_plus_in_the_name_of_the_source_is_a_blank() {
     assert_eq!(absent.element("Key").as_deref(), Some("no file.txt"));
 }
 
-/// Bytes that the gateway has read. Requests to vendors would not do: a slow one is hedged by a second.
+/// Returns the number of bytes that the gateway has read. Counting requests to vendors would be unreliable,
+/// because a slow request is hedged with a second one.
 async fn read_bytes(gateway: &Gateway) -> u64 {
     let metrics = gateway.admin_client().unsigned("GET", "/metrics").await.text();
     let value = metrics
         .lines()
         .find_map(|line| line.strip_prefix("ullage_gateway_read_bytes_total "));
-    value.expect("the metric").parse().expect("a number")
+    value
+        .expect("the metric should be present")
+        .parse()
+        .expect("the metric should be a number")
 }

@@ -1,8 +1,8 @@
-//! SSE-C, SSE-KMS and buckets' defaults.
+//! Tests of SSE-C, SSE-KMS and default bucket encryption.
 
 use super::Gateway;
 use super::access::{root, send_as, user};
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use bytes::Bytes;
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
@@ -21,32 +21,35 @@ const ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
 const KEY: &str = "x-amz-server-side-encryption-customer-key";
 const KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 
-/// The key is 32 times `a`.
-pub(super) const MINE: Headers<'static> = &[
+/// The key is `a` repeated 32 times.
+pub(super) const SSE_C: Headers<'static> = &[
     (ALGORITHM, "AES256"),
     (KEY, "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE="),
     (KEY_MD5, "Xsqb0+sHwAbNQ65I395/0w=="),
 ];
-const OTHER: Headers<'static> = &[
+const OTHER_SSE_C: Headers<'static> = &[
     (ALGORITHM, "AES256"),
     (KEY, "YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI="),
     (KEY_MD5, "i0+eoW3kvPW7/A/x6iN5NA=="),
 ];
-const MINE_OF_SOURCE: Headers<'static> = &[
+const SOURCE_SSE_C: Headers<'static> = &[
     (
         "x-amz-copy-source-server-side-encryption-customer-algorithm",
         "AES256",
     ),
-    ("x-amz-copy-source-server-side-encryption-customer-key", MINE[1].1),
+    (
+        "x-amz-copy-source-server-side-encryption-customer-key",
+        SSE_C[1].1,
+    ),
     (
         "x-amz-copy-source-server-side-encryption-customer-key-md5",
-        MINE[2].1,
+        SSE_C[2].1,
     ),
 ];
 pub(super) const PAYROLL: Headers<'static> = &[(METHOD, "aws:kms"), (KEY_ID, "payroll")];
 const NONE: Headers<'static> = &[];
 
-/// A store with the bucket `vault` and the KMS key `payroll`.
+/// Starts a gateway with the bucket `vault` and the KMS key `payroll`.
 pub(super) async fn start() -> (Gateway, Client) {
     let gateway = Gateway::start_upgraded().await;
     root(&gateway, "PUT", "/vault", &[], "").await.expect(200);
@@ -55,7 +58,7 @@ pub(super) async fn start() -> (Gateway, Client) {
     (gateway, client)
 }
 
-async fn kms(gateway: &Gateway, action: &str, key: &str) -> Answer {
+async fn kms(gateway: &Gateway, action: &str, key: &str) -> TestResponse {
     let body = json!({"action": action, "key": key}).to_string();
     gateway
         .admin_client()
@@ -63,7 +66,7 @@ async fn kms(gateway: &Gateway, action: &str, key: &str) -> Answer {
         .await
 }
 
-async fn set_rule(gateway: &Gateway, rule: &str) -> Answer {
+async fn set_rule(gateway: &Gateway, rule: &str) -> TestResponse {
     let rule = rule.replace("DEFAULT", "ApplyServerSideEncryptionByDefault");
     let body =
         format!("<ServerSideEncryptionConfiguration><Rule>{rule}</Rule></ServerSideEncryptionConfiguration>");
@@ -73,24 +76,29 @@ async fn set_rule(gateway: &Gateway, rule: &str) -> Answer {
 const PAYROLL_BY_DEFAULT: &str =
     "<DEFAULT><SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>payroll</KMSMasterKeyID></DEFAULT>";
 
-/// Begins an upload; answers the target of its requests.
-pub(super) async fn begin(client: &Client, target: &str, headers: Headers<'_>) -> String {
-    let begun = tells(
+/// Creates a multipart upload, and returns the target for its requests.
+pub(super) async fn initiate_upload(client: &Client, target: &str, headers: Headers<'_>) -> String {
+    let initiated = expect_encryption(
         client
             .send("POST", &format!("{target}?uploads"), headers, b"")
             .await,
         headers,
     );
-    format!("{target}?uploadId={}", begun.element("UploadId").unwrap())
+    format!("{target}?uploadId={}", initiated.element("UploadId").unwrap())
 }
 
-pub(super) async fn part(client: &Client, upload: &str, headers: Headers<'_>, body: &[u8]) -> Answer {
+pub(super) async fn part(client: &Client, upload: &str, headers: Headers<'_>, body: &[u8]) -> TestResponse {
     client
         .send("PUT", &format!("{upload}&partNumber=1"), headers, body)
         .await
 }
 
-pub(super) async fn complete(client: &Client, upload: &str, headers: Headers<'_>, part: &Answer) -> Answer {
+pub(super) async fn complete(
+    client: &Client,
+    upload: &str,
+    headers: Headers<'_>,
+    part: &TestResponse,
+) -> TestResponse {
     let etag = part
         .element("ETag")
         .or(part.header("etag").map(str::to_owned))
@@ -101,24 +109,24 @@ pub(super) async fn complete(client: &Client, upload: &str, headers: Headers<'_>
     client.send("POST", upload, headers, body.as_bytes()).await
 }
 
-/// A success that tells of the encryption which was asked for, and of no other.
+/// Asserts that the request succeeded, and that the response reports exactly the requested encryption.
 #[track_caller]
-pub(super) fn tells(answer: Answer, asked: Headers<'_>) -> Answer {
-    assert!(answer.status < 300, "{}", answer.text());
-    let asked = if asked.is_empty() {
+pub(super) fn expect_encryption(response: TestResponse, requested: Headers<'_>) -> TestResponse {
+    assert!(response.status < 300, "{}", response.text());
+    let requested = if requested.is_empty() {
         &[(METHOD, "AES256")]
     } else {
-        asked
+        requested
     };
     for name in [METHOD, KEY_ID, CONTEXT, ALGORITHM, KEY_MD5] {
-        let expected = asked.iter().find(|it| it.0 == name).map(|it| it.1);
-        assert_eq!(answer.header(name), expected, "{name}");
+        let expected = requested.iter().find(|it| it.0 == name).map(|it| it.1);
+        assert_eq!(response.header(name), expected, "{name}");
     }
-    assert_eq!(answer.header(KEY), None);
-    answer
+    assert_eq!(response.header(KEY), None);
+    response
 }
 
-/// Keys of the rows that have these bytes in their value.
+/// Returns the keys of the rows whose value contains `bytes`.
 pub(super) fn rows_with(gateway: &Gateway, bytes: &[u8]) -> Vec<Bytes> {
     let mut found = Vec::new();
     for column in Column::ALL {
@@ -136,8 +144,8 @@ pub(super) fn rows_with(gateway: &Gateway, bytes: &[u8]) -> Vec<Bytes> {
     found
 }
 
-/// Neither the data path nor whoever holds the KEK gets at the bytes.
-async fn check_locked(gateway: &Gateway, key: &str) {
+/// Asserts that neither the data path nor a holder of the KEK can read the object without the customer's key.
+async fn assert_needs_customer_key(gateway: &Gateway, key: &str) {
     let bucket = gateway.store.settings_cache().bucket("vault").await.unwrap();
     let name = ObjectName {
         bucket: bucket.bucket,
@@ -164,37 +172,37 @@ async fn check_locked(gateway: &Gateway, key: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_customers_object_opens_with_its_key_alone_which_is_stored_nowhere() {
+async fn sse_c_object_is_readable_only_with_its_key_which_is_never_stored() {
     let (gateway, client) = start().await;
     for length in [0, 13, 5000, (1 << 20) + 7] {
         let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
-        tells(client.send("PUT", "/vault/k", MINE, &bytes).await, MINE);
-        assert!(tells(client.send("GET", "/vault/k", MINE, b"").await, MINE).body == bytes);
+        expect_encryption(client.send("PUT", "/vault/k", SSE_C, &bytes).await, SSE_C);
+        assert!(expect_encryption(client.send("GET", "/vault/k", SSE_C, b"").await, SSE_C).body == bytes);
         for (method, target) in [
             ("GET", "/vault/k"),
             ("HEAD", "/vault/k"),
             ("GET", "/vault/k?attributes"),
         ] {
-            for (key, status) in [(MINE, 200), (NONE, 400), (OTHER, 403)] {
+            for (key, status) in [(SSE_C, 200), (NONE, 400), (OTHER_SSE_C, 403)] {
                 let headers = [key, &[("x-amz-object-attributes", "ETag")]].concat();
                 client.send(method, target, &headers, b"").await.expect(status);
             }
         }
         if length > 0 {
-            let last = [MINE, &[("range", "bytes=-9")]].concat();
+            let last = [SSE_C, &[("range", "bytes=-9")]].concat();
             assert_eq!(
                 client.send("GET", "/vault/k", &last, b"").await.body,
                 bytes[length - 9..]
             );
-            check_locked(&gateway, "k").await;
+            assert_needs_customer_key(&gateway, "k").await;
         }
     }
-    for secret in [&[b'a'; 32], MINE[1].1.as_bytes(), MINE[2].1.as_bytes()] {
+    for secret in [&[b'a'; 32], SSE_C[1].1.as_bytes(), SSE_C[2].1.as_bytes()] {
         assert!(rows_with(&gateway, secret).is_empty());
     }
     client.send("PUT", "/vault/k", &[], b"plain").await.expect(200);
     client
-        .send("GET", "/vault/k", MINE, b"")
+        .send("GET", "/vault/k", SSE_C, b"")
         .await
         .expect_error(400, "InvalidRequest");
     client
@@ -204,20 +212,20 @@ async fn a_customers_object_opens_with_its_key_alone_which_is_stored_nowhere() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_that_do_not_fit_together_store_nothing() {
+async fn rejects_inconsistent_encryption_headers_and_stores_nothing() {
     let (_gateway, client) = start().await;
     let cases: &[(Headers<'_>, &str)] = &[
-        (&MINE[..1], "InvalidArgument"),
-        (&MINE[..2], "InvalidArgument"),
-        (&MINE[1..], "InvalidArgument"),
-        (&[MINE[0], MINE[1], OTHER[2]], "InvalidArgument"),
-        (&[MINE[0], (KEY, "c2hvcnQ="), MINE[2]], "InvalidArgument"),
+        (&SSE_C[..1], "InvalidArgument"),
+        (&SSE_C[..2], "InvalidArgument"),
+        (&SSE_C[1..], "InvalidArgument"),
+        (&[SSE_C[0], SSE_C[1], OTHER_SSE_C[2]], "InvalidArgument"),
+        (&[SSE_C[0], (KEY, "c2hvcnQ="), SSE_C[2]], "InvalidArgument"),
         (
-            &[(ALGORITHM, "DES"), MINE[1], MINE[2]],
+            &[(ALGORITHM, "DES"), SSE_C[1], SSE_C[2]],
             "InvalidEncryptionAlgorithmError",
         ),
         (
-            &[MINE[0], MINE[1], MINE[2], (METHOD, "AES256")],
+            &[SSE_C[0], SSE_C[1], SSE_C[2], (METHOD, "AES256")],
             "InvalidArgument",
         ),
         (&PAYROLL[1..], "InvalidArgument"),
@@ -231,15 +239,15 @@ async fn headers_that_do_not_fit_together_store_nothing() {
         ),
     ];
     for (headers, code) in cases {
-        let refused = client.send("PUT", "/vault/k", headers, b"").await;
-        refused.expect_error(400, code);
-        assert!(!refused.text().contains(MINE[1].1));
+        let rejected = client.send("PUT", "/vault/k", headers, b"").await;
+        rejected.expect_error(400, code);
+        assert!(!rejected.text().contains(SSE_C[1].1));
     }
     client.send("HEAD", "/vault/k", &[], b"").await.expect(404);
 
     let old = Gateway::start().await;
     root(&old, "PUT", "/vault", &[], "").await.expect(200);
-    for headers in [MINE, PAYROLL] {
+    for headers in [SSE_C, PAYROLL] {
         root(&old, "PUT", "/vault/k", headers, "")
             .await
             .expect_error(501, "NotImplemented");
@@ -248,61 +256,62 @@ async fn headers_that_do_not_fit_together_store_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_part_needs_the_key_that_its_upload_began_with() {
+async fn every_part_requires_key_that_upload_was_created_with() {
     let (gateway, client) = start().await;
-    let upload = begin(&client, "/vault/k", MINE).await;
-    let plain = begin(&client, "/vault/k", NONE).await;
-    for (upload, key) in [(&upload, NONE), (&upload, OTHER), (&plain, MINE)] {
+    let upload = initiate_upload(&client, "/vault/k", SSE_C).await;
+    let plain = initiate_upload(&client, "/vault/k", NONE).await;
+    for (upload, key) in [(&upload, NONE), (&upload, OTHER_SSE_C), (&plain, SSE_C)] {
         part(&client, upload, key, b"")
             .await
             .expect_error(400, "InvalidRequest");
     }
-    let stored = tells(part(&client, &upload, MINE, b"part").await, MINE);
-    complete(&client, &upload, OTHER, &stored)
+    let stored = expect_encryption(part(&client, &upload, SSE_C, b"part").await, SSE_C);
+    complete(&client, &upload, OTHER_SSE_C, &stored)
         .await
         .expect_error(400, "InvalidRequest");
-    tells(complete(&client, &upload, NONE, &stored).await, &MINE[..1]);
-    tells(complete(&client, &upload, MINE, &stored).await, MINE);
+    expect_encryption(complete(&client, &upload, NONE, &stored).await, &SSE_C[..1]);
+    expect_encryption(complete(&client, &upload, SSE_C, &stored).await, SSE_C);
     assert_eq!(
         client
-            .send("GET", "/vault/k?partNumber=1", MINE, b"")
+            .send("GET", "/vault/k?partNumber=1", SSE_C, b"")
             .await
             .text(),
         "part"
     );
-    check_locked(&gateway, "k").await;
+    assert_needs_customer_key(&gateway, "k").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_and_parts_are_copied_between_all_kinds() {
+async fn objects_and_parts_can_be_copied_between_all_encryption_types() {
     let (gateway, client) = start().await;
     kms(&gateway, "create", "second").await.expect(200);
     let second = [PAYROLL[0], (KEY_ID, "second"), (CONTEXT, "eyJhIjoiYiJ9")];
     let source = [("x-amz-copy-source", "vault/source")];
     let bytes = vec![5; 70_000];
-    for (from, source_key) in [(NONE, NONE), (PAYROLL, NONE), (MINE, MINE_OF_SOURCE)] {
-        for (to, key) in [(NONE, NONE), (&second[..], NONE), (OTHER, OTHER)] {
+    for (from, source_key) in [(NONE, NONE), (PAYROLL, NONE), (SSE_C, SOURCE_SSE_C)] {
+        for (to, key) in [(NONE, NONE), (&second[..], NONE), (OTHER_SSE_C, OTHER_SSE_C)] {
             kms(&gateway, "enable", "payroll").await.expect(200);
-            tells(client.send("PUT", "/vault/source", from, &bytes).await, from);
-            tells(
+            expect_encryption(client.send("PUT", "/vault/source", from, &bytes).await, from);
+            expect_encryption(
                 client
                     .send("PUT", "/vault/copy", &[&source, source_key, to].concat(), b"")
                     .await,
                 to,
             );
-            let upload = begin(&client, "/vault/parts", to).await;
-            let copied = tells(
+            let upload = initiate_upload(&client, "/vault/parts", to).await;
+            let copied = expect_encryption(
                 part(&client, &upload, &[&source, source_key, key].concat(), b"").await,
                 to,
             );
-            tells(complete(&client, &upload, key, &copied).await, to);
+            expect_encryption(complete(&client, &upload, key, &copied).await, to);
             kms(&gateway, "disable", "payroll").await.expect(200);
             for name in ["copy", "parts"] {
                 assert!(
-                    tells(client.send("GET", &format!("/vault/{name}"), key, b"").await, to).body == bytes
+                    expect_encryption(client.send("GET", &format!("/vault/{name}"), key, b"").await, to).body
+                        == bytes
                 );
-                if key == OTHER {
-                    check_locked(&gateway, name).await;
+                if key == OTHER_SSE_C {
+                    assert_needs_customer_key(&gateway, name).await;
                 }
             }
             let without_key = client
@@ -311,17 +320,17 @@ async fn objects_and_parts_are_copied_between_all_kinds() {
             without_key.expect(if from.is_empty() { 200 } else { 400 });
         }
     }
-    let onto_itself = [&source, MINE_OF_SOURCE, OTHER].concat();
-    tells(
+    let onto_itself = [&source, SOURCE_SSE_C, OTHER_SSE_C].concat();
+    expect_encryption(
         client.send("PUT", "/vault/source", &onto_itself, b"").await,
-        OTHER,
+        OTHER_SSE_C,
     );
-    client.send("GET", "/vault/source", MINE, b"").await.expect(403);
+    client.send("GET", "/vault/source", SSE_C, b"").await.expect(403);
     gateway.metad.check_invariants();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kms_keys_are_named_rotated_and_disabled() {
+async fn kms_keys_can_be_referenced_by_any_name_rotated_and_disabled() {
     let (gateway, client) = start().await;
     let public = [PAYROLL, &[("x-amz-acl", "public-read")]].concat();
     client
@@ -343,7 +352,7 @@ async fn kms_keys_are_named_rotated_and_disabled() {
         let stored = client
             .send("PUT", "/vault/new", &[PAYROLL[0], (KEY_ID, name)], b"new")
             .await;
-        tells(stored, &[PAYROLL[0], (KEY_ID, arn)]);
+        expect_encryption(stored, &[PAYROLL[0], (KEY_ID, arn)]);
     }
     kms(&gateway, "disable", arn).await.expect(200);
     for (method, headers) in [("GET", NONE), ("PUT", PAYROLL)] {
@@ -352,7 +361,7 @@ async fn kms_keys_are_named_rotated_and_disabled() {
             .await
             .expect_error(400, "KMS.DisabledException");
     }
-    tells(client.send("HEAD", "/vault/old", &[], b"").await, PAYROLL);
+    expect_encryption(client.send("HEAD", "/vault/old", &[], b"").await, PAYROLL);
     kms(&gateway, "enable", id).await.expect(200);
     let unnamed = client
         .send("PUT", "/vault/unnamed", &PAYROLL[..1], b"unnamed")
@@ -380,40 +389,43 @@ async fn kms_keys_are_named_rotated_and_disabled() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_has_a_default_and_may_block_customers_keys() {
+async fn bucket_can_set_default_encryption_and_block_sse_c() {
     let (gateway, client) = start().await;
-    client.send("PUT", "/vault/mine", MINE, b"x").await.expect(200);
-    let upload = begin(&client, "/vault/mine", MINE).await;
+    client.send("PUT", "/vault/mine", SSE_C, b"x").await.expect(200);
+    let upload = initiate_upload(&client, "/vault/mine", SSE_C).await;
     let rest = "<BucketKeyEnabled>true</BucketKeyEnabled><BlockedEncryptionTypes><EncryptionType>SSE-C</EncryptionType></BlockedEncryptionTypes>";
     set_rule(&gateway, &format!("{PAYROLL_BY_DEFAULT}{rest}"))
         .await
         .expect(200);
-    let shown = client.send("GET", "/vault?encryption", &[], b"").await.text();
-    assert!(shown.contains(rest) && shown.contains(">payroll<"), "{shown}");
-    let stored = tells(client.send("PUT", "/vault/k", &[], b"x").await, PAYROLL);
+    let configuration = client.send("GET", "/vault?encryption", &[], b"").await.text();
+    assert!(
+        configuration.contains(rest) && configuration.contains(">payroll<"),
+        "{configuration}"
+    );
+    let stored = expect_encryption(client.send("PUT", "/vault/k", &[], b"x").await, PAYROLL);
     assert_eq!(
         stored.header("x-amz-server-side-encryption-bucket-key-enabled"),
         Some("true")
     );
-    tells(client.send("POST", "/vault/k?uploads", &[], b"").await, PAYROLL);
-    tells(
+    expect_encryption(client.send("POST", "/vault/k?uploads", &[], b"").await, PAYROLL);
+    expect_encryption(
         client.send("PUT", "/vault/k", &[(METHOD, "AES256")], b"x").await,
         NONE,
     );
-    tells(
+    expect_encryption(
         client
             .send("PUT", "/vault/copy", &[("x-amz-copy-source", "vault/k")], b"")
             .await,
         PAYROLL,
     );
     client
-        .send("PUT", "/vault/k", MINE, b"")
+        .send("PUT", "/vault/k", SSE_C, b"")
         .await
         .expect_error(403, "AccessDenied");
-    part(&client, &upload, MINE, b"")
+    part(&client, &upload, SSE_C, b"")
         .await
         .expect_error(403, "AccessDenied");
-    client.send("GET", "/vault/mine", MINE, b"").await.expect(200);
+    client.send("GET", "/vault/mine", SSE_C, b"").await.expect(200);
     for (algorithm, status, code) in [
         ("AES256", 400, "InvalidArgument"),
         ("DES", 400, "MalformedXML"),
@@ -427,11 +439,11 @@ async fn a_bucket_has_a_default_and_may_block_customers_keys() {
         .send("DELETE", "/vault?encryption", &[], b"")
         .await
         .expect(204);
-    tells(client.send("PUT", "/vault/k", &[], b"x").await, NONE);
+    expect_encryption(client.send("PUT", "/vault/k", &[], b"x").await, NONE);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_default_that_is_set_under_a_body_applies_to_it() {
+async fn default_encryption_set_during_upload_applies_to_it() {
     let (gateway, client) = start().await;
     let mut connection = client.connect().await;
     connection
@@ -441,22 +453,22 @@ async fn a_default_that_is_set_under_a_body_applies_to_it() {
                 .as_bytes(),
         )
         .await;
-    assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 100"));
+    assert!(connection.read_some().await.starts_with(b"HTTP/1.1 100"));
     set_rule(&gateway, PAYROLL_BY_DEFAULT).await.expect(200);
     connection.send(b"late").await;
-    tells(connection.answer(false).await.unwrap(), PAYROLL);
+    expect_encryption(connection.response(false).await.unwrap(), PAYROLL);
     assert_eq!(
-        tells(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
+        expect_encryption(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
         "late"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_is_put_under_another_key_in_place() {
+async fn update_object_encryption_changes_key_in_place() {
     const UPDATE: &str =
         "<ObjectEncryption><SSE-KMS><KMSKeyArn>payroll</KMSKeyArn></SSE-KMS></ObjectEncryption>";
     let (gateway, client) = start().await;
-    let update = |who| send_as(&gateway, who, "PUT", "/vault/k?encryption", &[], UPDATE);
+    let update = |caller| send_as(&gateway, caller, "PUT", "/vault/k?encryption", &[], UPDATE);
     update("root").await.expect_error(404, "NoSuchKey");
     user(&gateway, "reader", json!("readonly")).await;
     for before in [NONE, &PAYROLL[..1]] {
@@ -464,7 +476,7 @@ async fn an_object_is_put_under_another_key_in_place() {
         update("reader").await.expect_error(403, "AccessDenied");
         update("root").await.expect(200);
         assert_eq!(
-            tells(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
+            expect_encryption(client.send("GET", "/vault/k", &[], b"").await, PAYROLL).text(),
             "same"
         );
         kms(&gateway, "disable", "payroll").await.expect(200);
@@ -474,7 +486,7 @@ async fn an_object_is_put_under_another_key_in_place() {
             .expect_error(400, "KMS.DisabledException");
         kms(&gateway, "enable", "payroll").await.expect(200);
     }
-    client.send("PUT", "/vault/k", MINE, b"x").await.expect(200);
+    client.send("PUT", "/vault/k", SSE_C, b"x").await.expect(200);
     update("root").await.expect_error(400, "InvalidRequest");
 
     let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
@@ -494,47 +506,54 @@ async fn an_object_is_put_under_another_key_in_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_can_demand_a_kind_or_a_key() {
+async fn policy_can_require_encryption_type_or_key() {
     let (gateway, _) = start().await;
-    for (who, header, fits) in [
+    for (caller, header, matching_headers) in [
         ("method", PAYROLL[0], PAYROLL),
         ("key", PAYROLL[1], PAYROLL),
-        ("customer", MINE[0], MINE),
+        ("customer", SSE_C[0], SSE_C),
     ] {
         let condition = json!({"StringEquals": {format!("s3:{}", header.0): header.1}});
         let statement =
             json!({"Effect": "Allow", "Action": "s3:PutObject", "Resource": "*", "Condition": condition});
         user(
             &gateway,
-            who,
+            caller,
             json!({"Version": "2012-10-17", "Statement": statement}),
         )
         .await;
-        send_as(&gateway, who, "PUT", "/vault/k", NONE, "")
+        send_as(&gateway, caller, "PUT", "/vault/k", NONE, "")
             .await
             .expect(403);
-        send_as(&gateway, who, "PUT", "/vault/k", fits, "")
+        send_as(&gateway, caller, "PUT", "/vault/k", matching_headers, "")
             .await
             .expect(200);
-        // Parts do not repeat the headers of SSE-KMS: they are judged by their upload's.
-        let client = Client::new(gateway.s3, "s3", who, "long enough");
-        let upload = begin(&client, "/vault/k", fits).await;
-        let stored = tells(
-            part(&client, &upload, if fits == MINE { MINE } else { NONE }, b"x").await,
-            fits,
+        // Parts do not repeat the SSE-KMS headers, so the policy is evaluated with the headers of their
+        // upload.
+        let client = Client::new(gateway.s3, "s3", caller, "long enough");
+        let upload = initiate_upload(&client, "/vault/k", matching_headers).await;
+        let stored = expect_encryption(
+            part(
+                &client,
+                &upload,
+                if matching_headers == SSE_C { SSE_C } else { NONE },
+                b"x",
+            )
+            .await,
+            matching_headers,
         );
         complete(&client, &upload, NONE, &stored).await.expect(200);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proof_has_data_keys_unless_they_are_a_customers() {
+async fn storage_proof_includes_data_keys_except_for_sse_c() {
     let (gateway, client) = start().await;
     let target = format!(
         "/v1/fat/proof?bucket=vault&key=k&keys=true&nonce={}",
         "0".repeat(64)
     );
-    for (headers, keys) in [(PAYROLL, 1), (MINE, 0)] {
+    for (headers, keys) in [(PAYROLL, 1), (SSE_C, 0)] {
         client
             .send("PUT", "/vault/k", headers, &vec![1; 300_000])
             .await
@@ -552,7 +571,7 @@ async fn a_proof_has_data_keys_unless_they_are_a_customers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_account_has_keys_of_its_own() {
+async fn each_account_has_its_own_kms_keys() {
     let (gateway, _) = start().await;
     let admin = gateway.admin_client();
     let post = async |path, body: Value| admin.send("POST", path, &[], body.to_string().as_bytes()).await;
@@ -589,7 +608,7 @@ async fn each_account_has_keys_of_its_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_to_itself_brings_an_object_under_the_buckets_default() {
+async fn self_copy_applies_bucket_default_encryption() {
     let (gateway, client) = start().await;
     client.send("PUT", "/vault/k", NONE, b"wages").await.expect(200);
     let itself = [("x-amz-copy-source", "vault/k")];
@@ -598,20 +617,22 @@ async fn a_copy_to_itself_brings_an_object_under_the_buckets_default() {
         .await
         .expect_error(400, "InvalidRequest");
     set_rule(&gateway, PAYROLL_BY_DEFAULT).await.expect(200);
-    tells(client.send("PUT", "/vault/k", &itself, b"").await, PAYROLL);
-    let read = tells(client.send("GET", "/vault/k", NONE, b"").await, PAYROLL);
+    expect_encryption(client.send("PUT", "/vault/k", &itself, b"").await, PAYROLL);
+    let read = expect_encryption(client.send("GET", "/vault/k", NONE, b"").await, PAYROLL);
     assert_eq!(read.text(), "wages");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_with_a_checksum_is_completed_with_the_customers_key() {
+async fn completing_sse_c_upload_with_checksum_requires_customer_key() {
     let (_gateway, client) = start().await;
-    let asked = [MINE, &[("x-amz-checksum-algorithm", "CRC64NVME")]].concat();
-    let upload = begin(&client, "/vault/k", &asked).await;
-    let summed = [MINE, &[("x-amz-checksum-crc64nvme", "rosUhgp5mIg=")]].concat();
-    let stored = part(&client, &upload, &summed, b"123456789").await.expect(200);
+    let requested = [SSE_C, &[("x-amz-checksum-algorithm", "CRC64NVME")]].concat();
+    let upload = initiate_upload(&client, "/vault/k", &requested).await;
+    let with_checksum = [SSE_C, &[("x-amz-checksum-crc64nvme", "rosUhgp5mIg=")]].concat();
+    let stored = part(&client, &upload, &with_checksum, b"123456789")
+        .await
+        .expect(200);
     complete(&client, &upload, NONE, &stored)
         .await
         .expect_error(400, "InvalidRequest");
-    tells(complete(&client, &upload, MINE, &stored).await, MINE);
+    expect_encryption(complete(&client, &upload, SSE_C, &stored).await, SSE_C);
 }

@@ -1,6 +1,7 @@
-//! Objects that forms bring: who signed the form, what its policy allows, and how success is answered.
+//! Tests of browser form uploads (PostObject): the form's signature, the limits of its policy, and the
+//! success responses.
 
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use super::{ACCESS_KEY, Gateway, REGION, SECRET_KEY};
 use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 use base64::Engine as _;
@@ -11,7 +12,7 @@ use std::time::SystemTime;
 const BOUNDARY: &str = "----ullage-tests";
 pub(super) const FOREVER: &str = "2099-01-01T00:00:00.000Z";
 
-/// A form being filled in.
+/// A builder for a multipart form.
 #[derive(Clone)]
 pub(super) struct Form {
     fields: Vec<(String, String)>,
@@ -19,7 +20,7 @@ pub(super) struct Form {
     filename: String,
 }
 
-/// `20261123T143211Z`
+/// Returns the current time in the format `20261123T143211Z`.
 fn amz_date() -> String {
     let seconds = SystemTime::now()
         .duration_since(SystemTime::UNIX_EPOCH)
@@ -29,7 +30,7 @@ fn amz_date() -> String {
 }
 
 impl Form {
-    /// A signed form whose policy has these conditions besides those on the fields of the signature.
+    /// Returns a signed form whose policy has `conditions`, in addition to those on the signature fields.
     pub(super) fn signed(secret: &str, expiration: &str, conditions: &str) -> Self {
         Self::signed_by((ACCESS_KEY, secret), expiration, conditions)
     }
@@ -70,7 +71,7 @@ impl Form {
         }
     }
 
-    /// A form for any key in `first`, and these conditions besides.
+    /// Returns a form for any key in the bucket `first`, with these additional conditions.
     fn to_first(conditions: &str) -> Self {
         let any_key = r#"{"bucket": "first"}, ["starts-with", "$key", ""]"#;
         Self::signed(SECRET_KEY, FOREVER, &format!("{any_key}{conditions}"))
@@ -100,7 +101,7 @@ impl Form {
         );
         body.extend_from_slice(head.as_bytes());
         body.extend_from_slice(&self.file);
-        // Fields behind the file are not looked at.
+        // Fields after the file are ignored.
         let tail = format!(
             "\r\n--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"submit\"\r\n\r\nGo\r\n--{BOUNDARY}--\r\n"
         );
@@ -108,17 +109,17 @@ impl Form {
         body
     }
 
-    pub(super) async fn post(&self, gateway: &Gateway, target: &str) -> Answer {
+    pub(super) async fn post(&self, gateway: &Gateway, target: &str) -> TestResponse {
         post(&gateway.client(), target, &[], &self.body()).await
     }
 }
 
-async fn post(client: &Client, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+async fn post(client: &Client, target: &str, headers: &[(&str, &str)], body: &[u8]) -> TestResponse {
     let bytes = request(client, target, headers, body);
-    client.raw(&bytes, false).await.expect("an answer")
+    client.raw(&bytes, false).await.expect("expected a response")
 }
 
-/// A request that brings a form.
+/// Builds a POST request with the form as its body.
 pub(super) fn request(client: &Client, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Vec<u8> {
     let headers: String = headers
         .iter()
@@ -162,7 +163,7 @@ async fn credential_may_end_in_one_slash() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forms_store_what_they_say() {
+async fn form_upload_stores_file_with_its_fields() {
     let (gateway, client) = start().await;
     let conditions = r#", ["starts-with", "$Content-Type", "text/"], ["starts-with", "$x-amz-meta-cask", ""],
         {"acl": "private"}, ["starts-with", "$success_action_status", ""], ["starts-with", "$tagging", ""]"#;
@@ -194,7 +195,8 @@ async fn forms_store_what_they_say() {
     assert_eq!(got.header("x-amz-meta-cask"), Some("12 of a b.txt"));
     assert_eq!(got.header("x-amz-tagging-count"), Some("1"));
 
-    // Large enough for chunks at vendors, with a line break at every place a border may fall.
+    // Large enough to be stored on vendors, with a line break at every position where a buffer boundary may
+    // fall.
     let large: Vec<u8> = (0..3_000_000_u32)
         .map(|n| if n % 61 == 0 { b'\r' } else { n as u8 })
         .collect();
@@ -232,13 +234,13 @@ async fn forms_store_what_they_say() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forms_may_do_what_their_signers_said_and_no_more() {
+async fn form_upload_is_limited_to_what_its_signed_policy_allows() {
     let (gateway, client) = start().await;
     let key = |form: Form| form.with("key", "k");
     let denied = |form: Form, target: &'static str| (form, target, 403, "AccessDenied");
     let any_key = r#"["starts-with", "$key", ""]"#;
     let cases = [
-        // A policy is for the bucket that it names.
+        // A policy is valid only for the bucket that it names.
         denied(key(Form::to_first("")), "/second"),
         denied(key(Form::to_first("")).with("bucket", "first"), "/second"),
         denied(key(Form::signed(SECRET_KEY, FOREVER, any_key)), "/first"),
@@ -327,42 +329,42 @@ async fn forms_may_do_what_their_signers_said_and_no_more() {
         .expect_error(400, "InvalidArgument");
 
     let good = key(Form::to_first("")).body();
-    let refused = post(&client, "/first", &[("x-amz-acl", "public-read")], &good).await;
-    refused.expect_error(501, "NotImplemented");
-    for acts in [
+    let rejected = post(&client, "/first", &[("x-amz-acl", "public-read")], &good).await;
+    rejected.expect_error(501, "NotImplemented");
+    for header in [
         ("if-none-match", "*"),
         ("if-match", "*"),
         ("content-md5", "AAAAAAAAAAAAAAAAAAAAAA=="),
         ("content-range", "bytes 0-1/2"),
         ("x-amz-content-sha256", &"0".repeat(64)),
     ] {
-        let refused = post(&client, "/first", &[acts], &good).await;
-        refused.expect_error(501, "NotImplemented");
+        let rejected = post(&client, "/first", &[header], &good).await;
+        rejected.expect_error(501, "NotImplemented");
     }
-    let refused = post(
+    let rejected = post(
         &client,
         "/first",
         &[("authorization", "AWS4-HMAC-SHA256 x")],
         &good,
     )
     .await;
-    refused.expect_error(400, "InvalidArgument");
+    rejected.expect_error(400, "InvalidArgument");
     let credential = "/first?X-Amz-Credential=a&X-Amz-Signature=b";
     for form in [&good, &key(Form::unsigned()).body()] {
-        let refused = post(&client, credential, &[], form).await;
-        refused.expect_error(400, "AuthorizationQueryParametersError");
+        let rejected = post(&client, credential, &[], form).await;
+        rejected.expect_error(400, "AuthorizationQueryParametersError");
     }
-    let refused = post(&client, "/first", &[("x-amz-security-token", "t")], &good).await;
-    refused.expect_error(403, "AccessDenied");
+    let rejected = post(&client, "/first", &[("x-amz-security-token", "t")], &good).await;
+    rejected.expect_error(403, "AccessDenied");
     let owner = [("x-amz-expected-bucket-owner", "210987654321")];
-    let refused = post(&client, "/first", &owner, &good).await;
-    refused.expect_error(403, "AccessDenied");
+    let rejected = post(&client, "/first", &owner, &good).await;
+    rejected.expect_error(403, "AccessDenied");
     let no_form = client.send("POST", "/first", &[], b"x").await;
     no_form.expect_error(412, "PreconditionFailed");
-    // The file ends where the form says, and not where the bytes do.
+    // The file ends at the form's boundary, not at the end of the body.
     for cut in [good.len() - 120, 200, 10] {
-        let answer = post(&client, "/first", &[], &good[..cut]).await;
-        answer.expect_error(400, "IncompleteBody");
+        let response = post(&client, "/first", &[], &good[..cut]).await;
+        response.expect_error(400, "IncompleteBody");
     }
     let endless = vec![b'x'; 100_000];
     post(&client, "/first", &[], &endless)
@@ -377,16 +379,16 @@ async fn forms_may_do_what_their_signers_said_and_no_more() {
         assert_eq!(
             list.elements("Key"),
             Vec::<String>::new(),
-            "nothing was stored in {bucket}"
+            "nothing should be stored in {bucket}"
         );
     }
     key(Form::to_first("")).post(&gateway, "/first").await.expect(204);
     gateway.metad.check_invariants();
 }
 
-/// Everybody fills `inbox/` with objects whose list gives the owner everything, and `page/` from one page; no form
-/// fills `closed/`.
-const RULED: &str = r#"{"Version":"2012-10-17","Statement":[
+/// Everyone can write to `inbox/` with the `bucket-owner-full-control` ACL, and to `page/` from one referring
+/// site. No form can write to `closed/`.
+const BUCKET_POLICY: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Principal":"*","Action":["s3:PutObject","s3:PutObjectAcl"],
      "Resource":"arn:aws:s3:::first/inbox/*",
      "Condition":{"StringEquals":{"s3:x-amz-acl":"bucket-owner-full-control"}}},
@@ -396,29 +398,30 @@ const RULED: &str = r#"{"Version":"2012-10-17","Statement":[
      "Condition":{"StringEquals":{"s3:authType":"POST"}}}]}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forms_are_judged_by_policies_as_puts_are() {
+async fn bucket_and_user_policies_apply_to_forms_as_to_puts() {
     let (gateway, client) = start().await;
     let team = json!({"Version": "2012-10-17", "Statement": {
         "Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::first/team/*"}});
     let user = json!({"name": "team", "access_key": "team", "secret_key": "long enough", "policy": team});
-    let made = gateway.admin_client();
-    made.send("POST", "/v1/users", &[], user.to_string().as_bytes())
+    let admin = gateway.admin_client();
+    admin
+        .send("POST", "/v1/users", &[], user.to_string().as_bytes())
         .await
         .expect(200);
     client
-        .send("PUT", "/first?policy", &[], RULED.as_bytes())
+        .send("PUT", "/first?policy", &[], BUCKET_POLICY.as_bytes())
         .await
         .expect(204);
     let any_key = r#"{"bucket": "first"}, ["starts-with", "$key", ""], ["starts-with", "$acl", ""],
         ["starts-with", "$x-amz-acl", ""]"#;
-    let of_team = || Form::signed_by(("team", "long enough"), FOREVER, any_key);
+    let team_form = || Form::signed_by(("team", "long enough"), FOREVER, any_key);
     let full_control = "bucket-owner-full-control";
 
     let mut stored = Vec::new();
-    for (who, form) in [("team", of_team()), ("nobody", Form::unsigned())] {
+    for (caller, form) in [("team", team_form()), ("nobody", Form::unsigned())] {
         for (allowed, key, acl) in [
-            (who == "team", "team/k", None),
-            // The user's own policy does not say that it may set lists.
+            (caller == "team", "team/k", None),
+            // The user's policy does not allow setting ACLs.
             (false, "team/k", Some(("acl", full_control))),
             (false, "team/closed/k", None),
             (false, "k", None),
@@ -427,23 +430,23 @@ async fn forms_are_judged_by_policies_as_puts_are() {
             (true, "inbox/x-amz-acl", Some(("x-amz-acl", full_control))),
             (false, "inbox/public", Some(("acl", "public-read"))),
         ] {
-            println!("{who}: {key} {acl:?}");
-            let key = format!("{key}-{who}");
+            println!("{caller}: {key} {acl:?}");
+            let key = format!("{key}-{caller}");
             let form = form.clone().with("key", &key);
             let form = match acl {
                 Some((name, acl)) => form.with(name, acl),
                 None => form,
             };
-            let answer = form.post(&gateway, "/first").await;
+            let response = form.post(&gateway, "/first").await;
             if allowed {
-                answer.expect(204);
+                response.expect(204);
                 stored.push(key);
             } else {
-                answer.expect_error(403, "AccessDenied");
+                response.expect_error(403, "AccessDenied");
             }
         }
     }
-    // Where a form comes from is its request's word, and not its fields'.
+    // The referer comes from the request header, not from a form field.
     let body = Form::unsigned()
         .with("key", "page/k")
         .with("referer", "https://page.test/form")
@@ -461,19 +464,19 @@ async fn forms_are_judged_by_policies_as_puts_are() {
         .await
         .expect(200);
     assert_eq!(list.elements("Key"), stored);
-    // In a bucket that keeps versions, the answer names the one that was made.
+    // In a versioned bucket, the response contains the ID of the new version.
     let enabled = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     client
         .send("PUT", "/second?versioning", &[], enabled.as_bytes())
         .await
         .expect(200);
     let form = Form::signed(SECRET_KEY, FOREVER, r#"{"bucket": "second"}, {"key": "k"}"#);
-    let made = form.with("key", "k").post(&gateway, "/second").await.expect(204);
+    let admin = form.with("key", "k").post(&gateway, "/second").await.expect(204);
     let got = client.send("GET", "/second/k", &[], b"").await.expect(200);
-    assert!(made.header("x-amz-version-id").is_some());
-    assert_eq!(got.header("x-amz-version-id"), made.header("x-amz-version-id"));
+    assert!(admin.header("x-amz-version-id").is_some());
+    assert_eq!(got.header("x-amz-version-id"), admin.header("x-amz-version-id"));
 
-    // Where everybody may store, so may a form of nobody's.
+    // An anonymous form can write to a publicly writable bucket.
     let open = [("x-amz-acl", "public-read-write")];
     client.send("PUT", "/drop", &open, b"").await.expect(200);
     Form::unsigned()

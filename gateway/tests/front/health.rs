@@ -6,7 +6,7 @@ use serde_json::json;
 use ullage_model::ids::VendorId;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn offline_vendor_is_a_finding_under_an_older_leader() {
+async fn offline_vendor_is_reported_as_finding_under_older_leader() {
     let gateway = Gateway::start().await;
     gateway.metad.set_faults(MetadFaults {
         omit_health: true,
@@ -30,7 +30,7 @@ async fn offline_vendor_is_a_finding_under_an_older_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_quorum_is_a_503_with_a_finding_for_the_root_user() {
+async fn lost_quorum_returns_503_with_finding_for_root_user() {
     let gateway = Gateway::start().await;
     let admin = gateway.admin_client();
     gateway.metad.set_faults(MetadFaults {

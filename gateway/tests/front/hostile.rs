@@ -1,10 +1,10 @@
-//! Requests that no honest client sends, and honest ones at awkward moments.
+//! Tests of malformed or malicious requests, and of valid requests with awkward timing.
 
 use super::Gateway;
 use super::client::Client;
 use std::time::Instant;
 
-async fn strict() -> (Gateway, Client) {
+async fn start_with_object() -> (Gateway, Client) {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/strict", &[], b"").await.expect(200);
@@ -32,28 +32,29 @@ async fn assert_unchanged(client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leave_to_send_is_given_after_authentication_only() {
-    let (_gateway, client) = strict().await;
+async fn sends_100_continue_only_after_authentication() {
+    let (_gateway, client) = start_with_object().await;
     let head = client.head("PUT", "/strict/kept", &[("expect", "100-continue")], 9);
-    let mut honest = client.connect().await;
-    honest.send(head.as_bytes()).await;
-    honest.send(b"as it was").await;
-    let answer = honest.answer(false).await.expect("an answer");
-    assert_eq!((answer.status, answer.interim), (200, 1));
+    let mut valid = client.connect().await;
+    valid.send(head.as_bytes()).await;
+    valid.send(b"as it was").await;
+    let response = valid.response(false).await.expect("expected a response");
+    assert_eq!((response.status, response.interim), (200, 1));
 
-    let mut liar = client.connect().await;
-    liar.send(head.replace("PUT /strict/kept", "PUT /strict/else").as_bytes())
+    let mut forged = client.connect().await;
+    forged
+        .send(head.replace("PUT /strict/kept", "PUT /strict/else").as_bytes())
         .await;
-    let answer = liar.answer(false).await.expect("an answer");
-    answer.expect_error(403, "SignatureDoesNotMatch");
-    assert_eq!(answer.interim, 0);
-    assert!(liar.is_closed().await);
+    let response = forged.response(false).await.expect("expected a response");
+    response.expect_error(403, "SignatureDoesNotMatch");
+    assert_eq!(response.interim, 0);
+    assert!(forged.is_closed().await);
     assert_unchanged(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn heads_that_two_readers_could_understand_differently_change_nothing() {
-    let (_gateway, client) = strict().await;
+async fn ambiguous_request_heads_cannot_smuggle_requests() {
+    let (_gateway, client) = start_with_object().await;
     let signed = client.head("PUT", "/strict/smuggled", &[], 5);
     let both = signed.replace(
         "content-length: 5",
@@ -62,13 +63,14 @@ async fn heads_that_two_readers_could_understand_differently_change_nothing() {
     let inner = "5\r\nhello\r\n0\r\n\r\nDELETE /strict/kept HTTP/1.1\r\nhost: x\r\n\r\n";
     let mut smuggler = client.connect().await;
     smuggler.send((both + inner).as_bytes()).await;
-    // Transfer-Encoding counts (RFC 9112, section 6.3), and what follows might have been meant as a body.
-    let answer = smuggler.answer(false).await.expect("an answer");
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    // Transfer-Encoding takes precedence (RFC 9112, section 6.3). The bytes that follow might have been meant
+    // as part of the body, so they must not be treated as a request.
+    let response = smuggler.response(false).await.expect("expected a response");
+    assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(
-        smuggler.answer(false).await.map(|next| next.status),
+        smuggler.response(false).await.map(|next| next.status),
         None,
-        "nothing after it"
+        "the smuggled request should get no response"
     );
     let stored = client.send("GET", "/strict/smuggled", &[], b"").await.expect(200);
     assert_eq!(stored.body, b"hello");
@@ -77,20 +79,29 @@ async fn heads_that_two_readers_could_understand_differently_change_nothing() {
         .await
         .expect(204);
     let no_host = signed.replace("host: ", "x-host: ");
-    let answer = client.raw(no_host.as_bytes(), false).await.expect("an answer");
-    assert_eq!(answer.status, 400);
+    let response = client
+        .raw(no_host.as_bytes(), false)
+        .await
+        .expect("expected a response");
+    assert_eq!(response.status, 400);
     let two_hosts = signed.replace("content-length", "host: elsewhere\r\ncontent-length");
-    let answer = client.raw(two_hosts.as_bytes(), false).await.expect("an answer");
-    answer.expect_error(400, "InvalidRequest");
+    let response = client
+        .raw(two_hosts.as_bytes(), false)
+        .await
+        .expect("expected a response");
+    response.expect_error(400, "InvalidRequest");
     let no_length = signed.replace("content-length: 5\r\n", "");
-    let answer = client.raw(no_length.as_bytes(), false).await.expect("an answer");
-    answer.expect_error(411, "MissingContentLength");
+    let response = client
+        .raw(no_length.as_bytes(), false)
+        .await
+        .expect("expected a response");
+    response.expect_error(411, "MissingContentLength");
     assert_unchanged(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_that_are_not_what_was_said_change_nothing() {
-    let (_gateway, client) = strict().await;
+async fn body_with_wrong_digest_or_length_changes_nothing() {
+    let (_gateway, client) = start_with_object().await;
     let zeros = "0".repeat(64);
     for (headers, code) in [
         (("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="), "BadDigest"),
@@ -101,8 +112,8 @@ async fn bodies_that_are_not_what_was_said_change_nothing() {
             "XAmzContentSHA256Mismatch",
         ),
     ] {
-        let answer = client.send("PUT", "/strict/kept", &[headers], b"body").await;
-        answer.expect_error(400, code);
+        let response = client.send("PUT", "/strict/kept", &[headers], b"body").await;
+        response.expect_error(400, code);
     }
     let mut short = client.connect().await;
     short
@@ -110,40 +121,45 @@ async fn bodies_that_are_not_what_was_said_change_nothing() {
         .await;
     short.send(b"only a little").await;
     short.finish_sending().await;
-    if let Some(answer) = short.answer(false).await {
-        answer.expect_error(400, "IncompleteBody");
+    if let Some(response) = short.response(false).await {
+        response.expect_error(400, "IncompleteBody");
     }
     assert_unchanged(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_bodies_are_read_as_far_as_is_worth_it() {
-    let (_gateway, client) = strict().await;
-    let stranger = Client::new(client.address(), "s3", "NOBODY", "x");
-    // A short one: the connection goes on.
+async fn body_of_rejected_request_is_drained_only_if_short() {
+    let (_gateway, client) = start_with_object().await;
+    let unknown_client = Client::new(client.address(), "s3", "NOBODY", "x");
+    // After a short body, the connection stays open.
     let mut connection = client.connect().await;
     connection
-        .send(stranger.head("PUT", "/strict/x", &[], 1000).as_bytes())
+        .send(unknown_client.head("PUT", "/strict/x", &[], 1000).as_bytes())
         .await;
     connection.send(&[0; 1000]).await;
-    let answer = connection.answer(false).await.expect("an answer");
-    answer.expect_error(403, "InvalidAccessKeyId");
-    assert_eq!(answer.header("connection"), None);
+    let response = connection.response(false).await.expect("expected a response");
+    response.expect_error(403, "InvalidAccessKeyId");
+    assert_eq!(response.header("connection"), None);
     connection
         .send(client.head("GET", "/strict/kept", &[], 0).as_bytes())
         .await;
     assert_eq!(
-        connection.answer(false).await.expect("an answer").body,
+        connection
+            .response(false)
+            .await
+            .expect("expected a response")
+            .body,
         b"as it was"
     );
-    // A long one: the answer comes though nothing of the body has been sent, and then the end.
+    // With a long body, the response arrives before any of the body has been sent, and then the connection is
+    // closed.
     let mut connection = client.connect().await;
     connection
-        .send(stranger.head("PUT", "/strict/x", &[], 1 << 30).as_bytes())
+        .send(unknown_client.head("PUT", "/strict/x", &[], 1 << 30).as_bytes())
         .await;
-    let answer = connection.answer(false).await.expect("an answer");
-    answer.expect_error(403, "InvalidAccessKeyId");
-    assert_eq!(answer.header("connection"), Some("close"));
+    let response = connection.response(false).await.expect("expected a response");
+    response.expect_error(403, "InvalidAccessKeyId");
+    assert_eq!(response.header("connection"), Some("close"));
     connection.send(&vec![0; 1 << 20]).await;
     connection.finish_sending().await;
     assert!(connection.is_closed().await);
@@ -151,89 +167,89 @@ async fn refused_bodies_are_read_as_far_as_is_worth_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn documents_that_do_not_come_hold_bounded_memory() {
-    let (_gateway, client) = strict().await;
+async fn stalled_xml_bodies_use_bounded_memory() {
+    let (_gateway, client) = start_with_object().await;
     let target = format!("/strict/kept?uploadId={}", "0".repeat(32));
-    // As many of the longest documents as there is memory for.
+    // Start as many requests with a maximum-size document as fit into memory.
     let head = client.head("POST", &target, &[("expect", "100-continue")], 4 << 20);
     let mut slow = Vec::new();
     for _ in 0..16 {
         let mut connection = client.connect().await;
         connection.send(head.as_bytes()).await;
-        assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 100"));
+        assert!(connection.read_some().await.starts_with(b"HTTP/1.1 100"));
         slow.push(connection);
     }
-    let refused = client.send("POST", &target, &[], b"<x/>").await;
-    refused.expect_error(503, "SlowDown");
+    let rejected = client.send("POST", &target, &[], b"<x/>").await;
+    rejected.expect_error(503, "SlowDown");
     assert_unchanged(&client).await;
     slow.pop();
-    let answer = client.send("POST", &target, &[], b"<x/>").await;
-    answer.expect_error(400, "MalformedXML");
+    let response = client.send("POST", &target, &[], b"<x/>").await;
+    response.expect_error(400, "MalformedXML");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_take_nothing_do_not_keep_others_from_reading() {
-    let (_gateway, client) = strict().await;
+async fn clients_that_stop_reading_do_not_block_other_reads() {
+    let (_gateway, client) = start_with_object().await;
     let body: Vec<u8> = (0..3_u32 << 20)
         .map(|at| (at.wrapping_mul(2_654_435_761) >> 24) as u8)
         .collect();
     client.send("PUT", "/strict/long", &[], &body).await.expect(200);
-    // More than there is memory for, had each the least that a read begins with.
+    // More clients than would fit into memory if each kept the minimum that a read starts with.
     let mut stalled = Vec::new();
     for _ in 0..400 {
-        let mut connection = client.connect_narrow().await;
+        let mut connection = client.connect_with_small_buffer().await;
         connection
             .send(client.head("GET", "/strict/long", &[], 0).as_bytes())
             .await;
         stalled.push(connection);
     }
     for _ in 0..3 {
-        let answer = client.send("GET", "/strict/long", &[], b"").await.expect(200);
-        assert!(answer.body == body);
+        let response = client.send("GET", "/strict/long", &[], b"").await.expect(200);
+        assert!(response.body == body);
     }
-    // One of them was only slow.
-    let answer = stalled[0].answer(false).await.expect("an answer");
-    assert_eq!(answer.status, 200);
-    assert!(answer.body == body);
+    // One of the clients was only slow, and now reads its response.
+    let response = stalled[0].response(false).await.expect("expected a response");
+    assert_eq!(response.status, 200);
+    assert!(response.body == body);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deletes_have_memory_for_their_answers_before_they_begin() {
-    let (_gateway, client) = strict().await;
+async fn delete_objects_reserves_response_memory_before_it_starts() {
+    let (_gateway, client) = start_with_object().await;
     let target = "/strict?delete=";
     let headers = [
         ("expect", "100-continue"),
         ("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="),
     ];
     let head = client.head("POST", target, &headers, 2 << 20);
-    // As many of the longest as there is memory for, their answers counted.
+    // Start as many maximum-size requests as fit into memory, including their responses.
     let mut slow = Vec::new();
     for _ in 0..7 {
         let mut connection = client.connect().await;
         connection.send(head.as_bytes()).await;
-        assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 100"));
+        assert!(connection.read_some().await.starts_with(b"HTTP/1.1 100"));
         slow.push(connection);
     }
-    let mut refused = client.connect().await;
-    refused.send(head.as_bytes()).await;
-    let refused = refused.answer(false).await.expect("an answer");
-    refused.expect_error(503, "SlowDown");
-    assert_eq!(refused.interim, 0);
+    let mut rejected = client.connect().await;
+    rejected.send(head.as_bytes()).await;
+    let rejected = rejected.response(false).await.expect("expected a response");
+    rejected.expect_error(503, "SlowDown");
+    assert_eq!(rejected.interim, 0);
     assert_unchanged(&client).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn slightly_too_many_headers_get_an_answer_of_s3() {
-    let (_gateway, client) = strict().await;
+async fn slightly_too_many_headers_return_s3_error() {
+    let (_gateway, client) = start_with_object().await;
     let names: Vec<String> = (0..150).map(|number| format!("h{number}")).collect();
     let headers: Vec<(&str, &str)> = names.iter().map(|name| (name.as_str(), "x")).collect();
-    let answer = client.send("GET", "/strict/kept", &headers, b"").await;
-    answer.expect_error(400, "RequestHeaderSectionTooLarge");
+    let response = client.send("GET", "/strict/kept", &headers, b"").await;
+    response.expect_error(400, "RequestHeaderSectionTooLarge");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_known_but_not_offered_is_501_and_only_for_known_callers() {
-    let (_gateway, client) = strict().await;
+async fn unsupported_operations_return_501_only_to_authenticated_callers() {
+    let (_gateway, client) = start_with_object().await;
     client
         .send("PUT", "/strict?lifecycle=", &[], b"")
         .await
@@ -259,11 +275,11 @@ async fn what_is_known_but_not_offered_is_501_and_only_for_known_callers() {
     assert_unchanged(&client).await;
 }
 
-/// Who asks and how is what the gateway sees of the connection, whatever a head says of it.
+/// The source address and the use of TLS come from the connection, regardless of what the headers claim.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_heads_say_of_where_they_come_from_is_not_believed() {
-    let (_gateway, client) = strict().await;
-    let open_to = async |condition: &str| {
+async fn forwarding_headers_from_clients_are_not_trusted() {
+    let (_gateway, client) = start_with_object().await;
+    let allow_if = async |condition: &str| {
         let policy = format!(
             r#"{{"Statement":[{{"Effect":"Allow","Principal":"*","Action":"s3:GetObject",
                 "Resource":"arn:aws:s3:::strict/*","Condition":{condition}}}]}}"#
@@ -273,16 +289,19 @@ async fn what_heads_say_of_where_they_come_from_is_not_believed() {
             .await;
         put.expect(204);
     };
-    let ask = async |line: &str| {
+    let send_get = async |line: &str| {
         let host = client.address();
         let head = format!("GET /strict/kept HTTP/1.1\r\nhost: {host}\r\n{line}\r\n");
-        client.raw(head.as_bytes(), false).await.expect("an answer")
+        client
+            .raw(head.as_bytes(), false)
+            .await
+            .expect("expected a response")
     };
-    open_to(r#"{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}"#).await;
+    allow_if(r#"{"IpAddress":{"aws:SourceIp":"127.0.0.0/8"}}"#).await;
     for line in ["", "x-forwarded-for: 192.0.2.7\r\n"] {
-        ask(line).await.expect(200);
+        send_get(line).await.expect(200);
     }
-    open_to(r#"{"IpAddress":{"aws:SourceIp":"192.0.2.7"}}"#).await;
+    allow_if(r#"{"IpAddress":{"aws:SourceIp":"192.0.2.7"}}"#).await;
     for line in [
         "",
         "x-forwarded-for: 192.0.2.7\r\n",
@@ -290,39 +309,42 @@ async fn what_heads_say_of_where_they_come_from_is_not_believed() {
         "x-real-ip: 192.0.2.7\r\n",
         "true-client-ip: 192.0.2.7\r\n",
     ] {
-        ask(line).await.expect_error(403, "AccessDenied");
+        send_get(line).await.expect_error(403, "AccessDenied");
     }
-    open_to(r#"{"Bool":{"aws:SecureTransport":"true"}}"#).await;
+    allow_if(r#"{"Bool":{"aws:SecureTransport":"true"}}"#).await;
     for line in [
         "x-forwarded-proto: https\r\n",
         "forwarded: proto=https\r\n",
         "x-forwarded-ssl: on\r\n",
     ] {
-        ask(line).await.expect_error(403, "AccessDenied");
+        send_get(line).await.expect_error(403, "AccessDenied");
     }
-    // A header that says nothing to a read says nothing for it either.
+    // A header that a read ignores does not satisfy a policy condition for that read either.
     for (key, value) in [
         ("x-amz-acl", "public-read"),
         ("x-amz-storage-class", "STANDARD"),
         ("x-amz-server-side-encryption", "AES256"),
         ("x-amz-metadata-directive", "COPY"),
     ] {
-        open_to(&format!(r#"{{"StringEquals":{{"s3:{key}":"{value}"}}}}"#)).await;
-        ask(&format!("{key}: {value}\r\n"))
+        allow_if(&format!(r#"{{"StringEquals":{{"s3:{key}":"{value}"}}}}"#)).await;
+        send_get(&format!("{key}: {value}\r\n"))
             .await
             .expect_error(403, "AccessDenied");
     }
-    let own = ask("x-ullage-release: offer\r\n").await;
+    let own = send_get("x-ullage-release: offer\r\n").await;
     assert!((400..=501).contains(&own.status), "{}", own.text());
 }
 
-/// Begins an upload of one part; answers its id and the document that completes it.
+/// Creates an upload with one part. Returns its ID and the document that completes it.
 async fn upload(client: &Client, target: &str, bytes: &[u8]) -> (String, String) {
-    let begun = client.send("POST", &format!("{target}?uploads="), &[], b"").await;
-    let id = begun.expect(200).element("UploadId").expect("an id");
+    let initiated = client.send("POST", &format!("{target}?uploads="), &[], b"").await;
+    let id = initiated
+        .expect(200)
+        .element("UploadId")
+        .expect("missing UploadId");
     let part = format!("{target}?partNumber=1&uploadId={id}");
     let part = client.send("PUT", &part, &[], bytes).await.expect(200);
-    let etag = part.header("etag").expect("an ETag");
+    let etag = part.header("etag").expect("missing ETag");
     let document = format!(
         "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part>\
          </CompleteMultipartUpload>"
@@ -331,29 +353,34 @@ async fn upload(client: &Client, target: &str, bytes: &[u8]) -> (String, String)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_abort_that_races_a_complete_harms_nothing() {
+async fn abort_racing_with_complete_does_not_corrupt_object() {
     const ROUNDS: usize = 16;
-    let (_gateway, client) = strict().await;
+    let (_gateway, client) = start_with_object().await;
     let bytes = |round: usize| vec![round as u8; 200_000];
     let (id, document) = upload(&client, "/strict/alone", &bytes(0)).await;
-    let (began, named) = (Instant::now(), format!("/strict/alone?uploadId={id}"));
+    let (began, upload_target) = (Instant::now(), format!("/strict/alone?uploadId={id}"));
     client
-        .send("POST", &named, &[], document.as_bytes())
+        .send("POST", &upload_target, &[], document.as_bytes())
         .await
         .expect(200);
-    let alone = began.elapsed() * 5 / 4;
+    let race_window = began.elapsed() * 5 / 4;
     let mut completed = Vec::new();
     for round in 0..ROUNDS {
         let target = format!("/strict/raced-{round}");
         let (id, document) = upload(&client, &target, &bytes(round)).await;
-        let named = format!("{target}?uploadId={id}");
+        let upload_target = format!("{target}?uploadId={id}");
         let racer = |method: &'static str, document: String| {
-            let (client, named) = (client.clone(), named.clone());
-            tokio::spawn(async move { client.send(method, &named, &[], document.as_bytes()).await })
+            let (client, upload_target) = (client.clone(), upload_target.clone());
+            tokio::spawn(async move {
+                client
+                    .send(method, &upload_target, &[], document.as_bytes())
+                    .await
+            })
         };
-        // At first the abort comes at once, in the end when a complete that nobody disturbs would be done.
+        // The abort is sent immediately in the first round, and in the last round at about the time when an
+        // undisturbed complete would have finished.
         let complete = racer("POST", document);
-        tokio::time::sleep(alone * round as u32 / ROUNDS as u32).await;
+        tokio::time::sleep(race_window * round as u32 / ROUNDS as u32).await;
         let abort = racer("DELETE", String::new());
         let (complete, abort) = (complete.await.unwrap(), abort.await.unwrap());
         if complete.status == 200 {
@@ -376,36 +403,36 @@ async fn an_abort_that_races_a_complete_harms_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_uploads_id_is_good_for_its_own_key_alone() {
-    let (_gateway, client) = strict().await;
+async fn upload_id_is_valid_only_for_its_own_key() {
+    let (_gateway, client) = start_with_object().await;
     client.send("PUT", "/other", &[], b"").await.expect(200);
     let (id, document) = upload(&client, "/strict/own", b"part").await;
     let copy = [("x-amz-copy-source", "strict/kept")];
     for target in ["/strict/kept", "/other/own"] {
-        let named = format!("{target}?uploadId={id}");
-        let part = format!("{named}&partNumber=1");
+        let upload_target = format!("{target}?uploadId={id}");
+        let part = format!("{upload_target}&partNumber=1");
         let document = document.as_bytes();
         for (method, target, headers, body) in [
             ("PUT", &part, &[][..], &b"other"[..]),
             ("PUT", &part, &copy, b""),
-            ("GET", &named, &[], b""),
-            ("POST", &named, &[], document),
-            ("DELETE", &named, &[], b""),
+            ("GET", &upload_target, &[], b""),
+            ("POST", &upload_target, &[], document),
+            ("DELETE", &upload_target, &[], b""),
         ] {
-            let refused = client.send(method, target, headers, body).await;
-            refused.expect_error(404, "NoSuchUpload");
+            let rejected = client.send(method, target, headers, body).await;
+            rejected.expect_error(404, "NoSuchUpload");
         }
     }
-    let named = format!("/strict/own?uploadId={id}");
+    let upload_target = format!("/strict/own?uploadId={id}");
     for (number, status, code) in [
         ("0", 400, "InvalidArgument"),
         ("10001", 400, "InvalidArgument"),
         ("4294967297", 400, "InvalidArgument"),
         ("+1", 400, "InvalidArgument"),
     ] {
-        let part = format!("{named}&partNumber={number}");
-        let refused = client.send("PUT", &part, &[], b"other").await;
-        refused.expect_error(status, code);
+        let part = format!("{upload_target}&partNumber={number}");
+        let rejected = client.send("PUT", &part, &[], b"other").await;
+        rejected.expect_error(status, code);
     }
     let part = |number: u32| format!("<Part><PartNumber>{number}</PartNumber><ETag>e</ETag></Part>");
     for (parts, code) in [
@@ -415,11 +442,13 @@ async fn an_uploads_id_is_good_for_its_own_key_alone() {
         (part(1), "InvalidPart"),
     ] {
         let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
-        let refused = client.send("POST", &named, &[], document.as_bytes()).await;
-        refused.expect_error(400, code);
+        let rejected = client
+            .send("POST", &upload_target, &[], document.as_bytes())
+            .await;
+        rejected.expect_error(400, code);
     }
     client
-        .send("POST", &named, &[], document.as_bytes())
+        .send("POST", &upload_target, &[], document.as_bytes())
         .await
         .expect(200);
     let got = client.send("GET", "/strict/own", &[], b"").await.expect(200);

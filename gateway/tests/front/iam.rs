@@ -1,5 +1,5 @@
-//! IAM, and accounts as operators make them. What each answer looks like to a real client is checked in
-//! `integration/tests/clients/features/iam.py`.
+//! Tests of IAM, and of accounts that operators create. The responses as a real client sees them are checked
+//! in `integration/tests/clients/features/iam.py`.
 
 mod limits;
 mod operators;
@@ -7,7 +7,7 @@ mod reports;
 mod sessions;
 mod web_identity;
 
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use super::{ACCESS_KEY, Gateway, SECRET_KEY};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde_json::{Value, json};
@@ -20,23 +20,33 @@ use ullage_model::namespace::rows::BucketAccess;
 
 pub const SECRET: &str = "a secret of an account";
 const FORM: &str = "application/x-www-form-urlencoded; charset=utf-8";
-const FIRST: &str = "arn:aws:iam::000000000000";
+const FIRST_ACCOUNT_ARN: &str = "arn:aws:iam::000000000000";
 const ADMINISTRATOR: &str = "arn:aws:iam::aws:policy/AdministratorAccess";
 
-/// Makes an account with the address `NAME@example.com`; answers it, and an S3 client of its root, whose access key is
-/// the name and whose secret is [`SECRET`].
+/// Creates an account with the email address `NAME@example.com`. Returns its ID and an S3 client for its root
+/// user, whose access key is `name` and whose secret is [`SECRET`].
 pub async fn account(gateway: &Gateway, name: &str) -> (AccountId, Client) {
     let command = IdentityCommand::CreateAccount {
         name: name.to_owned(),
         email: Some(format!("{name}@example.com")),
         key: gateway.store.new_access_key(name, SECRET),
     };
-    assert!(gateway.store.has_identities().await.expect("a level"));
-    let root = gateway.store.create_identity(command).await.expect("an account");
+    assert!(
+        gateway
+            .store
+            .has_identities()
+            .await
+            .expect("failed to read the format level")
+    );
+    let root = gateway
+        .store
+        .create_identity(command)
+        .await
+        .expect("failed to create the account");
     (AccountId::of(root), Client::new(gateway.s3, "s3", name, SECRET))
 }
 
-/// Credentials, and the gateway at which they are used.
+/// Credentials, and the address of the gateway to use them with.
 #[derive(Clone)]
 pub struct Keys {
     at: SocketAddr,
@@ -63,21 +73,21 @@ impl Keys {
         Self { at, ..self.clone() }
     }
 
-    fn answered(at: SocketAddr, answer: &Answer) -> Self {
+    fn from_response(at: SocketAddr, response: &TestResponse) -> Self {
         let field = |name| {
-            answer
+            response
                 .element(name)
-                .unwrap_or_else(|| panic!("{}", answer.text()))
+                .unwrap_or_else(|| panic!("{}", response.text()))
         };
         Self {
             at,
             access: field("AccessKeyId"),
             secret: field("SecretAccessKey"),
-            token: answer.element("SessionToken"),
+            token: response.element("SessionToken"),
         }
     }
 
-    async fn send(&self, service: &'static str, method: &str, target: &str, body: &str) -> Answer {
+    async fn send(&self, service: &'static str, method: &str, target: &str, body: &str) -> TestResponse {
         let hash = hex::encode(digest(&SHA256, body.as_bytes()));
         let mut headers = vec![("content-type", FORM), ("x-amz-content-sha256", &hash)];
         headers.extend(self.token.as_deref().map(|token| ("x-amz-security-token", token)));
@@ -86,8 +96,8 @@ impl Keys {
             .await
     }
 
-    /// `request` is an action and its parameters, with spaces between them.
-    async fn ask(&self, request: &str) -> Answer {
+    /// `request` is an action and its parameters, separated by spaces.
+    async fn call(&self, request: &str) -> TestResponse {
         let is_sts = [
             "Assume",
             "GetCaller",
@@ -101,56 +111,57 @@ impl Keys {
             .await
     }
 
-    pub async fn does(&self, request: &str) -> Answer {
-        let answer = self.ask(request).await;
-        assert_eq!(answer.status, 200, "{request}: {}", answer.text());
-        answer
+    pub async fn expect_ok(&self, request: &str) -> TestResponse {
+        let response = self.call(request).await;
+        assert_eq!(response.status, 200, "{request}: {}", response.text());
+        response
     }
 
-    async fn fails(&self, request: &str, code: &str) {
-        let answer = self.ask(request).await;
+    async fn expect_error(&self, request: &str, code: &str) {
+        let response = self.call(request).await;
         assert_eq!(
-            answer.element("Code").as_deref(),
+            response.element("Code").as_deref(),
             Some(code),
             "{request}: {}",
-            answer.text()
+            response.text()
         );
     }
 
-    /// The credentials that a request answers.
-    pub async fn gets(&self, request: &str) -> Self {
-        Self::answered(self.at, &self.does(request).await)
+    /// Sends a request and returns the credentials in its response.
+    pub async fn get_credentials(&self, request: &str) -> Self {
+        Self::from_response(self.at, &self.expect_ok(request).await)
     }
 
-    /// Makes a user with these statements, if there are any.
+    /// Creates a user, with an inline policy of `statements` unless that is empty.
     pub async fn user(&self, name: &str, statements: &[Value]) -> Self {
-        self.does(&format!("CreateUser UserName={name}")).await;
+        self.expect_ok(&format!("CreateUser UserName={name}")).await;
         if !statements.is_empty() {
             let document = policy(statements);
-            self.does(&format!(
+            self.expect_ok(&format!(
                 "PutUserPolicy UserName={name} PolicyName=own PolicyDocument={document}"
             ))
             .await;
         }
-        self.gets(&format!("CreateAccessKey UserName={name}")).await
+        self.get_credentials(&format!("CreateAccessKey UserName={name}"))
+            .await
     }
 
-    /// Makes a role that may do everything, with this statement as its trust; answers its ARN.
+    /// Creates a role with administrator access and `trust` as its trust policy statement. Returns its ARN.
     async fn role(&self, name: &str, trust: Value) -> String {
         let trust = policy(&[trust]);
-        let made = self
-            .does(&format!(
+        let created = self
+            .expect_ok(&format!(
                 "CreateRole RoleName={name} AssumeRolePolicyDocument={trust}"
             ))
             .await;
-        self.does(&format!(
+        self.expect_ok(&format!(
             "AttachRolePolicy RoleName={name} PolicyArn={ADMINISTRATOR}"
         ))
         .await;
-        made.element("Arn").expect("an ARN")
+        created.element("Arn").expect("missing Arn")
     }
 
-    /// The status of a PUT in S3.
+    /// Sends an empty S3 PUT and returns its status.
     pub async fn put(&self, target: &str) -> u16 {
         self.send("s3", "PUT", target, "").await.status
     }
@@ -164,7 +175,7 @@ fn allow(action: &str, resource: &str) -> Value {
     json!({"Effect": "Allow", "Action": action, "Resource": resource})
 }
 
-fn provided(mut statement: Value, equal: Value) -> Value {
+fn with_string_equals(mut statement: Value, equal: Value) -> Value {
     statement["Condition"]["StringEquals"] = equal;
     statement
 }
@@ -173,7 +184,7 @@ fn policy(statements: &[Value]) -> String {
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
-/// A gateway with the bucket `cellar`, and its root.
+/// Starts a gateway with the bucket `cellar`, and returns it with the root keys.
 async fn start() -> (Gateway, Keys) {
     let gateway = Gateway::start_upgraded().await;
     let root = Keys::root(&gateway);
@@ -181,10 +192,10 @@ async fn start() -> (Gateway, Keys) {
     (gateway, root)
 }
 
-/// Another gateway of the same cluster, with this secret for the root.
-async fn beside(gateway: &Gateway, root_secret: &str) -> Gateway {
+/// Starts another gateway in the same cluster, with `root_secret` as the root user's secret.
+async fn start_another_gateway(gateway: &Gateway, root_secret: &str) -> Gateway {
     let cluster = (gateway.agents.clone(), gateway.metad.clone());
-    Gateway::start_in(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |it| {
+    Gateway::start_in_cluster(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |it| {
         let mut keys = it.root.get().clone();
         keys.secret_key = root_secret.to_owned().into();
         it.root.replace(keys);
@@ -193,24 +204,24 @@ async fn beside(gateway: &Gateway, root_secret: &str) -> Gateway {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_right_is_gone_for_writes_at_once_at_every_gateway_however_it_is_taken() {
+async fn revoked_permission_blocks_writes_immediately_on_every_gateway() {
     let (gateway, root) = start().await;
-    let other = beside(&gateway, SECRET_KEY).await;
+    let other = start_another_gateway(&gateway, SECRET_KEY).await;
     let ann = root.user("ann", &[]).await.at(other.s3);
     let (writes, reads) = (policy(&[allow("s3:*", "*")]), policy(&[allow("s3:Get*", "*")]));
     let denies = writes.replace("Allow", "Deny");
     let (arn, key) = (
-        format!("PolicyArn={FIRST}:policy/p"),
+        format!("PolicyArn={FIRST_ACCOUNT_ARN}:policy/p"),
         format!("UserName=ann AccessKeyId={}", ann.access),
     );
     let join = "AddUserToGroup GroupName=g UserName=ann".to_owned();
     let attach = format!("AttachGroupPolicy GroupName=g {arn}");
-    root.does("CreateGroup GroupName=g").await;
-    root.does(&format!("CreatePolicy PolicyName=p PolicyDocument={writes}"))
+    root.expect_ok("CreateGroup GroupName=g").await;
+    root.expect_ok(&format!("CreatePolicy PolicyName=p PolicyDocument={writes}"))
         .await;
-    root.does(&join).await;
-    root.does(&attach).await;
-    for (take, give) in [
+    root.expect_ok(&join).await;
+    root.expect_ok(&attach).await;
+    for (revoke, restore) in [
         ("RemoveUserFromGroup GroupName=g UserName=ann".to_owned(), join),
         (format!("DetachGroupPolicy GroupName=g {arn}"), attach),
         (format!("CreatePolicyVersion {arn} SetAsDefault=true PolicyDocument={reads}"), format!("SetDefaultPolicyVersion {arn} VersionId=v1")),
@@ -221,46 +232,46 @@ async fn a_right_is_gone_for_writes_at_once_at_every_gateway_however_it_is_taken
         ),
         (format!("UpdateAccessKey {key} Status=Inactive"), format!("UpdateAccessKey {key} Status=Active")),
     ] {
-        assert_eq!(ann.put("/cellar/key").await, 200, "before {take}");
-        let actor = other.store.user(&ann.access).await.expect("a user").actor();
-        root.does(&take).await;
-        assert_eq!(ann.put("/cellar/key").await, 403, "after {take}");
-        // However long that took: it is the command that refuses.
-        let made = other.store.create_bucket(actor, "late", "", BucketAccess::default()).await;
-        assert_eq!(made, Err(Error::StaleSettings), "{take}");
-        root.at(other.s3).does(&give).await;
+        assert_eq!(ann.put("/cellar/key").await, 200, "before {revoke}");
+        let actor = other.store.user(&ann.access).await.expect("the user should exist").actor();
+        root.expect_ok(&revoke).await;
+        assert_eq!(ann.put("/cellar/key").await, 403, "after {revoke}");
+        // The command itself rejects the stale actor, so the result does not depend on timing.
+        let created = other.store.create_bucket(actor, "late", "", BucketAccess::default()).await;
+        assert_eq!(created, Err(Error::StaleSettings), "{revoke}");
+        root.at(other.s3).expect_ok(&restore).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_delegate_stays_within_its_paths_policies_and_boundary() {
+async fn delegated_admin_is_limited_to_its_paths_policies_and_boundary() {
     let (_gateway, root) = start().await;
     let (team, s3) = (
-        format!("{FIRST}:user/team/*"),
+        format!("{FIRST_ACCOUNT_ARN}:user/team/*"),
         "arn:aws:iam::aws:policy/AmazonS3FullAccess",
     );
-    let bounded = |action| provided(allow(action, &team), json!({"iam:PermissionsBoundary": s3}));
-    let rights = [
+    let bounded = |action| with_string_equals(allow(action, &team), json!({"iam:PermissionsBoundary": s3}));
+    let permissions = [
         bounded("iam:CreateUser"),
         bounded("iam:CreateAccessKey"),
         bounded("iam:PutUserPermissionsBoundary"),
-        provided(
+        with_string_equals(
             allow("iam:AttachUserPolicy", &team),
             json!({"iam:PolicyARN": ADMINISTRATOR}),
         ),
         allow("iam:UpdateUser", &team),
         allow("iam:GetUser", "arn:aws:iam::*:user/${aws:username}"),
     ];
-    let lead = root.user("lead", &rights).await;
-    root.does("CreateUser UserName=free Path=/team/").await;
+    let lead = root.user("lead", &permissions).await;
+    root.expect_ok("CreateUser UserName=free Path=/team/").await;
     let boundary = format!("PermissionsBoundary={s3}");
-    lead.does(&format!("CreateUser UserName=bob Path=/team/ {boundary}"))
+    lead.expect_ok(&format!("CreateUser UserName=bob Path=/team/ {boundary}"))
         .await;
-    lead.does(&format!(
+    lead.expect_ok(&format!(
         "AttachUserPolicy UserName=BOB PolicyArn={ADMINISTRATOR}"
     ))
     .await;
-    assert_eq!(lead.does("GetUser").await.elements("UserName"), ["lead"]);
+    assert_eq!(lead.expect_ok("GetUser").await.elements("UserName"), ["lead"]);
     for request in [
         "CreateUser UserName=eve Path=/team/",
         &format!("CreateUser UserName=eve {boundary}"),
@@ -275,24 +286,24 @@ async fn a_delegate_stays_within_its_paths_policies_and_boundary() {
         "GetUser UserName=nobody",
         "ListUsers",
     ] {
-        lead.fails(request, "AccessDenied").await;
+        lead.expect_error(request, "AccessDenied").await;
     }
-    let bob = lead.gets("CreateAccessKey UserName=bob").await;
+    let bob = lead.get_credentials("CreateAccessKey UserName=bob").await;
     assert_eq!(bob.put("/cellar/key").await, 200);
-    bob.fails("ListUsers", "AccessDenied").await;
-    root.does("DeleteUserPermissionsBoundary UserName=bob").await;
-    bob.does("ListUsers").await;
-    root.does("AttachUserPolicy UserName=bob PolicyArn=arn:aws:iam::aws:policy/AWSDenyAll")
+    bob.expect_error("ListUsers", "AccessDenied").await;
+    root.expect_ok("DeleteUserPermissionsBoundary UserName=bob").await;
+    bob.expect_ok("ListUsers").await;
+    root.expect_ok("AttachUserPolicy UserName=bob PolicyArn=arn:aws:iam::aws:policy/AWSDenyAll")
         .await;
-    bob.fails("ListUsers", "AccessDenied").await;
+    bob.expect_error("ListUsers", "AccessDenied").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_done_is_refused_with_amazons_codes() {
+async fn invalid_requests_are_rejected_with_amazon_error_codes() {
     let (gateway, root) = start().await;
     let ann = root.user("ann", &[]).await;
-    root.does("CreateAccessKey UserName=ann").await;
-    root.does("CreateUser UserName=bob").await;
+    root.expect_ok("CreateAccessKey UserName=ann").await;
+    root.expect_ok("CreateUser UserName=bob").await;
     let long = policy(&vec![allow("s3:GetObject", "*"); 50]);
     for (request, code) in [
         ("CreateUser", "ValidationError"),
@@ -322,7 +333,7 @@ async fn what_cannot_be_done_is_refused_with_amazons_codes() {
         ),
         ("AttachUserPolicy UserName=ann PolicyArn=p", "InvalidInput"),
         (
-            &format!("AttachUserPolicy UserName=ann PolicyArn={FIRST}:policy/p"),
+            &format!("AttachUserPolicy UserName=ann PolicyArn={FIRST_ACCOUNT_ARN}:policy/p"),
             "NoSuchEntity",
         ),
         (
@@ -339,14 +350,14 @@ async fn what_cannot_be_done_is_refused_with_amazons_codes() {
         ("CreateTopic", "InvalidAction"),
         ("AssumeRoleWithSAML", "NotImplemented"),
     ] {
-        root.fails(request, code).await;
+        root.expect_error(request, code).await;
     }
-    root.ask("GetCredentialReport").await.expect(501);
+    root.call("GetCredentialReport").await.expect(501);
     Keys::new(&gateway, "nobody", SECRET)
-        .fails("ListUsers", "InvalidClientTokenId")
+        .expect_error("ListUsers", "InvalidClientTokenId")
         .await;
     Keys::new(&gateway, ACCESS_KEY, SECRET)
-        .fails("ListUsers", "SignatureDoesNotMatch")
+        .expect_error("ListUsers", "SignatureDoesNotMatch")
         .await;
     let client = Client::new(gateway.s3, "iam", ACCESS_KEY, SECRET_KEY);
     client
@@ -369,29 +380,32 @@ async fn what_cannot_be_done_is_refused_with_amazons_codes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_of_one_user_at_the_same_time_all_count() {
+async fn concurrent_changes_to_one_user_are_all_applied() {
     let (_gateway, root) = start().await;
     let ann = root.user("ann", &[allow("iam:*", "*")]).await;
     let requests: Vec<_> = (0..10)
         .map(|it| format!("TagUser UserName=ann Tags.member.1.Key={it}"))
         .collect();
-    futures::future::join_all(requests.iter().map(|request| ann.does(request))).await;
+    futures::future::join_all(requests.iter().map(|request| ann.expect_ok(request))).await;
     assert_eq!(
-        ann.does("ListUserTags UserName=ann").await.elements("Key").len(),
+        ann.expect_ok("ListUserTags UserName=ann")
+            .await
+            .elements("Key")
+            .len(),
         10
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_accounts_users_are_listed_by_name_whatever_its_case() {
+async fn users_are_listed_in_case_insensitive_name_order() {
     let gateway = Gateway::start_upgraded().await;
     account(&gateway, "acme").await;
     let root = Keys::new(&gateway, "acme", SECRET);
     for name in ["cy", "Bob", "ann"] {
-        root.does(&format!("CreateUser UserName={name}")).await;
+        root.expect_ok(&format!("CreateUser UserName={name}")).await;
     }
     assert_eq!(
-        root.does("ListUsers").await.elements("UserName"),
+        root.expect_ok("ListUsers").await.elements("UserName"),
         ["ann", "Bob", "cy"]
     );
 }

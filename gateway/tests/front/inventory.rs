@@ -1,9 +1,9 @@
-//! Inventories: their configurations, their reports, and who makes them when.
+//! Tests of inventories: their configurations, their reports, and which gateway generates a report when.
 
 use super::Gateway;
 use super::access::{root, send_as};
-use super::client::Answer;
-use super::logging::{TO_TARGET, delivered, eventually, let_in, log_to, prepare};
+use super::client::TestResponse;
+use super::logging::{TO_TARGET, allow_service_writes, delivered, eventually, log_to, prepare};
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use std::cell::Cell;
@@ -27,7 +27,7 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const VERSIONING: &str = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
 const SERVICE: &str = "s3.amazonaws.com";
-/// 2100-01-01, a Friday: what is due then is not due for the gateway.
+/// 2100-01-01, a Friday. The running gateway does not pick up reports that are due then.
 const FRIDAY: u64 = 47_482 * DAY_MS;
 
 fn document(id: &str) -> String {
@@ -47,10 +47,10 @@ async fn start() -> Gateway {
     gateway
 }
 
-async fn put(gateway: &Gateway, who: &str, id: &str, document: &str) -> Answer {
+async fn put(gateway: &Gateway, caller: &str, id: &str, document: &str) -> TestResponse {
     send_as(
         gateway,
-        who,
+        caller,
         "PUT",
         &format!("/source?inventory&id={id}"),
         &[],
@@ -59,7 +59,7 @@ async fn put(gateway: &Gateway, who: &str, id: &str, document: &str) -> Answer {
     .await
 }
 
-/// The lines of a report, once it is whole.
+/// Waits until a report is complete, and returns its lines.
 async fn report(gateway: &Gateway, id: &str) -> Vec<String> {
     let is_last =
         |key: &String| key.starts_with(&format!("out/source/{id}/")) && key.ends_with("Z/manifest.checksum");
@@ -88,21 +88,21 @@ async fn status(gateway: &Gateway) -> Value {
         .take()
 }
 
-/// Another gateway, as the metadata service sees one.
-struct Other<'a> {
+/// Simulates another gateway by sending its commands to the metadata service.
+struct SimulatedGateway<'a> {
     gateway: &'a Gateway,
     session: SessionId,
     sequence: Cell<u64>,
 }
 
-impl<'a> Other<'a> {
+impl<'a> SimulatedGateway<'a> {
     async fn open(gateway: &'a Gateway, instance: u64) -> Self {
         let open = Command::OpenSession {
             gateway: "another".to_owned(),
             instance,
         };
         let Reply::Session(session) = gateway.metad.command(&open).await else {
-            panic!("no session")
+            panic!("failed to open a session")
         };
         Self {
             gateway,
@@ -174,7 +174,7 @@ impl<'a> Other<'a> {
         );
     }
 
-    async fn die(&self) {
+    async fn end_session(&self) {
         self.gateway
             .metad
             .command(&Command::EndSession {
@@ -185,7 +185,7 @@ impl<'a> Other<'a> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_lists_every_object_or_version_once_across_pages() {
+async fn report_lists_every_object_or_version_once_across_pages() {
     let gateway = start().await;
     let mut keys: Vec<String> = (0..249).map(|number| format!("in/{number:03}")).collect();
     keys.extend(["in/gone", "in/y", "in/z%22%2C%0A", "outside"].map(str::to_owned));
@@ -219,7 +219,7 @@ async fn a_report_lists_every_object_or_version_once_across_pages() {
         marker.header("x-amz-version-id").unwrap(),
     );
     assert_eq!(all.len(), 253);
-    // The first page ends between these two.
+    // The first page ends between these two entries.
     assert_eq!(
         all[249],
         format!(r#""source","in/gone","{marker}","true","true","""#)
@@ -228,7 +228,7 @@ async fn a_report_lists_every_object_or_version_once_across_pages() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_configuration_that_could_not_be_followed_is_refused() {
+async fn rejects_invalid_or_unsupported_configuration() {
     let gateway = start().await;
     for (from, to, status, code) in [
         (">a<", ">b<", 400, "IdMismatch"),
@@ -271,39 +271,40 @@ async fn a_configuration_that_could_not_be_followed_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_destination_that_refuses_shows_in_the_status_until_it_is_mended() {
+async fn destination_failure_appears_in_status_until_fixed() {
     let gateway = start().await;
-    let_in(&gateway, SERVICE, "another").await;
+    allow_service_writes(&gateway, SERVICE, "another").await;
     put(&gateway, "root", "a", &document("a")).await.expect(204);
-    let told = eventually("a failure", async || {
+    let failure = eventually("an inventory failure in the status", async || {
         status(&gateway).await["failures"]["source/a"]
             .as_str()
             .map(str::to_owned)
     });
-    assert!(told.await.contains(SERVICE));
+    assert!(failure.await.contains(SERVICE));
     assert_eq!(delivered(&gateway).await, [""; 0]);
-    let_in(&gateway, SERVICE, "source").await;
+    allow_service_writes(&gateway, SERVICE, "source").await;
     put(&gateway, "root", "a", &document("a")).await.expect(204);
     assert_eq!(report(&gateway, "a").await, [""; 0]);
     assert_eq!(status(&gateway).await["failing"], 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_is_left_to_the_gateway_that_claimed_it_until_that_dies() {
+async fn claimed_report_is_not_taken_over_until_claiming_gateway_dies() {
     let gateway = start().await;
-    let other = Other::open(&gateway, 7).await;
+    let other = SimulatedGateway::open(&gateway, 7).await;
     other
         .claim(&other.set("theirs", Frequency::Weekly, 0).await, 0)
         .await
         .unwrap();
-    // Each of these has the gateway look for what is due, and is due later than the other's.
+    // Each of these PUTs makes the gateway check for due reports. Both reports are due later than the one
+    // that the other gateway claimed.
     put(&gateway, "root", "first", &document("first"))
         .await
         .expect(204);
     report(&gateway, "first").await;
     assert!(!delivered(&gateway).await.concat().contains("theirs"));
     assert!(status(&gateway).await["running"].as_u64() >= Some(1));
-    other.die().await;
+    other.end_session().await;
     put(&gateway, "root", "second", &document("second"))
         .await
         .expect(204);
@@ -311,9 +312,12 @@ async fn a_report_is_left_to_the_gateway_that_claimed_it_until_that_dies() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_are_due_at_midnight_or_on_sunday_and_ever_later_after_failures() {
+async fn reports_are_due_at_midnight_or_on_sunday_and_back_off_after_failures() {
     let gateway = start().await;
-    let (one, another) = (Other::open(&gateway, 7).await, Other::open(&gateway, 8).await);
+    let (one, another) = (
+        SimulatedGateway::open(&gateway, 7).await,
+        SimulatedGateway::open(&gateway, 8).await,
+    );
     for (id, frequency, failure, pauses) in [
         ("daily", Frequency::Daily, None, [DAY_MS - 5, DAY_MS]),
         ("weekly", Frequency::Weekly, None, [2 * DAY_MS - 5, 7 * DAY_MS]),
@@ -322,12 +326,12 @@ async fn reports_are_due_at_midnight_or_on_sunday_and_ever_later_after_failures(
         let mut now = FRIDAY + 5;
         let inventory = one.set(id, frequency, now).await;
         for pause in pauses {
-            let (lost, run) = (
+            let (superseded, run) = (
                 one.claim(&inventory, now).await.unwrap(),
                 one.claim(&inventory, now).await.unwrap(),
             );
             assert_eq!(another.claim(&inventory, now).await, None);
-            one.finish(lost, None, u64::MAX).await;
+            one.finish(superseded, None, u64::MAX).await;
             one.finish(run, failure, now).await;
             now += pause;
             assert_eq!(one.claim(&inventory, now - 1).await, None, "{id}");
@@ -337,9 +341,9 @@ async fn reports_are_due_at_midnight_or_on_sunday_and_ever_later_after_failures(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn configurations_are_bounded_listed_in_pages_and_go_with_their_bucket() {
+async fn configurations_are_limited_paginated_and_deleted_with_bucket() {
     let gateway = start().await;
-    let other = Other::open(&gateway, 7).await;
+    let other = SimulatedGateway::open(&gateway, 7).await;
     let ids: Vec<String> = (0..CONFIGURATIONS_MAX)
         .map(|number| format!("{number:04}"))
         .collect();
@@ -368,14 +372,14 @@ async fn configurations_are_bounded_listed_in_pages_and_go_with_their_bucket() {
         .await
         .expect(204);
     root(&gateway, "DELETE", "/source", &[], "").await.expect(204);
-    let left = gateway
+    let remaining = gateway
         .metad
         .read(|rows| rows.rows::<InventoryName>(Column::Uploads, &KeyRange::prefix(b"R"), 1));
-    assert!(left.unwrap().is_empty());
+    assert!(remaining.unwrap().is_empty());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_account_takes_inventories_if_it_says_so_and_never_logs() {
+async fn other_account_can_opt_in_to_receive_inventories_but_never_access_logs() {
     let gateway = Gateway::start_upgraded().await;
     for (name, bucket) in [("one", "/source"), ("two", "/target")] {
         let new = json!({"name": name, "access_key": name, "secret_key": "long enough"}).to_string();
@@ -396,8 +400,10 @@ async fn another_account_takes_inventories_if_it_says_so_and_never_logs() {
     put(&gateway, "one", "a", &document("a")).await.expect(204);
     report(&gateway, "a").await;
     let file = format!("/target/{}", delivered(&gateway).await[0]);
-    for (who, status) in [("one", 403), ("two", 200)] {
-        send_as(&gateway, who, "GET", &file, &[], "").await.expect(status);
+    for (caller, status) in [("one", 403), ("two", 200)] {
+        send_as(&gateway, caller, "GET", &file, &[], "")
+            .await
+            .expect(status);
     }
     log_to(&gateway, "one", TO_TARGET)
         .await
@@ -405,12 +411,12 @@ async fn another_account_takes_inventories_if_it_says_so_and_never_logs() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn entries_beyond_the_memory_of_one_file_go_into_the_next() {
+async fn entries_beyond_memory_limit_of_one_file_continue_in_next_file() {
     let gateway = start().await;
     root(&gateway, "PUT", "/source?versioning", &[], VERSIONING)
         .await
         .expect(200);
-    // Delete markers with long keys: 1.2 KB of memory each.
+    // These are delete markers with long keys, which take 1.2 KB of memory each.
     let keys: Vec<String> = (0..15_000).map(|number| format!("in/{number:01000}")).collect();
     for batch in keys.chunks(1000) {
         let body = format!(

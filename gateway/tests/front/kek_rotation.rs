@@ -1,9 +1,10 @@
-//! The KEK is changed while gateways come and go: whichever may run reads everything.
+//! Tests of KEK rotation while gateways start and stop. Every gateway that is allowed to run can read all
+//! data.
 
 use super::Gateway;
 use super::access::{send_as, user};
-use super::client::Answer;
-use super::encryption::{MINE, PAYROLL, begin, complete, part, rows_with, start};
+use super::client::TestResponse;
+use super::encryption::{PAYROLL, SSE_C, complete, initiate_upload, part, rows_with, start};
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::Arc;
@@ -16,14 +17,15 @@ use ullage_model::namespace::encryption::EncryptionCommand;
 use ullage_model::namespace::encryption::kek::KekHistory;
 use ullage_model::reply::Reply;
 
-/// Another gateway of the same cluster, whose file has keys of these bytes. The cluster began with 7.
-async fn beside(first: &Gateway, keys: &[u8]) -> Gateway {
+/// Starts another gateway in the same cluster. Its KEK file has one key for each byte in `keys`, made of that
+/// byte repeated. The cluster was created with key 7.
+async fn start_another_gateway(first: &Gateway, keys: &[u8]) -> Gateway {
     let file: String = keys
         .iter()
         .map(|byte| ["\u{feff}", &hex::encode([*byte; 32]), "\r\n"].concat())
         .collect();
     let cluster = (Arc::clone(&first.agents), Arc::clone(&first.metad));
-    Gateway::start_in(cluster, Kek::parse(&file).unwrap(), "127.0.0.1:0", |_| ()).await
+    Gateway::start_in_cluster(cluster, Kek::parse(&file).unwrap(), "127.0.0.1:0", |_| ()).await
 }
 
 async fn stop(gateway: &Gateway) {
@@ -31,23 +33,23 @@ async fn stop(gateway: &Gateway) {
     gateway.store.shutdown().await.unwrap();
 }
 
-async fn kek(gateway: &Gateway, method: &str) -> Answer {
+async fn kek(gateway: &Gateway, method: &str) -> TestResponse {
     gateway.admin_client().send(method, "/v1/kek", &[], b"").await
 }
 
-async fn until(gateway: &Gateway, method: &str, is_so: impl Fn(&Value) -> bool) -> Value {
-    let asking = async {
+async fn wait_for_status(gateway: &Gateway, method: &str, condition: impl Fn(&Value) -> bool) -> Value {
+    let polling = async {
         loop {
             let status = kek(gateway, method).await.expect(200).json();
-            if is_so(&status) {
+            if condition(&status) {
                 return status;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(Duration::from_secs(120), asking)
+    tokio::time::timeout(Duration::from_secs(120), polling)
         .await
-        .expect("the rotation gets on")
+        .expect("timed out waiting for the KEK rotation")
 }
 
 fn all_hold_next(status: &Value) -> bool {
@@ -58,13 +60,13 @@ fn all_hold_next(status: &Value) -> bool {
         .all(|it| it["next_kek"].is_string())
 }
 
-/// Rows that name the key of this byte, but for the history of the keys.
-fn rows_under(gateway: &Gateway, key: u8) -> usize {
-    let named = encode(&KekHistory {
+/// Counts the rows that refer to the KEK made of the byte `key`, excluding the KEK history.
+fn rows_using_kek(gateway: &Gateway, key: u8) -> usize {
+    let encoded = encode(&KekHistory {
         current: Kek::new(&[key; 32]).id(),
         earlier: Vec::new(),
     });
-    let rows = rows_with(gateway, &named[1..named.len() - 1]);
+    let rows = rows_with(gateway, &encoded[1..encoded.len() - 1]);
     rows.iter().filter(|key| **key != "Eh").count()
 }
 
@@ -74,7 +76,7 @@ async fn check_reads(gateway: &Gateway) {
         ("299", &[]),
         ("kms", &[]),
         ("parts", &[]),
-        ("mine", MINE),
+        ("mine", SSE_C),
     ] {
         let read = send_as(gateway, "reader", "GET", &format!("/vault/{key}"), headers, "").await;
         assert_eq!(read.text(), key);
@@ -82,10 +84,10 @@ async fn check_reads(gateway: &Gateway) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_more() {
+async fn kek_rotates_once_all_gateways_have_new_key_and_old_key_is_then_unused() {
     let (first, client) = start().await;
     user(&first, "reader", json!("readonly")).await;
-    // No bucket names it, so nothing is sent.
+    // No bucket refers to this target, so nothing is sent to it.
     let target =
         json!({"kind": "webhook", "url": format!("http://{}/", first.s3), "secret": "sesame"}).to_string();
     first
@@ -93,7 +95,7 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         .send("PUT", "/v1/targets/hook", &[], target.as_bytes())
         .await
         .expect(200);
-    // More than one page.
+    // Store more than one page of objects.
     for key in 0..300 {
         client
             .send("PUT", &format!("/vault/{key}"), &[], key.to_string().as_bytes())
@@ -109,9 +111,12 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         .send("PUT", "/vault/kms", PAYROLL, b"kms")
         .await
         .expect(200);
-    client.send("PUT", "/vault/mine", MINE, b"mine").await.expect(200);
+    client
+        .send("PUT", "/vault/mine", SSE_C, b"mine")
+        .await
+        .expect(200);
     client.send("DELETE", "/vault/1", &[], b"").await.expect(204);
-    let upload = begin(&client, "/vault/parts", &[]).await;
+    let upload = initiate_upload(&client, "/vault/parts", &[]).await;
     complete(
         &client,
         &upload,
@@ -120,24 +125,27 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
     )
     .await
     .expect(200);
-    let open = begin(&client, "/vault/open", &[]).await;
+    let open = initiate_upload(&client, "/vault/open", &[]).await;
     let open_part = part(&client, &open, &[], b"open").await;
-    assert!(rows_under(&first, 7) > 300);
+    assert!(rows_using_kek(&first, 7) > 300);
     kek(&first, "POST").await.expect(409);
 
-    let second = beside(&first, &[8, 7]).await;
+    let second = start_another_gateway(&first, &[8, 7]).await;
     second
         .client()
         .send("PUT", "/vault/0", &[], b"0")
         .await
         .expect(200);
-    let refused = kek(&second, "POST").await.expect(400).text();
-    assert!(refused.contains("does not hold the new"), "{refused}");
-    assert!(refused.contains("died is listed for up to a minute"), "{refused}");
+    let rejected = kek(&second, "POST").await.expect(400).text();
+    assert!(rejected.contains("does not hold the new"), "{rejected}");
+    assert!(
+        rejected.contains("died is listed for up to a minute"),
+        "{rejected}"
+    );
     check_reads(&first).await;
     stop(&first).await;
 
-    // A gateway that hangs after it has told of the new key holds up the rewrapping.
+    // A gateway that hangs after announcing the new key delays the rewrapping.
     let Reply::Session(session) = first
         .metad
         .command(&Command::OpenSession {
@@ -146,7 +154,7 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         })
         .await
     else {
-        panic!("no session");
+        panic!("failed to open a session");
     };
     let new = Kek::new(&[8; 32]).id();
     let command = SessionCommand::Encryption(Box::new(EncryptionCommand::AnnounceKek(Some(new))));
@@ -158,14 +166,14 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
             command,
         })
         .await;
-    until(&second, "GET", all_hold_next).await;
+    wait_for_status(&second, "GET", all_hold_next).await;
     assert_eq!(kek(&second, "POST").await.json()["rotation"], "waiting");
     assert_eq!(first.metad.read(|rows| query::keks(rows).unwrap()), [new]);
     first.metad.command(&Command::EndSession { session }).await;
     stop(&second).await;
 
-    // Nothing is rewrapped yet, and nobody has the old key any more.
-    let third = beside(&first, &[8, 9]).await;
+    // Nothing has been rewrapped yet, and no running gateway has the old key.
+    let third = start_another_gateway(&first, &[8, 9]).await;
     check_reads(&third).await;
     let copy = [("x-amz-copy-source", "vault/5")];
     third
@@ -173,14 +181,17 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         .send("PUT", "/vault/copy", &copy, b"")
         .await
         .expect(200);
-    let done = until(&third, "POST", |status| status["rotation"] == "done").await;
-    assert_eq!(done["pass"], 2, "the copy carried an old key to another row");
-    assert_eq!(rows_under(&third, 7), 0);
-
-    let fourth = beside(&first, &[8, 9]).await;
-    until(&third, "GET", all_hold_next).await;
+    let done = wait_for_status(&third, "POST", |status| status["rotation"] == "done").await;
     assert_eq!(
-        until(&third, "POST", |status| status["rotation"] == "done").await["pass"],
+        done["pass"], 2,
+        "a second pass is needed because the copy carried an old key to another row"
+    );
+    assert_eq!(rows_using_kek(&third, 7), 0);
+
+    let fourth = start_another_gateway(&first, &[8, 9]).await;
+    wait_for_status(&third, "GET", all_hold_next).await;
+    assert_eq!(
+        wait_for_status(&third, "POST", |status| status["rotation"] == "done").await["pass"],
         1
     );
     fourth
@@ -188,9 +199,9 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
         .send("PUT", "/vault/0", &[], b"0")
         .await
         .expect(200);
-    assert_eq!(rows_under(&third, 8), 0);
+    assert_eq!(rows_using_kek(&third, 8), 0);
 
-    let last = beside(&first, &[9]).await;
+    let last = start_another_gateway(&first, &[9]).await;
     check_reads(&last).await;
     complete(&last.client(), &open, &[], &open_part).await.expect(200);
     assert_eq!(
@@ -201,13 +212,13 @@ async fn the_kek_changes_when_all_hold_the_new_one_and_the_old_one_is_needed_no_
 }
 
 #[test]
-fn a_bad_line_of_the_file_is_named_and_not_quoted() {
+fn invalid_kek_file_line_is_reported_by_number_without_its_content() {
     let (key, mut file) = (hex::encode([7; 32]), tempfile::NamedTempFile::new().unwrap());
     write!(file, "\n{key}\r\n\u{feff}{key}\n{key}0\n").unwrap();
-    let refused = Kek::read(file.path()).unwrap_err().to_string();
+    let rejected = Kek::read(file.path()).unwrap_err().to_string();
     assert!(
-        refused.contains("line 4 is not") && !refused.contains(&key),
-        "{refused}"
+        rejected.contains("line 4 is not") && !rejected.contains(&key),
+        "{rejected}"
     );
     assert!(Kek::parse("\u{feff}\n").is_err());
 }

@@ -1,8 +1,9 @@
-//! Lifecycle: configurations as clients write and read them, what answers tell of them, and what clients see once rules have acted.
+//! Tests of lifecycle rules: writing and reading configurations, the related response headers, and what
+//! clients see after the rules have been applied.
 
 use super::Gateway;
 use super::access::{root, send_as, user};
-use super::client::Answer;
+use super::client::TestResponse;
 use super::notifications::{self, VERSIONING, Webhook, until};
 use crate::support::agents::Agents;
 use crate::support::metad::Metad;
@@ -34,7 +35,8 @@ async fn start_with_short_days() -> Gateway {
     })
     .await;
     metad.finalize_upgrade().await;
-    with_bucket(Gateway::start_in((agents, metad), Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await).await
+    with_bucket(Gateway::start_in_cluster((agents, metad), Kek::new(&[7; 32]), "127.0.0.1:0", |_| {}).await)
+        .await
 }
 
 async fn with_bucket(gateway: Gateway) -> Gateway {
@@ -54,7 +56,7 @@ fn transition(days: i32, class: &str) -> String {
     el("Transition", el("Days", days) + &el("StorageClass", class))
 }
 
-async fn set(gateway: &Gateway, rules: &str, headers: &[(&str, &str)]) -> Answer {
+async fn set(gateway: &Gateway, rules: &str, headers: &[(&str, &str)]) -> TestResponse {
     root(
         gateway,
         "PUT",
@@ -66,7 +68,7 @@ async fn set(gateway: &Gateway, rules: &str, headers: &[(&str, &str)]) -> Answer
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_are_answered_as_they_were_given_until_they_are_deleted() {
+async fn rules_are_returned_as_written_until_deleted() {
     let gateway = start().await;
     let all =
         el("Prefix", " a&amp;b/") + TAG + &el("ObjectSizeGreaterThan", 0) + &el("ObjectSizeLessThan", 9);
@@ -95,8 +97,8 @@ async fn rules_are_answered_as_they_were_given_until_they_are_deleted() {
             .replace("Enabled", "Disabled"),
     ]
     .concat();
-    for (asked, minimum) in [(1, "varies_by_storage_class"), (0, "all_storage_classes_128K")] {
-        let put = set(&gateway, &rules, &[(MINIMUM, minimum)][..asked])
+    for (header_count, minimum) in [(1, "varies_by_storage_class"), (0, "all_storage_classes_128K")] {
+        let put = set(&gateway, &rules, &[(MINIMUM, minimum)][..header_count])
             .await
             .expect(200);
         let got = root(&gateway, "GET", RULES, &[], "").await.expect(200);
@@ -127,77 +129,80 @@ async fn rules_are_answered_as_they_were_given_until_they_are_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_that_are_not_understood_or_make_no_sense_are_refused_and_change_nothing() {
+async fn invalid_rules_are_rejected_and_change_nothing() {
     let gateway = start().await;
     let good = rule("good", "", EXPIRE);
     set(&gateway, &good, &[]).await.expect(200);
-    let doing = |actions: &str| rule("", "", actions);
-    let of = |filter: &str| rule("", filter, EXPIRE);
-    let noncurrent = |content: String| doing(&el("NoncurrentVersionExpiration", content));
+    let with_actions = |actions: &str| rule("", "", actions);
+    let with_filter = |filter: &str| rule("", filter, EXPIRE);
+    let noncurrent = |content: String| with_actions(&el("NoncurrentVersionExpiration", content));
     let malformed = vec![
         String::new(),
-        of("").repeat(1001),
+        with_filter("").repeat(1001),
         good.replace("Enabled", "enabled"),
         good.replace("<Filter></Filter>", ""),
         good.replace("<Filter>", "<Prefix/><Filter>"),
-        of("<Prefx>logs/</Prefx>"),
-        of("logs/"),
-        of(&format!("<Prefix/>{TAG}")),
-        of("<And><And/></And>"),
-        doing(&EXPIRE.repeat(2)),
-        doing(&el("Expiration", el("Days", 1) + DATE)),
-        doing(&el(
+        with_filter("<Prefx>logs/</Prefx>"),
+        with_filter("logs/"),
+        with_filter(&format!("<Prefix/>{TAG}")),
+        with_filter("<And><And/></And>"),
+        with_actions(&EXPIRE.repeat(2)),
+        with_actions(&el("Expiration", el("Days", 1) + DATE)),
+        with_actions(&el(
             "Expiration",
             el("Days", 1) + &el("ExpiredObjectDeleteMarker", true),
         )),
-        doing(&el("Expiration", el("Days", 1_u64 << 32))),
-        doing(&el("Expiration", el("Date", "yesterday"))),
-        doing(&transition(1, "STANDARD")),
+        with_actions(&el("Expiration", el("Days", 1_u64 << 32))),
+        with_actions(&el("Expiration", el("Date", "yesterday"))),
+        with_actions(&transition(1, "STANDARD")),
         noncurrent(String::new()),
     ];
     let arguments = vec![
         rule(&"a".repeat(256), "", EXPIRE),
         good.repeat(2),
-        of(&el("ObjectSizeGreaterThan", -1)),
-        doing(&EXPIRE.replace('3', "0")),
-        doing(&ABORT.replace('7', "0")),
-        doing(&el("Expiration", DATE.replace("T00", "T01"))),
-        doing(&transition(-1, "SINGLE")),
-        doing(&(transition(3, "SINGLE") + EXPIRE)),
-        doing(&(transition(1, "SINGLE") + &transition(1, "TRIPLE"))),
+        with_filter(&el("ObjectSizeGreaterThan", -1)),
+        with_actions(&EXPIRE.replace('3', "0")),
+        with_actions(&ABORT.replace('7', "0")),
+        with_actions(&el("Expiration", DATE.replace("T00", "T01"))),
+        with_actions(&transition(-1, "SINGLE")),
+        with_actions(&(transition(3, "SINGLE") + EXPIRE)),
+        with_actions(&(transition(1, "SINGLE") + &transition(1, "TRIPLE"))),
         noncurrent(el("NoncurrentDays", 0)),
         noncurrent(el("NoncurrentDays", 1) + &el("NewerNoncurrentVersions", 101)),
     ];
     let requests = vec![
-        doing(""),
-        of(&el("And", TAG.repeat(2))),
-        of(&el(
+        with_actions(""),
+        with_filter(&el("And", TAG.repeat(2))),
+        with_filter(&el(
             "And",
             el("ObjectSizeGreaterThan", 5) + &el("ObjectSizeLessThan", 5),
         )),
-        of(&el("Prefix", "p".repeat(1025))),
-        of(&el("Prefix", "p".repeat(1024))).repeat(300),
+        with_filter(&el("Prefix", "p".repeat(1025))),
+        with_filter(&el("Prefix", "p".repeat(1024))).repeat(300),
         rule("", TAG, ABORT),
         rule("", TAG, MARKERS),
-        doing(&(transition(1, "SINGLE") + &el("Expiration", DATE))),
-        doing(&(transition(1, "SINGLE") + &transition(2, "SINGLE"))),
+        with_actions(&(transition(1, "SINGLE") + &el("Expiration", DATE))),
+        with_actions(&(transition(1, "SINGLE") + &transition(2, "SINGLE"))),
     ];
-    for (code, refused) in [
+    for (code, invalid_rules) in [
         ("MalformedXML", malformed),
         ("InvalidArgument", arguments),
         ("InvalidRequest", requests),
-        ("InvalidStorageClass", vec![doing(&transition(1, "FROZEN"))]),
+        (
+            "InvalidStorageClass",
+            vec![with_actions(&transition(1, "FROZEN"))],
+        ),
     ] {
-        for rules in refused {
-            let answer = set(&gateway, &rules, &[]).await;
+        for rules in invalid_rules {
+            let response = set(&gateway, &rules, &[]).await;
             assert_eq!(
-                (answer.status, answer.element("Code").as_deref()),
+                (response.status, response.element("Code").as_deref()),
                 (400, Some(code)),
                 "{rules:.300}"
             );
         }
     }
-    set(&gateway, &of(""), &[(MINIMUM, "none")])
+    set(&gateway, &with_filter(""), &[(MINIMUM, "none")])
         .await
         .expect_error(400, "InvalidRequest");
     assert_eq!(
@@ -206,13 +211,13 @@ async fn rules_that_are_not_understood_or_make_no_sense_are_refused_and_change_n
     );
 }
 
-/// The midnight that ends so many whole days after `time`.
+/// Returns the midnight that follows `days` full days after `time`, as an HTTP date.
 fn midnight(time: u64, days: u64) -> String {
     UnixMs((time / DAY_MS + days + 1) * DAY_MS).http_date()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
+async fn responses_report_object_expiration_and_upload_abort_dates() {
     let gateway = start().await;
     let rules = rule(
         "a \"date\"",
@@ -223,12 +228,12 @@ async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
     set(&gateway, &rules, &[]).await.expect(200);
     let tagged = [("x-amz-tagging", "k=v")];
     let before = gateway.store.wall().0;
-    let begun = root(&gateway, "POST", "/aging/parts?uploads", &tagged, "").await;
-    let upload = format!("/aging/parts?uploadId={}", begun.element("UploadId").unwrap());
-    for answer in [begun, root(&gateway, "GET", &upload, &[], "").await] {
+    let initiated = root(&gateway, "POST", "/aging/parts?uploads", &tagged, "").await;
+    let upload = format!("/aging/parts?uploadId={}", initiated.element("UploadId").unwrap());
+    for response in [initiated, root(&gateway, "GET", &upload, &[], "").await] {
         let dates = [before, gateway.store.wall().0].map(|time| midnight(time, 7));
-        assert!(dates.contains(&answer.header("x-amz-abort-date").unwrap().to_owned()));
-        assert_eq!(answer.header("x-amz-abort-rule-id"), Some("old uploads"));
+        assert!(dates.contains(&response.header("x-amz-abort-date").unwrap().to_owned()));
+        assert_eq!(response.header("x-amz-abort-rule-id"), Some("old uploads"));
     }
     let part = root(&gateway, "PUT", &format!("{upload}&partNumber=1"), &[], "abc").await;
     let parts = el(
@@ -255,13 +260,13 @@ async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
         ("PUT", "/aging/small", &tagged, "ab", false),
         ("PUT", "/aging/untagged", &[], "abc", false),
     ] {
-        let answer = root(&gateway, method, target, headers, body).await.expect(200);
+        let response = root(&gateway, method, target, headers, body).await.expect(200);
         assert_eq!(
-            answer.header("x-amz-expiration"),
+            response.header("x-amz-expiration"),
             expires.then_some(by_date),
             "{method} {target}"
         );
-        assert_eq!(answer.header("x-amz-server-side-encryption"), Some("AES256"));
+        assert_eq!(response.header("x-amz-server-side-encryption"), Some("AES256"));
     }
     root(&gateway, "PUT", "/aging/days", &tagged, "abc")
         .await
@@ -272,7 +277,8 @@ async fn answers_tell_when_objects_expire_and_uploads_are_aborted() {
     assert_eq!(head.header("x-amz-expiration"), Some(earliest.as_str()));
 }
 
-/// Advances the leader's clock by seven short days, and waits on each until the leader has applied the rules.
+/// Advances the leader's clock by seven short days, and waits after each day until the leader has applied the
+/// rules.
 async fn pass_a_week(gateway: &Gateway) {
     for minutes in 1..8 {
         gateway.metad.set_clock_ahead(minutes).await;
@@ -288,7 +294,7 @@ async fn pass_a_week(gateway: &Gateway) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_objects_change_their_class_only_if_that_is_asked_for_and_all_stay_readable() {
+async fn small_objects_transition_only_if_configured_and_all_stay_readable() {
     let gateway = start_with_short_days().await;
     let objects = [
         ("empty", 0),
@@ -325,7 +331,7 @@ async fn small_objects_change_their_class_only_if_that_is_asked_for_and_all_stay
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_transition_to_a_built_in_class() {
+async fn objects_transition_to_built_in_class() {
     let (gateway, body) = (start_with_short_days().await, "x".repeat(128 << 10));
     root(&gateway, "PUT", "/aging/key", &[], &body).await.expect(200);
     set(&gateway, &rule("", "", &transition(1, "GLACIER")), &[])
@@ -340,7 +346,7 @@ async fn objects_transition_to_a_built_in_class() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn setting_rules_and_restoring_need_their_own_rights_and_nothing_is_archived() {
+async fn setting_rules_and_restoring_need_own_permissions_and_nothing_is_archived() {
     let gateway = start().await;
     root(&gateway, "PUT", "/aging/key", &[], "x").await.expect(200);
     for (name, actions) in [("only", "Action"), ("but", "NotAction")] {
@@ -354,15 +360,15 @@ async fn setting_rules_and_restoring_need_their_own_rights_and_nothing_is_archiv
     }
     let rules = el("LifecycleConfiguration", rule("", "", EXPIRE));
     let restore = el("RestoreRequest", el("Days", 1));
-    for (who, status, code) in [
+    for (caller, status, code) in [
         ("only", 200, "InvalidObjectState"),
         ("but", 403, "AccessDenied"),
         ("anonymous", 403, "AccessDenied"),
     ] {
-        send_as(&gateway, who, "PUT", RULES, &[], &rules)
+        send_as(&gateway, caller, "PUT", RULES, &[], &rules)
             .await
             .expect(status);
-        send_as(&gateway, who, "POST", "/aging/key?restore", &[], &restore)
+        send_as(&gateway, caller, "POST", "/aging/key?restore", &[], &restore)
             .await
             .expect_error(403, code);
     }
@@ -375,7 +381,7 @@ async fn setting_rules_and_restoring_need_their_own_rights_and_nothing_is_archiv
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_rules_do_is_told_to_notification_targets() {
+async fn lifecycle_actions_are_sent_to_notification_targets() {
     let gateway = start_with_short_days().await;
     let hook = Webhook::start(&gateway, 100).await;
     let events = notifications::rule("hook", &["LifecycleExpiration:*", "LifecycleTransition"], &[]);
@@ -409,13 +415,13 @@ async fn what_rules_do_is_told_to_notification_targets() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_that_are_renamed_or_grow_are_judged_as_they_are_then() {
+async fn rules_apply_to_current_key_and_size_after_rename_or_append() {
     let gateway = start_with_short_days().await;
     let rules =
         rule("", &el("Prefix", "trash/"), EXPIRE) + &rule("", &el("ObjectSizeGreaterThan", 4), EXPIRE);
     set(&gateway, &rules, &[]).await.expect(200);
     pass_a_week(&gateway).await;
-    // The leader's clock is right again.
+    // Reset the leader's clock.
     gateway.metad.set_clock_ahead(0).await;
     for key in ["trash/a", "b", "grows"] {
         root(&gateway, "PUT", &format!("/aging/{key}"), &[], "abc")

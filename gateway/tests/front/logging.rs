@@ -1,7 +1,7 @@
-//! Access logs: who may have them written where, and what their records say.
+//! Tests of access logs: who may have them written to which bucket, and what their records contain.
 
 use super::access::{root, send_as, user};
-use super::client::Answer;
+use super::client::TestResponse;
 use super::{Gateway, website};
 use crate::support::metad::MetadFaults;
 use serde_json::json;
@@ -11,12 +11,13 @@ use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 const SERVICE: &str = "logging.s3.amazonaws.com";
 pub(super) const TO_TARGET: &str = "<TargetBucket>target</TargetBucket><TargetPrefix>out/</TargetPrefix>";
 
-/// Makes the buckets `source` and `target`, and a user `owner` who may do everything with the first and write to `target/mine/`.
+/// Creates the buckets `source` and `target`, and a user `owner` who has full access to `source` and can
+/// write to `target/mine/`.
 pub(super) async fn prepare(gateway: &Gateway, service: &str) {
     for bucket in ["/source", "/target"] {
         root(gateway, "PUT", bucket, &[], "").await.expect(200);
     }
-    let_in(gateway, service, "source").await;
+    allow_service_writes(gateway, service, "source").await;
     let policy = json!({"Version": "2012-10-17", "Statement": [
         {"Effect": "Allow", "Action": "s3:*", "Resource": ["arn:aws:s3:::source", "arn:aws:s3:::source/*"]},
         {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::target/mine/*"},
@@ -24,8 +25,8 @@ pub(super) async fn prepare(gateway: &Gateway, service: &str) {
     user(gateway, "owner", policy).await;
 }
 
-/// Lets `service` write to `target` on behalf of one bucket.
-pub(super) async fn let_in(gateway: &Gateway, service: &str, source: &str) {
+/// Allows `service` to write to `target` on behalf of the bucket `source`.
+pub(super) async fn allow_service_writes(gateway: &Gateway, service: &str, source: &str) {
     let policy = json!({"Version": "2012-10-17", "Statement": {
         "Effect": "Allow", "Principal": {"Service": service}, "Action": "s3:PutObject", "Resource": "arn:aws:s3:::target/*",
         "Condition": {"ArnLike": {"aws:SourceArn": format!("arn:aws:s3:::{source}")}},
@@ -35,19 +36,22 @@ pub(super) async fn let_in(gateway: &Gateway, service: &str, source: &str) {
         .expect(204);
 }
 
-/// Waits for what must come.
-pub(super) async fn eventually<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> T {
-    let begun = Instant::now();
+/// Polls until `poll` returns a value. Panics after two minutes.
+pub(super) async fn eventually<T>(what: &str, poll: impl AsyncFn() -> Option<T>) -> T {
+    let started = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = poll().await {
             return found;
         }
-        assert!(begun.elapsed() < Duration::from_secs(120), "never came: {what}");
+        assert!(
+            started.elapsed() < Duration::from_secs(120),
+            "timed out waiting for {what}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-/// The keys in `target`.
+/// Returns the keys in `target`.
 pub(super) async fn delivered(gateway: &Gateway) -> Vec<String> {
     root(gateway, "GET", "/target", &[], "")
         .await
@@ -55,30 +59,32 @@ pub(super) async fn delivered(gateway: &Gateway) -> Vec<String> {
         .elements("Key")
 }
 
-pub(super) async fn log_to(gateway: &Gateway, who: &str, content: &str) -> Answer {
+pub(super) async fn log_to(gateway: &Gateway, caller: &str, content: &str) -> TestResponse {
     let document =
         format!("<BucketLoggingStatus><LoggingEnabled>{content}</LoggingEnabled></BucketLoggingStatus>");
-    send_as(gateway, who, "PUT", "/source?logging", &[], &document).await
+    send_as(gateway, caller, "PUT", "/source?logging", &[], &document).await
 }
 
-async fn logged(content: &str) -> Gateway {
+async fn start_with_logging(content: &str) -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     prepare(&gateway, SERVICE).await;
     log_to(&gateway, "root", content).await.expect(200);
     gateway
 }
 
-/// The fields of the record of an answered request under this operation.
-async fn record(gateway: &Gateway, answer: &Answer, operation: &str) -> Vec<String> {
-    let wanted = format!(" {} {operation} ", answer.header("x-amz-request-id").unwrap());
-    let line = eventually(&wanted, async || {
+/// Waits for the log record of `operation` for the request that got `response`, and returns its fields.
+async fn record(gateway: &Gateway, response: &TestResponse, operation: &str) -> Vec<String> {
+    let pattern = format!(" {} {operation} ", response.header("x-amz-request-id").unwrap());
+    let line = eventually(&pattern, async || {
         let mut all = String::new();
         for key in delivered(gateway).await {
             all += &root(gateway, "GET", &format!("/target/{key}"), &[], "")
                 .await
                 .text();
         }
-        all.lines().find(|line| line.contains(&wanted)).map(str::to_owned)
+        all.lines()
+            .find(|line| line.contains(&pattern))
+            .map(str::to_owned)
     });
     let line = line.await.replacen(['[', ']'], "\"", 2);
     let mut reader = csv::ReaderBuilder::new()
@@ -90,8 +96,8 @@ async fn record(gateway: &Gateway, answer: &Answer, operation: &str) -> Vec<Stri
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_says_who_did_what_and_what_came_of_it() {
-    let gateway = logged(TO_TARGET).await;
+async fn record_contains_caller_operation_and_result() {
+    let gateway = start_with_logging(TO_TARGET).await;
     let put = send_as(
         &gateway,
         "owner",
@@ -118,8 +124,8 @@ async fn a_record_says_who_did_what_and_what_came_of_it() {
         ["206", "-", "299000", "300000"]
     );
 
-    let refused = send_as(&gateway, "anonymous", "GET", "/source?requestPayment", &[], "").await;
-    let fields = record(&gateway, &refused, "REST.GET.REQUEST_PAYMENT").await;
+    let rejected = send_as(&gateway, "anonymous", "GET", "/source?requestPayment", &[], "").await;
+    let fields = record(&gateway, &rejected, "REST.GET.REQUEST_PAYMENT").await;
     assert_eq!(
         [&fields[4], &fields[9], &fields[10]],
         ["-", "403", "AccessDenied"]
@@ -165,8 +171,8 @@ async fn a_record_says_who_did_what_and_what_came_of_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_holds_no_secret_and_keeps_a_clients_text_in_its_field() {
-    let gateway = logged(TO_TARGET).await;
+async fn record_contains_no_secrets_and_escapes_client_text() {
+    let gateway = start_with_logging(TO_TARGET).await;
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
     let target = "/source/a%0Ab?versionId=1%0A%202&X-Amz-Sign%61ture=hush&Signature=hush&X-Amz-Security-Token=hush\
                   &x-amz-server-side-encryption-customer-key=hush";
@@ -177,8 +183,8 @@ async fn a_record_holds_no_secret_and_keeps_a_clients_text_in_its_field() {
             "http://a.test/?page=2&file=%2Fk%3FX-Amz-Signature%3Dhush",
         ),
     ];
-    let answer = send_as(&gateway, "anonymous", "GET", target, &headers, "").await;
-    let fields = record(&gateway, &answer, "REST.GET.OBJECT").await;
+    let response = send_as(&gateway, "anonymous", "GET", target, &headers, "").await;
+    let fields = record(&gateway, &response, "REST.GET.OBJECT").await;
     assert!(!fields.concat().contains("hush"), "{fields:?}");
     assert_eq!(
         fields[15..18],
@@ -187,8 +193,8 @@ async fn a_record_holds_no_secret_and_keeps_a_clients_text_in_its_field() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_has_logs_written_where_he_could_not_write() {
-    let gateway = logged(TO_TARGET).await;
+async fn caller_cannot_direct_logs_to_location_it_cannot_write_to() {
+    let gateway = start_with_logging(TO_TARGET).await;
     let mine = TO_TARGET.replace("out/", "mine/");
     log_to(&gateway, "owner", TO_TARGET)
         .await
@@ -222,13 +228,13 @@ async fn nobody_has_logs_written_where_he_could_not_write() {
         .await
         .expect(200);
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
-    let shown = async || {
+    let public_log = async || {
         delivered(&gateway)
             .await
             .into_iter()
             .find(|key| key.starts_with("shown/"))
     };
-    let key = eventually("a log", shown).await;
+    let key = eventually("an access log file", public_log).await;
     send_as(&gateway, "anonymous", "GET", &format!("/target/{key}"), &[], "")
         .await
         .expect(200);
@@ -245,31 +251,32 @@ async fn nobody_has_logs_written_where_he_could_not_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_target_does_not_allow_is_dropped_and_counted() {
-    let gateway = logged(TO_TARGET).await;
-    let_in(&gateway, SERVICE, "another").await;
+async fn records_rejected_by_target_are_dropped_and_counted() {
+    let gateway = start_with_logging(TO_TARGET).await;
+    allow_service_writes(&gateway, SERVICE, "another").await;
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
-    let counted = "ullage_gateway_access_log_records_total{outcome=\"undeliverable\"} 1\n";
-    eventually(counted, async || {
+    let expected_metric = "ullage_gateway_access_log_records_total{outcome=\"undeliverable\"} 1\n";
+    eventually(expected_metric, async || {
         gateway
             .admin_client()
             .unsigned("GET", "/metrics")
             .await
             .text()
-            .find(counted)
+            .find(expected_metric)
     })
     .await;
     assert_eq!(delivered(&gateway).await, [""; 0]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filling_buffer_and_the_end_do_not_wait_for_the_interval() {
+async fn logs_are_flushed_early_when_buffer_fills_and_on_shutdown() {
     let gateway =
-        Gateway::start_set(|settings| settings.access_log_interval = Duration::from_secs(3600)).await;
+        Gateway::start_with_settings(|settings| settings.access_log_interval = Duration::from_secs(3600))
+            .await;
     gateway.metad.finalize_upgrade().await;
     prepare(&gateway, SERVICE).await;
     log_to(&gateway, "root", TO_TARGET).await.expect(200);
-    // A quote takes three bytes in a record, so these are more than 4 MiB.
+    // A quote takes three bytes in a record, so these requests produce more than 4 MiB.
     let quotes = "\"".repeat(4000);
     for _ in 0..360 {
         send_as(
@@ -283,9 +290,9 @@ async fn a_filling_buffer_and_the_end_do_not_wait_for_the_interval() {
         .await
         .expect(403);
     }
-    eventually("a log", async || delivered(&gateway).await.pop()).await;
+    eventually("an access log file", async || delivered(&gateway).await.pop()).await;
 
-    // The last records go to a bucket of their own, which the group of log deliverers may write to.
+    // The last records are written to a separate bucket, which the log delivery group can write to.
     root(
         &gateway,
         "PUT",
@@ -300,23 +307,24 @@ async fn a_filling_buffer_and_the_end_do_not_wait_for_the_interval() {
         .expect(200);
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
     gateway.shutdown.cancel();
-    gateway.served.await.unwrap();
+    gateway.server_task.await.unwrap();
     let last = gateway.store.settings_cache().bucket("last").await.unwrap();
     assert_eq!(gateway.store.usage(last.bucket).await.unwrap().objects, 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_that_cannot_be_written_fill_the_buffer_and_no_more() {
-    let gateway = logged(TO_TARGET).await;
+async fn buffer_stays_bounded_when_records_cannot_be_written() {
+    let gateway = start_with_logging(TO_TARGET).await;
     root(&gateway, "HEAD", "/source", &[], "").await.expect(200);
     gateway.metad.set_faults(MetadFaults {
         slow: Duration::from_secs(3600),
         ..MetadFaults::default()
     });
-    // These are refused without the metadata service, and leave 24 KB each.
+    // These requests are rejected without a call to the metadata service, and each produces a record of 24
+    // KB.
     let quotes = "\"".repeat(4000);
     let headers = [("user-agent", quotes.as_str()), ("referer", quotes.as_str())];
-    let metrics = eventually("an overflow", async || {
+    let metrics = eventually("a buffer overflow", async || {
         for _ in 0..500 {
             send_as(
                 &gateway,

@@ -1,4 +1,4 @@
-//! MinIO's own routes: health probes, and the requests of `mc admin` and `mc watch`.
+//! Tests of MinIO-specific routes: health probes, and the requests of `mc admin` and `mc watch`.
 
 use super::Gateway;
 use super::access::root;
@@ -13,7 +13,7 @@ const READY: [&str; 3] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_routes_respond_like_the_gateways_own() {
+async fn minio_health_routes_respond_like_native_ones() {
     let gateway = Gateway::start().await;
     for (is_ready, status) in [(true, 200), (false, 503)] {
         gateway.ready.set(is_ready);
@@ -24,7 +24,7 @@ async fn health_routes_respond_like_the_gateways_own() {
             }
         }
     }
-    // The gateway cannot know whether this is an object.
+    // While it is not ready, the gateway cannot determine whether this path is an object.
     root(&gateway, "GET", LIVE, &[], "")
         .await
         .expect_error(503, "ServiceUnavailable");
@@ -44,7 +44,7 @@ async fn liveness_does_not_wait_for_the_metadata_service() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_named_minio_takes_precedence() {
+async fn bucket_named_minio_takes_precedence() {
     let gateway = Gateway::start().await;
     let admin = "/minio/admin/v3/info";
     root(&gateway, "GET", admin, &[], "")
@@ -69,7 +69,7 @@ async fn a_bucket_named_minio_takes_precedence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn under_a_virtual_host_the_same_paths_are_keys() {
+async fn minio_paths_are_object_keys_under_virtual_host() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     let client = gateway.client().at_host("first.s3.test");
@@ -85,8 +85,8 @@ async fn under_a_virtual_host_the_same_paths_are_keys() {
 async fn listening_for_events_is_not_implemented() {
     let gateway = Gateway::start().await;
     for target in ["/?events=a", "/first/?events=b&events=a&ping=10"] {
-        let refused = root(&gateway, "GET", target, &[], "").await;
-        refused.expect_error(501, "NotImplemented");
-        assert!(refused.text().contains("ullage admin target add"));
+        let rejected = root(&gateway, "GET", target, &[], "").await;
+        rejected.expect_error(501, "NotImplemented");
+        assert!(rejected.text().contains("ullage admin target add"));
     }
 }

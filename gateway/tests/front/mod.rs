@@ -1,4 +1,5 @@
-//! The gateway's listeners on real sockets: what clients see, and what hostile ones do not achieve.
+//! Tests of the gateway's listeners on real sockets: the responses that clients receive, and the handling of
+//! malformed and malicious requests.
 
 mod access;
 mod access_settings;
@@ -6,22 +7,20 @@ mod accounts;
 mod admin;
 mod audit;
 mod bucket_settings;
+mod checkout;
 mod checksums;
 mod client;
 mod conditions;
 mod console;
 mod copies;
-mod edits;
 mod encryption;
-mod ending;
 mod forms;
-mod half_credentials;
 mod health;
 mod hostile;
 mod iam;
 mod inventory;
+mod keep_alive;
 mod kek_rotation;
-mod late;
 mod lifecycle;
 mod logging;
 mod minio;
@@ -30,28 +29,30 @@ mod notifications;
 mod object_lock;
 mod object_tags;
 mod objects;
+mod partial_credentials;
 mod parts;
 mod policies;
 mod policy_text;
 mod proofs;
-mod proxied;
 mod public_access;
 mod regions;
-mod releases;
+mod rename_append;
 mod replication;
 mod reservations;
 mod s3_docs;
 mod select;
+mod shutdown;
 mod storage_classes;
 mod tagging;
 mod tenants;
+mod trusted_proxy;
+mod unconfigured_features;
 mod unknown_length;
-mod unset;
 mod uploads;
 mod versioning;
 mod website;
 
-use crate::support::agents::{Agents, Reached};
+use crate::support::agents::{Agents, MockAgentClient};
 use crate::support::metad::{Metad, real_time};
 use client::Client;
 use futures::FutureExt as _;
@@ -79,21 +80,21 @@ const REGION: &str = "us-east-1";
 const ACCESS_KEY: &str = "AKROOT";
 const SECRET_KEY: &str = "a secret of the tests";
 
-/// A vendor whose table panics.
-const PANICS: VendorId = VendorId(666);
+/// Reading this vendor's local FAT panics.
+const PANICKING_VENDOR: VendorId = VendorId(666);
 
-/// The tables of the vendors in memory.
+/// Serves the local FATs of the in-memory vendors.
 #[derive(Debug)]
-struct TablesOfAgents(Arc<Agents>);
+struct InMemoryLocalFats(Arc<Agents>);
 
-impl LocalFats for TablesOfAgents {
+impl LocalFats for InMemoryLocalFats {
     fn copies(
         &self,
         vendor: VendorId,
         after: Option<CopyId>,
         limit: usize,
     ) -> BoxFuture<'_, Result<LocalCopies, LocalFatError>> {
-        assert_ne!(vendor, PANICS, "the tests want a panic");
+        assert_ne!(vendor, PANICKING_VENDOR, "deliberate panic for the test");
         if !self.0.vendors().contains(&vendor) {
             return std::future::ready(Err(LocalFatError::Unreachable(vendor))).boxed();
         }
@@ -122,7 +123,7 @@ impl LocalFats for TablesOfAgents {
     }
 }
 
-/// The machine's clocks, with a wall clock that a test can put forward.
+/// The system clock, with a wall clock that a test can advance.
 #[derive(Debug, Default)]
 struct TestClock {
     machine: SystemClock,
@@ -139,7 +140,6 @@ impl Clock for TestClock {
     }
 }
 
-/// A running gateway.
 struct Gateway {
     clock: Arc<TestClock>,
     agents: Arc<Agents>,
@@ -149,40 +149,41 @@ struct Gateway {
     admin: SocketAddr,
     ready: Readiness,
     shutdown: CancellationToken,
-    served: tokio::task::JoinHandle<()>,
+    server_task: tokio::task::JoinHandle<()>,
 }
 
 impl Gateway {
     async fn start() -> Self {
-        Self::start_with(RESPONSE_KEEP_ALIVE_INTERVAL).await
+        Self::start_with_keep_alive(RESPONSE_KEEP_ALIVE_INTERVAL).await
     }
 
-    /// One whose cluster is at the newest format level.
+    /// Starts a gateway whose cluster is at the newest format level.
     async fn start_upgraded() -> Self {
         let gateway = Self::start().await;
         gateway.metad.finalize_upgrade().await;
         gateway
     }
 
-    /// One that lets clients wait for so long.
-    async fn start_with(answer_patience: Duration) -> Self {
-        Self::start_set(|settings| settings.keepalive_interval = answer_patience).await
+    /// Starts a gateway that begins a slow response after this interval, and then sends whitespace at the
+    /// same interval.
+    async fn start_with_keep_alive(keep_alive_interval: Duration) -> Self {
+        Self::start_with_settings(|settings| settings.keepalive_interval = keep_alive_interval).await
     }
 
-    /// One with some settings of its own.
-    async fn start_set(set: impl FnOnce(&mut ServerSettings)) -> Self {
+    /// Starts a gateway with settings modified by `set`.
+    async fn start_with_settings(set: impl FnOnce(&mut ServerSettings)) -> Self {
         Self::start_at("127.0.0.1:0", set).await
     }
 
-    /// One that serves S3 at this address.
+    /// Starts a gateway that serves S3 at the address `s3`.
     async fn start_at(s3: &str, set: impl FnOnce(&mut ServerSettings)) -> Self {
         let agents = Agents::new(4, 1 << 30, 1);
         let metad = Metad::start(&agents, 1, real_time).await;
-        Self::start_in((agents, metad), Kek::new(&[7; 32]), s3, set).await
+        Self::start_in_cluster((agents, metad), Kek::new(&[7; 32]), s3, set).await
     }
 
-    /// One of a cluster that is there.
-    async fn start_in(
+    /// Starts a gateway in an existing cluster.
+    async fn start_in_cluster(
         (agents, metad): (Arc<Agents>, Arc<Metad>),
         kek: Kek,
         s3: &str,
@@ -194,7 +195,7 @@ impl Gateway {
         let store = Store::start(StoreParts {
             name: "front".to_owned(),
             metad: metad.clone(),
-            agents: Arc::new(Reached(Arc::clone(&agents))),
+            agents: Arc::new(MockAgentClient(Arc::clone(&agents))),
             clock: clock.clone(),
             random: random.clone(),
             kek,
@@ -205,13 +206,23 @@ impl Gateway {
                 ..GatewayConfig::default()
             },
         });
-        let store = Arc::new(store.await.expect("a store"));
+        let store = Arc::new(store.await.expect("the store should start"));
         let listeners = Listeners {
-            s3: TcpListener::bind(s3).await.expect("a socket"),
-            admin: TcpListener::bind("127.0.0.1:0").await.expect("a socket"),
+            s3: TcpListener::bind(s3)
+                .await
+                .expect("failed to bind the S3 listener"),
+            admin: TcpListener::bind("127.0.0.1:0")
+                .await
+                .expect("failed to bind the admin listener"),
         };
-        let s3 = listeners.s3.local_addr().expect("an address");
-        let admin = listeners.admin.local_addr().expect("an address");
+        let s3 = listeners
+            .s3
+            .local_addr()
+            .expect("the S3 listener should have an address");
+        let admin = listeners
+            .admin
+            .local_addr()
+            .expect("the admin listener should have an address");
         let config = GatewayConfig {
             region: REGION.to_owned(),
             domain: Some("s3.test".to_owned()),
@@ -229,7 +240,7 @@ impl Gateway {
         ready.set(true);
         let parts = ServerParts {
             store: Arc::clone(&store).into(),
-            local_fats: Arc::new(TablesOfAgents(Arc::clone(&agents))),
+            local_fats: Arc::new(InMemoryLocalFats(Arc::clone(&agents))),
             registry,
             ready: ready.clone(),
             clock: clock.clone(),
@@ -245,28 +256,30 @@ impl Gateway {
             admin,
             ready,
             shutdown,
-            served: tokio::spawn(async move { running.await.expect("metrics are registered once") }),
+            server_task: tokio::spawn(async move {
+                running.await.expect("metrics should be registered only once")
+            }),
         }
     }
 
-    /// A client with the root keys.
+    /// Returns an S3 client with the root keys.
     fn client(&self) -> Client {
         Client::new(self.s3, "s3", ACCESS_KEY, SECRET_KEY)
     }
 
-    /// A client of the admin API with the root keys.
+    /// Returns an admin API client with the root keys.
     fn admin_client(&self) -> Client {
         Client::new(self.admin, "ullage", ACCESS_KEY, SECRET_KEY)
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_answers_503_until_the_gateway_is_ready_and_shutdown_ends_connections() {
+async fn s3_returns_503_until_ready_and_shutdown_closes_connections() {
     let gateway = Gateway::start().await;
     gateway.ready.set(false);
-    let answer = gateway.client().send("GET", "/", &[], b"").await;
-    answer.expect_error(503, "ServiceUnavailable");
-    assert!(answer.header("retry-after").is_some());
+    let response = gateway.client().send("GET", "/", &[], b"").await;
+    response.expect_error(503, "ServiceUnavailable");
+    assert!(response.header("retry-after").is_some());
     let health = gateway.admin_client().unsigned("GET", "/health/ready").await;
     assert_eq!(health.status, 503);
     gateway.ready.set(true);
@@ -274,9 +287,12 @@ async fn s3_answers_503_until_the_gateway_is_ready_and_shutdown_ends_connections
 
     let idle = tokio::net::TcpStream::connect(gateway.s3)
         .await
-        .expect("a connection");
+        .expect("failed to connect");
     gateway.shutdown.cancel();
-    gateway.served.await.expect("the listeners end");
+    gateway
+        .server_task
+        .await
+        .expect("the listeners should shut down cleanly");
     drop(idle);
     assert!(tokio::net::TcpStream::connect(gateway.s3).await.is_err());
 }

@@ -1,5 +1,5 @@
-//! Requests that are nearly right: good ones with bytes changed, lines doubled and headers slipped in, as long as
-//! there is time. None may make the gateway panic or fail, and what is refused changes nothing.
+//! Mutation fuzzing: sends valid requests with bytes changed, lines duplicated and headers inserted. No
+//! request may make the gateway panic or return 500, and a rejected request must change nothing.
 
 use super::client::Client;
 use super::forms::{self, FOREVER, Form};
@@ -10,24 +10,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
-/// Requests that are tried. About one in five is still good.
+/// The number of mutated requests to send. About one in five is still valid.
 const TRIES: usize = 250;
-/// How long the gateway may take until it has answered and closed.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(30);
-/// How long is waited for an answer to an unfinished request before the connection is ended.
-const HEARD_WITHIN: Duration = Duration::from_millis(200);
-/// The object that is there, and what it holds.
-const KEPT: (&str, &[u8]) = ("/mutations/kept", b"as it was");
-/// Panics in the gateway's own code, in this process.
+/// How long the gateway may take to respond and close the connection.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long to wait for a response to an incomplete request before closing the connection.
+const INCOMPLETE_REQUEST_TIMEOUT: Duration = Duration::from_millis(200);
+/// The path and contents of the existing object.
+const EXISTING_OBJECT: (&str, &[u8]) = ("/mutations/kept", b"as it was");
+/// The number of panics in the gateway's own code in this process.
 static PANICS: AtomicUsize = AtomicUsize::new(0);
 
-/// A PUT in signed chunks.
+/// The request number of a PUT with signed chunks.
 const SIGNED_CHUNKS: u64 = 10;
-/// A form.
+/// The request number of a form upload.
 const FORM: u64 = 11;
-/// Requests from this number on have a document in their body.
+/// Requests with this number or higher have a document as their body.
 const WITH_DOCUMENT: u64 = 12;
-/// Documents of S3, and where they belong.
+/// The method, target and body of the requests that carry an S3 document.
 const DOCUMENTS: [(&str, &str, &str); 5] = [
     (
         "POST",
@@ -59,7 +59,7 @@ const DOCUMENTS: [(&str, &str, &str); 5] = [
     ),
 ];
 
-/// What a mutation slips in: lines of a head, and bytes that parsers stumble over.
+/// The fragments that a mutation inserts: header lines, and bytes that are likely to break parsers.
 const TOKENS: [&[u8]; 24] = [
     b"transfer-encoding: chunked\r\n",
     b"transfer-encoding: identity, chunked\r\n",
@@ -87,14 +87,14 @@ const TOKENS: [&[u8]; 24] = [
     b"\xff\xfe",
 ];
 
-/// Whom the requests are sent to, and the upload that is open there: its id, and the ETag of its only part.
-struct Store {
+/// The client that sends the requests, and an open multipart upload: its ID and the ETag of its only part.
+struct MutationFixture {
     client: Client,
     upload: String,
     etag: String,
 }
 
-impl Store {
+impl MutationFixture {
     async fn new(client: Client) -> Self {
         client.send("PUT", "/mutations", &[], b"").await.expect(200);
         let mut store = Self {
@@ -106,28 +106,36 @@ impl Store {
         store
     }
 
-    /// Puts back what a request that was done has changed.
+    /// Restores the state that a successful request may have changed.
     async fn restore(&mut self) {
         let client = &self.client;
-        client.send("PUT", KEPT.0, &[], KEPT.1).await.expect(200);
+        client
+            .send("PUT", EXISTING_OBJECT.0, &[], EXISTING_OBJECT.1)
+            .await
+            .expect(200);
         let (open, _) = self.target("/mutations/new?uploadId=UPLOAD", "");
         if self.upload.is_empty() || client.send("GET", &open, &[], b"").await.status != 200 {
-            let begun = client.send("POST", "/mutations/new?uploads=", &[], b"").await;
-            self.upload = begun.expect(200).element("UploadId").expect("an id");
+            let initiated = client.send("POST", "/mutations/new?uploads=", &[], b"").await;
+            self.upload = initiated
+                .expect(200)
+                .element("UploadId")
+                .expect("missing UploadId");
         }
         let (part, _) = self.target("/mutations/new?partNumber=1&uploadId=UPLOAD", "");
         let part = self.client.send("PUT", &part, &[], b"part").await.expect(200);
-        part.header("etag").expect("an ETag").clone_into(&mut self.etag);
+        part.header("etag")
+            .expect("missing ETag")
+            .clone_into(&mut self.etag);
     }
 
-    /// A target and a document about the upload.
+    /// Substitutes the upload's ID and the part's ETag into a target and a document.
     fn target(&self, target: &str, document: &str) -> (String, String) {
-        let named = |text: &str| text.replace("UPLOAD", &self.upload).replace("ETAG", &self.etag);
-        (named(target), named(document))
+        let substitute = |text: &str| text.replace("UPLOAD", &self.upload).replace("ETAG", &self.etag);
+        (substitute(target), substitute(document))
     }
 
-    /// A good request, signed now; with `random`, one whose body was changed before its digest was made, so that it
-    /// gets as far as whoever reads the body.
+    /// Returns a valid, freshly signed request. With `random`, the body is mutated before its digest is
+    /// computed, so that the request reaches the code that parses the body.
     fn request(&self, which: u64, random: Option<&Random>) -> Vec<u8> {
         match which {
             SIGNED_CHUNKS => signed_chunks(&self.client, random),
@@ -158,10 +166,15 @@ impl Store {
         let part = "/mutations/new?partNumber=2&uploadId=UPLOAD";
         let (method, target, headers, body): (_, _, &[(&str, &str)], &str) = match which {
             0 => ("PUT", "/mutations/new", &[], "hello"),
-            1 => ("PUT", KEPT.0, &[("x-amz-content-sha256", sha256)], "hello"),
-            2 | 3 => ("PUT", KEPT.0, &streaming, chunked),
+            1 => (
+                "PUT",
+                EXISTING_OBJECT.0,
+                &[("x-amz-content-sha256", sha256)],
+                "hello",
+            ),
+            2 | 3 => ("PUT", EXISTING_OBJECT.0, &streaming, chunked),
             4 => ("PUT", "/mutations/copy", &copy, ""),
-            5 => ("DELETE", KEPT.0, &[], ""),
+            5 => ("DELETE", EXISTING_OBJECT.0, &[], ""),
             6 => ("POST", "/mutations/new?uploads=", &[], ""),
             7 => (
                 "GET",
@@ -183,7 +196,7 @@ impl Store {
         }
         let crc32 = Checksum::of(ChecksumAlgorithm::Crc32, &body).to_base64();
         let mut headers = headers.to_vec();
-        // That of a complete is the object's.
+        // For CompleteMultipartUpload, the checksum header applies to the object and not to the body.
         if which >= WITH_DOCUMENT && !target.contains("uploadId") {
             headers.push(("x-amz-checksum-crc32", &crc32));
         }
@@ -196,17 +209,23 @@ impl Store {
     }
 }
 
-/// A PUT in signed chunks, of which the frames are changed after they were signed.
+/// Returns a PUT with signed chunks. With `random`, the framed body is mutated after it has been signed.
 fn signed_chunks(client: &Client, random: Option<&Random>) -> Vec<u8> {
     let streaming = [
         ("content-encoding", "aws-chunked"),
         ("x-amz-content-sha256", "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"),
         ("x-amz-decoded-content-length", "5"),
     ];
-    let head = client.head("PUT", KEPT.0, &streaming, 0);
-    let behind = |mark: &str| head.split_once(mark).map_or("", |(_, rest)| rest);
-    let date = behind("x-amz-date: ").get(..16).expect("a date").to_owned();
-    let mut previous = behind("Signature=").get(..64).expect("a signature").to_owned();
+    let head = client.head("PUT", EXISTING_OBJECT.0, &streaming, 0);
+    let after = |mark: &str| head.split_once(mark).map_or("", |(_, rest)| rest);
+    let date = after("x-amz-date: ")
+        .get(..16)
+        .expect("missing x-amz-date")
+        .to_owned();
+    let mut previous = after("Signature=")
+        .get(..64)
+        .expect("missing signature")
+        .to_owned();
     let key = generate_signing_key(SECRET_KEY, SystemTime::now(), REGION, "s3");
     let sha256 = |bytes: &[u8]| {
         let digest = Checksum::of(ChecksumAlgorithm::Sha256, bytes);
@@ -233,32 +252,32 @@ fn signed_chunks(client: &Client, random: Option<&Random>) -> Vec<u8> {
     [head.as_bytes(), &body].concat()
 }
 
-/// Changes a request in one way.
+/// Applies one random mutation.
 fn mutate(random: &Random, bytes: &mut Vec<u8>) {
     let at = |length: usize| random.below(length as u64) as usize;
-    let place = at(bytes.len());
+    let position = at(bytes.len());
     match random.below(8) {
-        0 => bytes[place] ^= 1 << random.below(8),
-        1 => bytes[place] = random.below(256) as u8,
+        0 => bytes[position] ^= 1 << random.below(8),
+        1 => bytes[position] = random.below(256) as u8,
         2 => {
-            let end = bytes.len().min(place + 1 + at(12));
-            bytes.drain(place..end);
+            let end = bytes.len().min(position + 1 + at(12));
+            bytes.drain(position..end);
         }
-        3 => bytes.truncate(place),
+        3 => bytes.truncate(position),
         4 => {
-            let again = bytes[place..bytes.len().min(place + 1 + at(200))].to_vec();
+            let again = bytes[position..bytes.len().min(position + 1 + at(200))].to_vec();
             let to = at(bytes.len());
             bytes.splice(to..to, again);
         }
         5 => {
             let token = TOKENS[at(TOKENS.len())];
-            bytes.splice(place..place, token.iter().copied());
+            bytes.splice(position..position, token.iter().copied());
         }
         _ => {
-            // At the end of a line, where a header would be.
+            // Insert at the start of a line, where a header would be.
             let ends = bytes.windows(2).enumerate().filter(|(_, pair)| *pair == b"\r\n");
             let ends: Vec<usize> = ends.map(|(end, _)| end + 2).collect();
-            let line = ends.get(at(ends.len())).copied().unwrap_or(place);
+            let line = ends.get(at(ends.len())).copied().unwrap_or(position);
             let token = TOKENS[at(TOKENS.len())];
             bytes.splice(line..line, token.iter().copied());
         }
@@ -268,9 +287,9 @@ fn mutate(random: &Random, bytes: &mut Vec<u8>) {
     }
 }
 
-/// Whether a head has ended and the body that it announces is there. Such a request may be carried out, so ending its connection
-/// early would leave a change without an answer.
-fn is_whole(bytes: &[u8]) -> bool {
+/// Returns whether the head is complete and the body that it announces is present. The gateway may execute
+/// such a request, so closing its connection early could leave a change without a response.
+fn is_complete(bytes: &[u8]) -> bool {
     let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else {
         return false;
     };
@@ -285,22 +304,26 @@ fn is_whole(bytes: &[u8]) -> bool {
     lengths.all(|length| length <= body.len())
 }
 
-/// The statuses of all answers to these bytes.
+/// Sends `bytes` and returns the statuses of all responses.
 async fn statuses(client: &Client, bytes: &[u8]) -> Vec<u16> {
     let mut connection = client.connect().await;
     connection.send(bytes).await;
-    // Who ends the connection at once wants no answer. One who waits for more gets none before that.
-    let patience = if is_whole(bytes) {
-        ANSWERED_WITHIN
+    // A client that closes the connection immediately gets no response. But if the gateway is waiting for
+    // more bytes, it does not respond until the connection is closed.
+    let timeout = if is_complete(bytes) {
+        RESPONSE_TIMEOUT
     } else {
-        HEARD_WITHIN
+        INCOMPLETE_REQUEST_TIMEOUT
     };
-    let first = tokio::time::timeout(patience, connection.read());
-    let mut answers = first.await.unwrap_or_default();
+    let first = tokio::time::timeout(timeout, connection.read());
+    let mut responses = first.await.unwrap_or_default();
     connection.finish_sending().await;
-    let rest = tokio::time::timeout(ANSWERED_WITHIN, connection.rest());
-    answers.extend(rest.await.expect("the gateway answers and closes"));
-    let text = String::from_utf8_lossy(&answers);
+    let rest = tokio::time::timeout(RESPONSE_TIMEOUT, connection.read_to_end());
+    responses.extend(
+        rest.await
+            .expect("the gateway should respond and close the connection"),
+    );
+    let text = String::from_utf8_lossy(&responses);
     let heads = text.split("HTTP/1.1 ").skip(1);
     let found = heads.filter_map(|head| head.get(..3)?.parse().ok());
     found.filter(|status| *status >= 200).collect()
@@ -310,7 +333,7 @@ async fn statuses(client: &Client, bytes: &[u8]) -> Vec<u16> {
 #[derive(Debug, PartialEq, Eq)]
 struct State {
     keys: Vec<String>,
-    kept: Vec<u8>,
+    object: Vec<u8>,
     uploads: Vec<String>,
     parts: Vec<String>,
     tags: Vec<String>,
@@ -318,12 +341,12 @@ struct State {
     policy: String,
 }
 
-async fn state(store: &Store) -> State {
+async fn state(store: &MutationFixture) -> State {
     let get = async |target: &str| store.client.send("GET", target, &[], b"").await;
     let (parts, _) = store.target("/mutations/new?uploadId=UPLOAD", "");
-    let (keys, kept, uploads, parts, tags, rules, policy) = tokio::join!(
+    let (keys, object, uploads, parts, tags, rules, policy) = tokio::join!(
         get("/mutations?list-type=2"),
-        get(KEPT.0),
+        get(EXISTING_OBJECT.0),
         get("/mutations?uploads="),
         get(&parts),
         get("/mutations/kept?tagging="),
@@ -332,7 +355,7 @@ async fn state(store: &Store) -> State {
     );
     State {
         keys: keys.expect(200).elements("Key"),
-        kept: kept.body,
+        object: object.body,
         uploads: uploads.expect(200).elements("UploadId"),
         parts: parts.elements("ETag"),
         tags: tags.elements("Value"),
@@ -357,45 +380,61 @@ fn count_panics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_are_nearly_right_change_nothing_when_they_are_refused() {
-    let drawn = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
+async fn rejected_mutated_requests_change_nothing() {
+    let time_seed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as u64;
     let given = std::env::var("ULLAGE_TEST_SEED").ok();
-    let seed = given.and_then(|seed| seed.parse().ok()).unwrap_or(drawn);
+    let seed = given.and_then(|seed| seed.parse().ok()).unwrap_or(time_seed);
     println!("ULLAGE_TEST_SEED={seed}");
     count_panics();
     let random = Random::new(seed);
     let gateway = Gateway::start().await;
-    let mut store = Store::new(gateway.client()).await;
+    let mut store = MutationFixture::new(gateway.client()).await;
     for good in 0..WITH_DOCUMENT + DOCUMENTS.len() as u64 {
-        let answer = store.client.raw(&store.request(good, None), false).await;
-        let answer = answer.expect("an answer");
-        assert!(answer.status < 300, "{good} as it should be: {}", answer.text());
+        let response = store.client.raw(&store.request(good, None), false).await;
+        let response = response.expect("expected a response");
+        assert!(
+            response.status < 300,
+            "unmodified request {good} should succeed: {}",
+            response.text()
+        );
         store.restore().await;
     }
     let mut before = state(&store).await;
-    let (mut refused, mut done) = (0, 0);
+    let (mut rejected, mut succeeded) = (0, 0);
     for _ in 0..TRIES {
-        let deep = random.percent(50);
+        let mutate_before_signing = random.percent(50);
         let which = random.below(WITH_DOCUMENT + 2 * DOCUMENTS.len() as u64);
-        let mut bytes = store.request(which, deep.then_some(&random));
-        for _ in 0..if deep { 0 } else { 1 + random.below(3) } {
+        let mut bytes = store.request(which, mutate_before_signing.then_some(&random));
+        for _ in 0..if mutate_before_signing {
+            0
+        } else {
+            1 + random.below(3)
+        } {
             mutate(&random, &mut bytes);
         }
         let statuses = statuses(&store.client, &bytes).await;
-        let sent = || format!("{statuses:?} to {}", bytes.escape_ascii());
+        let sent = || format!("statuses {statuses:?} for request {}", bytes.escape_ascii());
         assert!(!statuses.contains(&500), "{}", sent());
-        assert_eq!(PANICS.load(Ordering::SeqCst), 0, "a panic at {}", sent());
+        assert_eq!(
+            PANICS.load(Ordering::SeqCst),
+            0,
+            "the gateway panicked: {}",
+            sent()
+        );
         let after = state(&store).await;
         if statuses.iter().any(|status| *status < 300) {
-            // What was changed did not matter to the request; it was done as it was signed.
-            done += 1;
+            // The mutation did not affect the request, so it was executed as signed.
+            succeeded += 1;
             store.restore().await;
             before = state(&store).await;
         } else {
-            refused += 1;
+            rejected += 1;
             assert_eq!(after, before, "{}", sent());
         }
     }
-    println!("{refused} refused, {done} done");
-    assert!(refused > 20 && done > 0, "{refused} refused, {done} done");
+    println!("{rejected} rejected, {succeeded} succeeded");
+    assert!(
+        rejected > 20 && succeeded > 0,
+        "{rejected} rejected, {succeeded} succeeded"
+    );
 }

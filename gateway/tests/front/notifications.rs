@@ -1,7 +1,7 @@
-//! Notifications: targets, configurations, and what a webhook on this machine gets.
+//! Tests of notifications: targets, configurations, and the events that a local webhook receives.
 
 use super::access::{send_as, user};
-use super::client::Answer;
+use super::client::TestResponse;
 use super::forms::{self, Form};
 use super::{Gateway, SECRET_KEY};
 use http_body_util::BodyExt as _;
@@ -22,43 +22,43 @@ pub(super) const TAGS: &str =
     "<Tagging><TagSet><Tag><Key>later</Key><Value>yes</Value></Tag></TagSet></Tagging>";
 
 #[derive(Default)]
-struct Heard {
-    /// Messages that contain this text are answered with this status.
-    refusal: Option<(&'static str, u16)>,
-    taken: Vec<Value>,
-    /// Path and Authorization of each request.
+struct WebhookState {
+    /// Messages that contain this text are rejected with this status.
+    rejection: Option<(&'static str, u16)>,
+    accepted: Vec<Value>,
+    /// The path and `Authorization` header of each request.
     requests: Vec<String>,
 }
 
 pub(super) struct Webhook {
     url: String,
-    heard: Arc<Mutex<Heard>>,
+    state: Arc<Mutex<WebhookState>>,
 }
 
 impl Webhook {
-    /// One that is the target `hook`.
+    /// Starts a webhook and registers it as the target `hook`.
     pub(super) async fn start(gateway: &Gateway, queue_limit: u64) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}/events", listener.local_addr().unwrap());
-        let heard = Arc::<Mutex<Heard>>::default();
-        let shared = Arc::clone(&heard);
+        let state = Arc::<Mutex<WebhookState>>::default();
+        let shared = Arc::clone(&state);
         let service = service_fn(move |request: Request<Incoming>| {
-            let heard = Arc::clone(&shared);
+            let state = Arc::clone(&shared);
             async move {
                 let (head, body) = request.into_parts();
                 let message: Value = serde_json::from_slice(&body.collect().await?.to_bytes()).unwrap();
-                let mut heard = heard.lock().unwrap();
-                heard.requests.push(format!(
+                let mut state = state.lock().unwrap();
+                state.requests.push(format!(
                     "{} {}",
                     head.uri,
                     head.headers["authorization"].to_str().unwrap()
                 ));
-                let refusal = heard
-                    .refusal
+                let rejection = state
+                    .rejection
                     .filter(|(text, _)| message.to_string().contains(text));
-                heard.taken.extend(refusal.is_none().then_some(message));
+                state.accepted.extend(rejection.is_none().then_some(message));
                 let response = Response::builder()
-                    .status(refusal.map_or(200, |it| it.1))
+                    .status(rejection.map_or(200, |it| it.1))
                     .header("location", "/elsewhere");
                 Ok::<_, hyper::Error>(response.body(String::new()).unwrap())
             }
@@ -72,16 +72,16 @@ impl Webhook {
         admin(gateway, "PUT", "/v1/targets/hook", &target)
             .await
             .expect(200);
-        Self { url, heard }
+        Self { url, state }
     }
 
-    fn refuse(&self, refusal: Option<(&'static str, u16)>) {
-        self.heard.lock().unwrap().refusal = refusal;
+    fn set_rejection(&self, rejection: Option<(&'static str, u16)>) {
+        self.state.lock().unwrap().rejection = rejection;
     }
 
     fn records(&self, key: &str) -> Vec<Value> {
-        let heard = self.heard.lock().unwrap();
-        let records = heard.taken.iter().map(|it| it["Records"][0].clone());
+        let state = self.state.lock().unwrap();
+        let records = state.accepted.iter().map(|it| it["Records"][0].clone());
         records.filter(|it| it["s3"]["object"]["key"] == key).collect()
     }
 
@@ -93,15 +93,15 @@ impl Webhook {
     }
 }
 
-pub(super) async fn until(what: &str, is_so: impl AsyncFn() -> bool) {
-    let end = Instant::now() + Duration::from_secs(120);
-    while !is_so().await {
-        assert!(Instant::now() < end, "never so: {what}");
+pub(super) async fn until(what: &str, condition: impl AsyncFn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !condition().await {
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
-pub(super) async fn admin(gateway: &Gateway, method: &str, path: &str, document: &Value) -> Answer {
+pub(super) async fn admin(gateway: &Gateway, method: &str, path: &str, document: &Value) -> TestResponse {
     let body = if document.is_null() {
         String::new()
     } else {
@@ -113,11 +113,11 @@ pub(super) async fn admin(gateway: &Gateway, method: &str, path: &str, document:
         .await
 }
 
-pub(super) async fn s3(gateway: &Gateway, method: &str, target: &str, body: &str) -> Answer {
+pub(super) async fn s3(gateway: &Gateway, method: &str, target: &str, body: &str) -> TestResponse {
     send_as(gateway, "root", method, target, &[], body).await
 }
 
-/// A target as it is listed; `null` if it is not.
+/// Returns a target's entry in the listing, or `null` if it is not listed.
 pub(super) async fn target(gateway: &Gateway, name: &str) -> Value {
     let all = admin(gateway, "GET", "/v1/targets", &Value::Null)
         .await
@@ -131,7 +131,7 @@ pub(super) async fn target(gateway: &Gateway, name: &str) -> Value {
         .unwrap_or_default()
 }
 
-pub(super) async fn becomes(gateway: &Gateway, name: &str, state: &str) {
+pub(super) async fn wait_for_target_state(gateway: &Gateway, name: &str, state: &str) {
     until(state, async || target(gateway, name).await["state"] == state).await;
 }
 
@@ -150,7 +150,7 @@ pub(super) fn rule(target: &str, events: &[&str], filter: &[(&str, &str)]) -> St
     )
 }
 
-pub(super) async fn notify(gateway: &Gateway, rules: &str) -> Answer {
+pub(super) async fn notify(gateway: &Gateway, rules: &str) -> TestResponse {
     s3(
         gateway,
         "PUT",
@@ -162,7 +162,7 @@ pub(super) async fn notify(gateway: &Gateway, rules: &str) -> Answer {
 
 const WRITES: &[&str] = &["ObjectCreated:*", "ObjectRemoved:*", "ObjectTagging:*"];
 
-/// A bucket whose writes are told to a webhook.
+/// Starts a gateway with a bucket whose writes are reported to a webhook.
 async fn start(queue_limit: u64) -> (Gateway, Webhook) {
     let gateway = Gateway::start_upgraded().await;
     let hook = Webhook::start(&gateway, queue_limit).await;
@@ -172,7 +172,7 @@ async fn start(queue_limit: u64) -> (Gateway, Webhook) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_a_missing_key_is_an_event_from_format_level_7_on() {
+async fn deleting_missing_key_emits_event_from_format_level_7() {
     let gateway = Gateway::start().await;
     gateway.metad.raise_to(6).await;
     assert!(gateway.store.has_identities().await.unwrap());
@@ -191,7 +191,7 @@ async fn deleting_a_missing_key_is_an_event_from_format_level_7_on() {
         .send("POST", "/first?delete", &headers, body)
         .await
         .expect(200);
-    becomes(&gateway, "hook", "idle").await;
+    wait_for_target_state(&gateway, "hook", "idle").await;
     assert!(hook.events("early").is_empty());
     for key in ["one", "two", "three"] {
         assert_eq!(hook.events(key), ["ObjectRemoved:Delete"], "{key}");
@@ -199,7 +199,7 @@ async fn deleting_a_missing_key_is_an_event_from_format_level_7_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
+async fn every_change_and_nothing_else_is_reported_once_and_in_order() {
     let (gateway, hook) = start(100).await;
     let client = gateway.client();
     s3(&gateway, "DELETE", "/first/k", "").await.expect(204);
@@ -254,7 +254,7 @@ async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
             .await
             .expect(204);
     }
-    becomes(&gateway, "hook", "idle").await;
+    wait_for_target_state(&gateway, "hook", "idle").await;
 
     assert_eq!(
         hook.events("k"),
@@ -291,19 +291,19 @@ async fn every_change_is_told_once_and_in_order_and_nothing_else_is() {
     ] {
         assert_eq!(records[1].pointer(field), Some(&expected), "{field}");
     }
-    let heard = hook.heard.lock().unwrap();
+    let state = hook.state.lock().unwrap();
     assert!(
-        heard
-            .taken
+        state
+            .accepted
             .iter()
             .any(|it| it["Event"] == "s3:TestEvent" && it["Bucket"] == "first")
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filters_choose_keys_and_events_outlive_their_bucket() {
+async fn filters_select_keys_and_events_outlive_their_bucket() {
     let (gateway, hook) = start(100).await;
-    hook.refuse(Some(("", 500)));
+    hook.set_rejection(Some(("", 500)));
     notify(
         &gateway,
         &rule(
@@ -314,8 +314,8 @@ async fn filters_choose_keys_and_events_outlive_their_bucket() {
     )
     .await
     .expect(200);
-    let shown = s3(&gateway, "GET", "/first?notification", "").await.expect(200);
-    assert_eq!(shown.elements("Name"), ["Prefix", "Suffix"]);
+    let configuration = s3(&gateway, "GET", "/first?notification", "").await.expect(200);
+    assert_eq!(configuration.elements("Name"), ["Prefix", "Suffix"]);
     for key in ["a%20b/%C3%BC%22.jpg", "a%20b/x.png", "c/x.jpg"] {
         s3(&gateway, "PUT", &format!("/first/{key}"), "x")
             .await
@@ -325,16 +325,16 @@ async fn filters_choose_keys_and_events_outlive_their_bucket() {
             .expect(204);
     }
     s3(&gateway, "DELETE", "/first", "").await.expect(204);
-    hook.refuse(None);
-    becomes(&gateway, "hook", "idle").await;
+    hook.set_rejection(None);
+    wait_for_target_state(&gateway, "hook", "idle").await;
     assert_eq!(
         hook.records("a+b/%C3%BC%22.jpg")[0]["s3"]["configurationId"],
-        json!(shown.element("Id").unwrap())
+        json!(configuration.element("Id").unwrap())
     );
     assert_eq!(
         target(&gateway, "hook").await["delivered"],
         3,
-        "with two test events"
+        "the count should include two test events"
     );
     admin(&gateway, "DELETE", "/v1/targets/hook", &Value::Null)
         .await
@@ -342,10 +342,10 @@ async fn filters_choose_keys_and_events_outlive_their_bucket() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_event_holds_up_its_key_alone_and_a_silent_target_only_itself() {
+async fn rejected_event_blocks_only_its_key_and_unresponsive_target_only_itself() {
     let (gateway, hook) = start(100).await;
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", silent.local_addr().unwrap());
+    let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", unresponsive.local_addr().unwrap());
     admin(
         &gateway,
         "PUT",
@@ -356,21 +356,24 @@ async fn a_refused_event_holds_up_its_key_alone_and_a_silent_target_only_itself(
     .expect(200);
     let rules = rule("silent", WRITES, &[("prefix", "s")]) + &rule("hook", WRITES, &[("prefix", "k")]);
     notify(&gateway, &rules).await.expect(200);
-    hook.refuse(Some((r#""size":7"#, 307)));
+    hook.set_rejection(Some((r#""size":7"#, 307)));
     for (key, body) in [("s", ""), ("k", "refused"), ("k", "next"), ("k2", "")] {
         s3(&gateway, "PUT", &format!("/first/{key}"), body)
             .await
             .expect(200);
     }
-    becomes(&gateway, "hook", "failing").await;
-    until("the other key is told", async || !hook.events("k2").is_empty()).await;
+    wait_for_target_state(&gateway, "hook", "failing").await;
+    until("the event for the other key", async || {
+        !hook.events("k2").is_empty()
+    })
+    .await;
     assert!(hook.events("k").is_empty());
     assert_eq!(
         target(&gateway, "hook").await["error"],
         "the webhook answered 307 Temporary Redirect"
     );
-    hook.refuse(None);
-    becomes(&gateway, "hook", "idle").await;
+    hook.set_rejection(None);
+    wait_for_target_state(&gateway, "hook", "idle").await;
     let sizes: Vec<Value> = hook
         .records("k")
         .iter()
@@ -378,7 +381,7 @@ async fn a_refused_event_holds_up_its_key_alone_and_a_silent_target_only_itself(
         .collect();
     assert_eq!(sizes, [7, 4]);
     assert!(
-        hook.heard
+        hook.state
             .lock()
             .unwrap()
             .requests
@@ -389,10 +392,10 @@ async fn a_refused_event_holds_up_its_key_alone_and_a_silent_target_only_itself(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_queue_refuses_changes_until_the_operator_gives_it_up() {
+async fn full_queue_rejects_changes_until_operator_force_deletes_target() {
     let (gateway, hook) = start(1).await;
-    becomes(&gateway, "hook", "idle").await;
-    hook.refuse(Some(("", 503)));
+    wait_for_target_state(&gateway, "hook", "idle").await;
+    hook.set_rejection(Some(("", 503)));
     s3(&gateway, "PUT", "/first/k", "old").await.expect(200);
     s3(&gateway, "PUT", "/first/k", "new")
         .await
@@ -403,7 +406,7 @@ async fn a_full_queue_refuses_changes_until_the_operator_gives_it_up() {
     assert_eq!(s3(&gateway, "GET", "/first/k", "").await.text(), "old");
     let status = admin(&gateway, "GET", "/v1/status", &Value::Null).await.json();
     assert_eq!(status["outbox"]["full"], json!(["hook"]));
-    until("the metric tells", async || {
+    until("the metric to report the full target", async || {
         let metrics = gateway.admin_client().unsigned("GET", "/metrics").await.text();
         metrics.contains(r#"ullage_gateway_outbox_full_targets{kind="notification"} 1"#)
     })
@@ -418,14 +421,14 @@ async fn a_full_queue_refuses_changes_until_the_operator_gives_it_up() {
         .await
         .expect(200);
     s3(&gateway, "PUT", "/first/k", "new").await.expect(200);
-    until("the target is gone", async || {
+    until("the target to be deleted", async || {
         target(&gateway, "hook").await.is_null()
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_configurations_are_refused_and_change_nothing() {
+async fn invalid_configurations_are_rejected_and_change_nothing() {
     let (gateway, hook) = start(100).await;
     super::iam::account(&gateway, "other").await;
     let foreign = json!({"kind": "webhook", "url": hook.url, "account": "other"});
@@ -455,9 +458,9 @@ async fn wrong_configurations_are_refused_and_change_nothing() {
         .await
         .expect_error(501, "NotImplemented");
     user(&gateway, "reader", json!("readonly")).await;
-    for who in ["reader", "anonymous"] {
+    for caller in ["reader", "anonymous"] {
         for target in ["/first?notification", "/first?replication"] {
-            send_as(&gateway, who, "PUT", target, &[], &before)
+            send_as(&gateway, caller, "PUT", target, &[], &before)
                 .await
                 .expect_error(403, "AccessDenied");
         }
@@ -476,7 +479,7 @@ async fn wrong_configurations_are_refused_and_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_targets_are_refused_and_secrets_are_not_shown() {
+async fn invalid_targets_are_rejected_and_secrets_are_not_shown() {
     let (gateway, hook) = start(100).await;
     let url = &hook.url;
     let plain = json!({"kind": "webhook", "url": url});
@@ -514,9 +517,9 @@ async fn wrong_targets_are_refused_and_secrets_are_not_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backlog_longer_than_a_page_is_delivered_whole() {
+async fn backlog_longer_than_one_page_is_delivered_in_full() {
     let (gateway, hook) = start(1000).await;
-    hook.refuse(Some(("", 503)));
+    hook.set_rejection(Some(("", 503)));
     for number in 0..300 {
         s3(
             &gateway,
@@ -527,8 +530,8 @@ async fn a_backlog_longer_than_a_page_is_delivered_whole() {
         .await
         .expect(200);
     }
-    hook.refuse(None);
-    becomes(&gateway, "hook", "idle").await;
+    hook.set_rejection(None);
+    wait_for_target_state(&gateway, "hook", "idle").await;
     for key in 0..30 {
         let records = hook.records(&key.to_string());
         assert!(

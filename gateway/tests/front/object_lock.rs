@@ -1,4 +1,5 @@
-//! Object lock: who may do what with a locked version, and what requests may say. Clocks are the model's tests' matter.
+//! Tests of object lock: who may do what with a locked version, and which requests are valid. Clock behaviour
+//! is covered by the model's tests.
 
 use super::Gateway;
 use super::access::{root, send_as, user};
@@ -10,7 +11,7 @@ const MODE: &str = "x-amz-object-lock-mode";
 const UNTIL: &str = "x-amz-object-lock-retain-until-date";
 const DATE: &str = "2140-01-01T00:00:00.000Z";
 
-async fn vault() -> Gateway {
+async fn start_with_lock_bucket() -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     root(
         &gateway,
@@ -24,14 +25,14 @@ async fn vault() -> Gateway {
     gateway
 }
 
-/// Stores an object, and answers the target that names its version.
-async fn stored(gateway: &Gateway, headers: &[(&str, &str)]) -> String {
-    let answer = root(gateway, "PUT", "/vault/deed", headers, "deed")
+/// Stores an object, and returns the request target for its version.
+async fn put_version(gateway: &Gateway, headers: &[(&str, &str)]) -> String {
+    let response = root(gateway, "PUT", "/vault/deed", headers, "deed")
         .await
         .expect(200);
     format!(
         "/vault/deed?versionId={}",
-        answer.header("x-amz-version-id").unwrap()
+        response.header("x-amz-version-id").unwrap()
     )
 }
 
@@ -49,20 +50,20 @@ fn configuration(default: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_retention_is_weakened_only_in_governance_mode_and_by_a_bypass() {
-    let gateway = vault().await;
+async fn retention_can_be_weakened_only_in_governance_mode_with_bypass() {
+    let gateway = start_with_lock_bucket().await;
     let policy = json!({"Version": "2012-10-17", "Statement": [
         {"Effect": "Allow", "NotAction": ["s3:BypassGovernanceRetention", "s3:GetObjectRetention"], "Resource": "*"}]});
     user(&gateway, "clerk", policy).await;
     for (mode, other) in [("GOVERNANCE", "COMPLIANCE"), ("COMPLIANCE", "GOVERNANCE")] {
-        for (method, what, body) in [
+        for (method, subresource, body) in [
             ("DELETE", "", String::new()),
             ("PUT", "&retention", retention(mode, 2139)),
             ("PUT", "&retention", retention(other, 2150)),
             ("PUT", "&retention", "<Retention/>".to_owned()),
         ] {
-            let version = stored(&gateway, &[(MODE, mode), (UNTIL, DATE)]).await;
-            let target = format!("{version}{what}");
+            let version = put_version(&gateway, &[(MODE, mode), (UNTIL, DATE)]).await;
+            let target = format!("{version}{subresource}");
             root(&gateway, method, &target, &[], &body)
                 .await
                 .expect_error(403, "AccessDenied");
@@ -100,9 +101,9 @@ async fn a_retention_is_weakened_only_in_governance_mode_and_by_a_bypass() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_leads_around_a_legal_hold() {
-    let gateway = vault().await;
-    let version = stored(&gateway, &[("x-amz-object-lock-legal-hold", "ON")]).await;
+async fn legal_hold_cannot_be_circumvented() {
+    let gateway = start_with_lock_bucket().await;
+    let version = put_version(&gateway, &[("x-amz-object-lock-legal-hold", "ON")]).await;
     let offer = root(
         &gateway,
         "GET",
@@ -150,8 +151,8 @@ async fn nothing_leads_around_a_legal_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_lock_is_refused() {
-    let gateway = vault().await;
+async fn rejects_invalid_lock_settings() {
+    let gateway = start_with_lock_bucket().await;
     for (default, code) in [
         (
             "<Mode>GOVERNANCE</Mode><Days>1</Days><Years>1</Years>",

@@ -1,11 +1,11 @@
-//! Policies that ask for the tags of the object that a request is about.
+//! Tests of policy conditions on the tags of the requested object.
 
 use super::Gateway;
 use super::access::{Headers, check_matrix, root, user};
 use serde_json::json;
 
-/// What is tagged `grape=merlot` everybody reads, and the user `none` may give it tags, if it stays merlot; what is
-/// tagged `locked=yes` nobody but root reaches.
+/// Everyone can read objects tagged `grape=merlot`, and the user `none` can replace their tags provided that
+/// this tag remains. Only root can access objects tagged `locked=yes`.
 const POLICY: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Principal":"*","Resource":"arn:aws:s3:::tagged/*",
      "Action":["s3:GetObject","s3:GetObjectVersion","s3:GetObjectTagging","s3:GetObjectAcl","s3:GetObjectAttributes"],
@@ -26,12 +26,12 @@ const PRINCIPALS: [&str; 4] = ["root", "writer", "none", "anonymous"];
 
 const SIZE: Headers = &[("x-amz-object-attributes", "ObjectSize")];
 const PRIVATE: Headers = &[("x-amz-acl", "private")];
-const OF_LOCKED: Headers = &[("x-amz-copy-source", "tagged/locked")];
-const OF_RED: Headers = &[("x-amz-copy-source", "tagged/red")];
-const OF_WHITE: Headers = &[("x-amz-copy-source", "tagged/white")];
+const COPY_FROM_LOCKED: Headers = &[("x-amz-copy-source", "tagged/locked")];
+const COPY_FROM_RED: Headers = &[("x-amz-copy-source", "tagged/red")];
+const COPY_FROM_WHITE: Headers = &[("x-amz-copy-source", "tagged/white")];
 
-/// Method, target (`{red}` and `{locked}` are versions), headers, body; and per principal: `+` done, `-` AccessDenied,
-/// `0` not found.
+/// Each row has the method, the target (`{red}` and `{locked}` are version IDs), the headers, the body, and
+/// one result per principal: `+` success, `-` AccessDenied, `0` not found.
 const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/tagged/red", &[], "", "++++"),
     ("HEAD", "/tagged/red", &[], "", "++++"),
@@ -39,7 +39,7 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/tagged/red?acl", &[], "", "++++"),
     ("GET", "/tagged/red?attributes", SIZE, "", "++++"),
     ("GET", "/tagged/red?versionId={red}", &[], "", "++++"),
-    // Versioned reads of tags and of lists are other actions.
+    // Reading the tags or the ACL of a specific version requires different actions.
     ("GET", "/tagged/red?tagging&versionId={red}", &[], "", "++--"),
     ("GET", "/tagged/red?acl&versionId={red}", &[], "", "++--"),
     ("GET", "/tagged/white", &[], "", "++--"),
@@ -49,14 +49,14 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/tagged/absent?acl", &[], "", "00--"),
     ("PUT", "/tagged/absent?tagging", &[], MERLOT, "00--"),
     ("DELETE", "/tagged/absent?tagging", &[], "", "00--"),
-    // Its list would let everybody read it.
+    // This object's ACL would allow everyone to read it.
     ("GET", "/tagged/locked", &[], "", "+---"),
     ("HEAD", "/tagged/locked", &[], "", "+---"),
     ("GET", "/tagged/locked?tagging", &[], "", "+---"),
     ("GET", "/tagged/locked?acl", &[], "", "+---"),
     ("GET", "/tagged/locked?attributes", SIZE, "", "+---"),
     ("PUT", "/tagged/locked?acl", PRIVATE, "", "+---"),
-    // Both what is there and what comes.
+    // Conditions apply to both the existing tags and the requested ones.
     ("PUT", "/tagged/red?tagging", &[], MERLOT, "+++-"),
     ("PUT", "/tagged/red?tagging&versionId={red}", &[], MERLOT, "+++-"),
     ("PUT", "/tagged/white?tagging", &[], MERLOT, "++--"),
@@ -68,12 +68,12 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
     ("GET", "/tagged/red", &[], "", "++--"),
     ("PUT", "/tagged/red?tagging", &[], MERLOT, "++--"),
     ("PUT", "/tagged/red?tagging", &[], SHIRAZ, "++--"),
-    // Copies read their source, and its tags if they come along.
-    ("PUT", "/tagged/copy", OF_WHITE, "", "++--"),
-    ("PUT", "/tagged/copy", OF_LOCKED, "", "+---"),
-    ("PUT", "/open/copy", OF_RED, "", "++--"),
-    ("PUT", "/open/copy", OF_LOCKED, "", "+---"),
-    // What replaces an object has no tags before.
+    // A copy reads its source, and also the source's tags if they are copied.
+    ("PUT", "/tagged/copy", COPY_FROM_WHITE, "", "++--"),
+    ("PUT", "/tagged/copy", COPY_FROM_LOCKED, "", "+---"),
+    ("PUT", "/open/copy", COPY_FROM_RED, "", "++--"),
+    ("PUT", "/open/copy", COPY_FROM_LOCKED, "", "+---"),
+    // An overwrite is evaluated without any existing tags.
     ("PUT", "/tagged/locked", &[], "new", "++--"),
     ("GET", "/tagged/locked", &[], "", "++--"),
     ("GET", "/tagged/locked?versionId={locked}", &[], "", "+---"),
@@ -84,12 +84,12 @@ const MATRIX: &[(&str, &str, Headers, &str, &str)] = &[
         "",
         "+---",
     ),
-    // Now it is not locked any more; its list was made private above.
+    // The version is now unlocked, and its ACL was made private above.
     ("GET", "/tagged/locked?versionId={locked}", &[], "", "++--"),
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_policies_say_of_tags_holds_of_the_version_that_is_served() {
+async fn tag_conditions_apply_to_version_that_is_served() {
     let gateway = Gateway::start().await;
     user(&gateway, "writer", json!("readwrite")).await;
     user(&gateway, "none", json!("none")).await;
@@ -108,11 +108,11 @@ async fn what_policies_say_of_tags_holds_of_the_version_that_is_served() {
         ("bare", "", "private"),
     ] {
         let headers = [("x-amz-tagging", tags), ("x-amz-acl", acl)];
-        let made = root(&gateway, "PUT", &format!("/tagged/{key}"), &headers, "old").await;
-        let version = made
+        let created = root(&gateway, "PUT", &format!("/tagged/{key}"), &headers, "old").await;
+        let version = created
             .expect(200)
             .header("x-amz-version-id")
-            .expect("a version")
+            .expect("missing version ID")
             .to_owned();
         versions.push((format!("{{{key}}}"), version));
     }
@@ -126,7 +126,7 @@ async fn what_policies_say_of_tags_holds_of_the_version_that_is_served() {
             .iter()
             .fold(target, |target, (name, version)| target.replace(name, version))
     };
-    // Root last: what it may do, it may undo for the others.
+    // Root runs last, because its successful requests could change the results for the others.
     let principals: Vec<(usize, &str)> = PRINCIPALS.into_iter().enumerate().rev().collect();
     check_matrix(&gateway, MATRIX, &principals, fill).await;
     gateway.metad.check_invariants();

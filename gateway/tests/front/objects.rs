@@ -1,4 +1,4 @@
-//! Buckets, objects, listings and deletes as clients use them.
+//! Tests of basic bucket, object, listing and delete operations.
 
 use super::Gateway;
 use super::client::Client;
@@ -13,7 +13,7 @@ async fn bucket(gateway: &Gateway) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_come_back_with_their_headers() {
+async fn objects_round_trip_with_their_headers() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let headers = [
@@ -32,7 +32,7 @@ async fn objects_come_back_with_their_headers() {
     assert_eq!(stored.header("x-amz-server-side-encryption"), Some("AES256"));
     assert!(
         stored.header("x-amz-checksum-crc64nvme").is_some(),
-        "made when none is sent"
+        "a checksum should be computed if the client sends none"
     );
 
     let got = client
@@ -68,7 +68,7 @@ async fn objects_come_back_with_their_headers() {
         .send("GET", "/first/a%20b", &[("range", "bytes=9-")], b"")
         .await;
     beyond.expect_error(416, "InvalidRange");
-    let etag = stored.header("etag").expect("an ETag").to_owned();
+    let etag = stored.header("etag").expect("missing ETag").to_owned();
     let same = client
         .send("GET", "/first/a%20b", &[("if-none-match", &etag)], b"")
         .await
@@ -109,7 +109,7 @@ async fn objects_come_back_with_their_headers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn buckets_are_reached_as_virtual_hosts_too() {
+async fn buckets_support_virtual_hosted_style_requests() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let virtual_host = client.at_host("first.s3.test");
@@ -126,7 +126,7 @@ async fn buckets_are_reached_as_virtual_hosts_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn buckets_are_made_though_settings_change_meanwhile() {
+async fn create_bucket_retries_when_settings_change_meanwhile() {
     let gateway = Gateway::start().await;
     let stale = |stale_creates| MetadFaults {
         stale_creates,
@@ -141,7 +141,7 @@ async fn buckets_are_made_though_settings_change_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conditional_writes_are_decided_with_the_write() {
+async fn write_conditions_are_evaluated_atomically_with_write() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let absent = [("if-none-match", "*")];
@@ -171,19 +171,21 @@ async fn conditional_writes_are_decided_with_the_write() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn buckets_are_made_listed_and_removed() {
+async fn buckets_can_be_created_listed_and_deleted() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     client.send("PUT", "/first", &[], b"").await.expect(200);
     client.send("PUT", "/second", &[], b"").await.expect(200);
     let elsewhere = b"<CreateBucketConfiguration><LocationConstraint>mars-1</LocationConstraint></CreateBucketConfiguration>";
-    let refused = client.send("PUT", "/third", &[], elsewhere).await;
-    refused.expect_error(400, "InvalidLocationConstraint");
+    let rejected = client.send("PUT", "/third", &[], elsewhere).await;
+    rejected.expect_error(400, "InvalidLocationConstraint");
     let all = client.send("GET", "/", &[], b"").await.expect(200);
     assert_eq!(all.elements("Name"), ["first", "second"]);
     let page = client.send("GET", "/?max-buckets=1", &[], b"").await.expect(200);
     assert_eq!(page.elements("Name"), ["first"]);
-    let token = page.element("ContinuationToken").expect("a token");
+    let token = page
+        .element("ContinuationToken")
+        .expect("missing ContinuationToken");
     let page = client
         .send(
             "GET",
@@ -198,9 +200,9 @@ async fn buckets_are_made_listed_and_removed() {
     let owner = [("x-amz-expected-bucket-owner", "123456789012")];
     assert_eq!(client.send("HEAD", "/first", &owner, b"").await.status, 403);
     client.send("PUT", "/first/kept", &[], b"x").await.expect(200);
-    let kept = client.send("DELETE", "/first", &[], b"").await;
-    kept.expect_error(409, "BucketNotEmpty");
-    assert_eq!(kept.element("BucketName").as_deref(), Some("first"));
+    let not_empty = client.send("DELETE", "/first", &[], b"").await;
+    not_empty.expect_error(409, "BucketNotEmpty");
+    assert_eq!(not_empty.element("BucketName").as_deref(), Some("first"));
     client.send("DELETE", "/second", &[], b"").await.expect(204);
     client
         .send("DELETE", "/second", &[], b"")
@@ -213,7 +215,7 @@ async fn buckets_are_made_listed_and_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn listings_page_and_fold_and_deletes_show() {
+async fn listings_paginate_group_by_delimiter_and_reflect_deletes() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     for key in ["a/1", "a/2", "b", "c/1", "d"] {
@@ -276,11 +278,11 @@ async fn listings_page_and_fold_and_deletes_show() {
     assert_eq!(deleted.elements("Code"), ["PreconditionFailed"]);
     client.send("DELETE", "/first/d", &[], b"").await.expect(204);
     client.send("DELETE", "/first/d", &[], b"").await.expect(204);
-    let left = client
+    let remaining = client
         .send("GET", "/first?list-type=2", &[], b"")
         .await
         .expect(200);
-    assert_eq!(left.elements("Key"), ["a/2", "b", "c/1"]);
+    assert_eq!(remaining.elements("Key"), ["a/2", "b", "c/1"]);
 }
 
 fn crc32(bytes: &[u8]) -> String {
@@ -289,14 +291,14 @@ fn crc32(bytes: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn uploads_are_begun_completed_and_given_up() {
+async fn multipart_uploads_can_be_created_completed_and_aborted() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    let begun = client
+    let initiated = client
         .send("POST", "/first/parts?uploads=", &[], b"")
         .await
         .expect(200);
-    let upload = begun.element("UploadId").expect("an upload");
+    let upload = initiated.element("UploadId").expect("missing UploadId");
     assert_eq!(upload.len(), 32);
     let part = client
         .send(
@@ -306,7 +308,7 @@ async fn uploads_are_begun_completed_and_given_up() {
             b"",
         )
         .await;
-    let etag = part.expect(200).header("etag").expect("an ETag").to_owned();
+    let etag = part.expect(200).header("etag").expect("missing ETag").to_owned();
     let target = format!("/first/parts?uploadId={upload}");
     let document = |etag: &str| {
         format!(
@@ -344,13 +346,13 @@ async fn uploads_are_begun_completed_and_given_up() {
         .expect_error(404, "NoSuchUpload");
     assert_eq!(client.send("GET", "/first/parts", &[], b"").await.status, 200);
 
-    let begun = client
+    let initiated = client
         .send("POST", "/first/given-up?uploads=", &[], b"")
         .await
         .expect(200);
     let target = format!(
         "/first/given-up?uploadId={}",
-        begun.element("UploadId").expect("an upload")
+        initiated.element("UploadId").expect("missing UploadId")
     );
     client.send("DELETE", &target, &[], b"").await.expect(204);
     client
@@ -370,7 +372,7 @@ fn content(bytes: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_of_many_chunks_and_parts_come_back() {
+async fn objects_with_many_chunks_or_parts_round_trip() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let body = content(9 * MIB + 77);
@@ -388,11 +390,11 @@ async fn objects_of_many_chunks_and_parts_come_back() {
     assert!(part.body == body[1_048_570..=5_242_890]);
 
     let algorithm = [("x-amz-checksum-algorithm", "CRC32")];
-    let begun = client
+    let initiated = client
         .send("POST", "/first/parts?uploads=", &algorithm, b"")
         .await
         .expect(200);
-    let upload = begun.element("UploadId").expect("an upload");
+    let upload = initiated.element("UploadId").expect("missing UploadId");
     let mut listed = String::new();
     for (index, part) in body.chunks(5 * MIB).enumerate() {
         let number = index + 1;
@@ -400,7 +402,7 @@ async fn objects_of_many_chunks_and_parts_come_back() {
         let checksum = crc32(part);
         let sent = [("x-amz-checksum-crc32", checksum.as_str())];
         let stored = client.send("PUT", &target, &sent, part).await.expect(200);
-        let etag = stored.header("etag").expect("an ETag");
+        let etag = stored.header("etag").expect("missing ETag");
         assert_eq!(stored.header("x-amz-checksum-crc32"), Some(checksum.as_str()));
         listed += &format!(
             "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag><ChecksumCRC32>{checksum}</ChecksumCRC32></Part>"
@@ -432,10 +434,10 @@ async fn objects_of_many_chunks_and_parts_come_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_verify_is_an_error_or_a_cut_connection_and_never_a_short_answer() {
+async fn corrupt_data_causes_error_or_closed_connection_never_short_response() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    // Several times what is read ahead and what sockets hold.
+    // Several times the size of the read-ahead window and the socket buffers.
     let body = content(32 * MIB);
     client.send("PUT", "/first/large", &[], &body).await.expect(200);
     client
@@ -446,50 +448,65 @@ async fn what_does_not_verify_is_an_error_or_a_cut_connection_and_never_a_short_
     connection
         .send(client.head("GET", "/first/large", &[], 0).as_bytes())
         .await;
-    let mut received = connection.some_bytes().await;
+    let mut received = connection.read_some().await;
     for vendor in gateway.agents.vendors() {
         gateway.agents.damage_all(vendor);
     }
-    received.extend(connection.rest().await);
+    received.extend(connection.read_to_end().await);
     let text = String::from_utf8_lossy(&received[..received.len().min(2000)]).into_owned();
     assert!(text.starts_with("HTTP/1.1 200"), "{text}");
     let start = received
         .windows(4)
         .position(|window| window == b"\r\n\r\n")
-        .expect("a head")
+        .expect("missing response head")
         + 4;
     let sent = &received[start..];
-    assert!(sent.len() < body.len(), "{} bytes came", sent.len());
-    assert!(*sent == body[..sent.len()], "all that came was right");
+    assert!(
+        sent.len() < body.len(),
+        "the response should be cut off, but {} bytes arrived",
+        sent.len()
+    );
+    assert!(
+        *sent == body[..sent.len()],
+        "all bytes that arrived should be correct"
+    );
     let none = client.send("GET", "/first/one-frame", &[], b"").await;
     none.expect_error(500, "InternalError");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_asks_for_leave_to_send_nothing_begins_anew() {
+async fn expect_100_continue_with_empty_body_closes_connection() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let expect = [("expect", "100-continue")];
     let mut connection = client.connect().await;
     let head = client.head("PUT", "/first/full", &expect, 4);
     connection.send(head.as_bytes()).await;
-    assert_eq!(connection.some_bytes().await, b"HTTP/1.1 100 Continue\r\n\r\n");
+    assert_eq!(connection.read_some().await, b"HTTP/1.1 100 Continue\r\n\r\n");
     connection.send(b"four").await;
-    let stored = connection.answer(false).await.expect("an answer").expect(200);
+    let stored = connection
+        .response(false)
+        .await
+        .expect("expected a response")
+        .expect(200);
     assert_eq!(
         stored.header("connection"),
         None,
-        "with leave the connection is used again"
+        "the connection should stay open after 100 Continue"
     );
     let head = client.head("PUT", "/first/empty", &expect, 0);
     connection.send(head.as_bytes()).await;
-    let stored = connection.answer(false).await.expect("an answer").expect(200);
+    let stored = connection
+        .response(false)
+        .await
+        .expect("expected a response")
+        .expect(200);
     assert_eq!((stored.interim, stored.header("connection")), (0, Some("close")));
     assert!(connection.is_closed().await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn content_encodings_come_back_as_they_were_sent_but_for_that_of_the_transfer() {
+async fn content_encoding_is_returned_as_sent_except_for_aws_chunked() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let plain = [("content-encoding", "deflate, gzip")];
@@ -517,7 +534,7 @@ async fn content_encodings_come_back_as_they_were_sent_but_for_that_of_the_trans
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_outside_ascii_comes_back_in_a_form_that_every_client_can_read() {
+async fn non_ascii_metadata_is_returned_in_encoding_that_all_clients_can_read() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let headers = [("x-amz-meta-name", "Müller"), ("x-amz-meta-cask", "No. 12")];
@@ -539,31 +556,31 @@ async fn metadata_outside_ascii_comes_back_in_a_form_that_every_client_can_read(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_that_no_new_bucket_may_have_is_good_for_one_that_is_there() {
+async fn name_that_is_invalid_for_new_buckets_still_works_for_existing_bucket() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
-    let refused = async |name: &str| {
+    let expect_invalid_name = async |name: &str| {
         let target = format!("/{}", name.replace(':', "%3A"));
-        let answer = client.send("PUT", &target, &[], b"").await;
-        answer.expect_error(400, "InvalidBucketName");
-        assert_eq!(answer.element("BucketName").as_deref(), Some(name));
+        let response = client.send("PUT", &target, &[], b"").await;
+        response.expect_error(400, "InvalidBucketName");
+        assert_eq!(response.element("BucketName").as_deref(), Some(name));
     };
-    refused("tenant:bucket").await;
+    expect_invalid_name("tenant:bucket").await;
     let root = Actor {
         user: ROOT_USER,
         settings_version: 0,
     };
     for name in ["foo-.bar", "foo.-bar"] {
-        refused(name).await;
+        expect_invalid_name(name).await;
         let (bucket, key) = (format!("/{name}"), format!("/{name}/key"));
         let absent = client.send("GET", &bucket, &[], b"").await;
         absent.expect_error(404, "NoSuchBucket");
 
-        // Release 0.1.0 took such names.
-        let made = gateway
+        // Release 0.1.0 accepted such names.
+        let created = gateway
             .store
             .create_bucket(root, name, super::REGION, BucketAccess::default());
-        made.await.expect("a bucket");
+        created.await.expect("failed to create the bucket");
         client.send("PUT", &bucket, &[], b"").await.expect(200);
         client.send("PUT", &key, &[], b"hello").await.expect(200);
         let copy = [("x-amz-copy-source", &key[1..])];
@@ -579,12 +596,12 @@ async fn a_name_that_no_new_bucket_may_have_is_good_for_one_that_is_there() {
             .await
             .expect(204);
         client.send("DELETE", &bucket, &[], b"").await.expect(204);
-        refused(name).await;
+        expect_invalid_name(name).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_stores_own_encryption_may_be_named_with_every_request() {
+async fn sse_s3_header_is_accepted_on_reads_and_writes() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
     for method in ["PUT", "GET", "HEAD"] {
@@ -600,9 +617,10 @@ async fn the_stores_own_encryption_may_be_named_with_every_request() {
     }
 }
 
-/// Clients send headers that S3 does not have, or has for something else: the Java SDK asks with every read for a trailer.
+/// Clients send headers that S3 does not define, or defines for other operations. For example, the Java SDK
+/// requests a trailer with every read.
 #[tokio::test(flavor = "multi_thread")]
-async fn headers_that_say_nothing_to_an_operation_are_ignored_and_others_never() {
+async fn irrelevant_headers_are_ignored_but_meaningful_ones_never_are() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let (put, target) = (("x-amz-foo", "bar"), "/first/key");
@@ -639,12 +657,12 @@ async fn headers_that_say_nothing_to_an_operation_are_ignored_and_others_never()
         ("DELETE", target, ("x-amz-if-match-size", "four"), 400),
         ("DELETE", "/first", ("if-match", "*"), 501),
     ] {
-        let answer = client.send(method, target, &[header], b"").await;
+        let response = client.send(method, target, &[header], b"").await;
         assert_eq!(
-            answer.status,
+            response.status,
             status,
             "{method} {target} {header:?}: {}",
-            answer.text()
+            response.text()
         );
     }
     let kept = client.send("GET", target, &[], b"").await.expect(200);

@@ -1,12 +1,12 @@
-//! Objects made of parts, as clients read them and copy them by parts.
+//! Tests for reading and copying multipart objects part by part.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const MIB: usize = 1 << 20;
 
-async fn buckets(gateway: &Gateway) -> Client {
+async fn create_buckets(gateway: &Gateway) -> Client {
     let client = gateway.client();
     for bucket in ["/from", "/goal"] {
         client.send("PUT", bucket, &[], b"").await.expect(200);
@@ -18,16 +18,17 @@ fn content(bytes: usize) -> Vec<u8> {
     (0..bytes).map(|at| (at * 31 % 251) as u8).collect()
 }
 
-/// Begins an upload and answers its id.
-async fn begin(client: &Client, target: &str, headers: &[(&str, &str)]) -> String {
-    let begun = client
+/// Starts a multipart upload and returns its ID.
+async fn create_upload(client: &Client, target: &str, headers: &[(&str, &str)]) -> String {
+    let created = client
         .send("POST", &format!("{target}?uploads="), headers, b"")
         .await;
-    begun.expect(200).element("UploadId").expect("an id")
+    created.expect(200).element("UploadId").expect("missing UploadId")
 }
 
-/// What a complete says of a part that was sent or copied: its ETag, and its checksum if it has one.
-fn listed(part: &Answer) -> String {
+/// Returns the CompleteMultipartUpload XML for an uploaded or copied part: its ETag, and its checksum if it
+/// has one.
+fn part_xml(part: &TestResponse) -> String {
     let etag = part.header("etag").map_or_else(|| etag_of(part), str::to_owned);
     let checksum = |algorithm: &str| {
         let element = format!("Checksum{algorithm}");
@@ -39,8 +40,8 @@ fn listed(part: &Answer) -> String {
     format!("<ETag>{etag}</ETag>{}", checksum.unwrap_or_default())
 }
 
-/// Completes an upload of these parts, in order.
-async fn complete(client: &Client, target: &str, upload: &str, parts: &[String]) -> Answer {
+/// Completes an upload with `parts`, in order.
+async fn complete(client: &Client, target: &str, upload: &str, parts: &[String]) -> TestResponse {
     let part =
         |(number, part): (usize, &String)| format!("<Part><PartNumber>{number}</PartNumber>{part}</Part>");
     let parts: String = (1..).zip(parts).map(part).collect();
@@ -49,16 +50,16 @@ async fn complete(client: &Client, target: &str, upload: &str, parts: &[String])
     client.send("POST", &target, &[], document.as_bytes()).await
 }
 
-/// Stores `bytes` in parts of these lengths, with CRC32s if the upload's headers ask for them; answers the parts'
-/// checksums.
-async fn multipart(
+/// Uploads `bytes` in parts of the given lengths, and returns the parts' checksums. Each part is sent with a
+/// CRC32 unless `headers` is empty.
+async fn upload_in_parts(
     client: &Client,
     target: &str,
     headers: &[(&str, &str)],
     bytes: &[u8],
     lengths: &[usize],
 ) -> Vec<Option<String>> {
-    let upload = begin(client, target, headers).await;
+    let upload = create_upload(client, target, headers).await;
     let (mut at, mut parts, mut checksums) = (0, Vec::new(), Vec::new());
     for (number, length) in (1..).zip(lengths) {
         let target = format!("{target}?partNumber={number}&uploadId={upload}");
@@ -67,7 +68,7 @@ async fn multipart(
         let sent = [("x-amz-checksum-crc32", checksum.as_str())];
         let sent = if headers.is_empty() { &[][..] } else { &sent };
         let part = client.send("PUT", &target, sent, part).await.expect(200);
-        parts.push(listed(&part));
+        parts.push(part_xml(&part));
         checksums.push(part.header("x-amz-checksum-crc32").map(str::to_owned));
         at += length;
     }
@@ -76,13 +77,13 @@ async fn multipart(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_part_is_read_by_its_number() {
+async fn reads_part_by_number() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let bytes = content(11 * MIB + 7);
     let lengths = [5 * MIB, 6 * MIB, 7];
     let crc32 = [("x-amz-checksum-algorithm", "CRC32")];
-    let checksums = multipart(&client, "/from/key", &crc32, &bytes, &lengths).await;
+    let checksums = upload_in_parts(&client, "/from/key", &crc32, &bytes, &lengths).await;
     let copied = [("x-amz-copy-source", "from/key")];
     client.send("PUT", "/goal/key", &copied, b"").await.expect(200);
     let mode = [("x-amz-checksum-mode", "ENABLED")];
@@ -94,21 +95,27 @@ async fn a_part_is_read_by_its_number() {
             let got = client.send("GET", &numbered, &mode, b"").await.expect(206);
             assert!(got.body == bytes[at..at + length]);
             let head = client.send("HEAD", &numbered, &mode, b"").await.expect(206);
-            for answer in [got, head] {
-                assert_eq!(answer.header("content-range"), Some(range.as_str()));
-                assert_eq!(answer.header("x-amz-mp-parts-count"), Some("3"));
-                assert_eq!(answer.header("x-amz-checksum-crc32"), checksums[index].as_deref());
-                assert_eq!(answer.header("x-amz-checksum-type"), Some("COMPOSITE"));
-                assert_eq!(answer.header("content-length"), Some(length.to_string().as_str()));
+            for response in [got, head] {
+                assert_eq!(response.header("content-range"), Some(range.as_str()));
+                assert_eq!(response.header("x-amz-mp-parts-count"), Some("3"));
+                assert_eq!(
+                    response.header("x-amz-checksum-crc32"),
+                    checksums[index].as_deref()
+                );
+                assert_eq!(response.header("x-amz-checksum-type"), Some("COMPOSITE"));
+                assert_eq!(
+                    response.header("content-length"),
+                    Some(length.to_string().as_str())
+                );
             }
             at += length;
         }
-        let behind = client
+        let past_end = client
             .send("GET", &format!("{target}?partNumber=4"), &[], b"")
             .await;
-        behind.expect_error(416, "InvalidPartNumber");
-        let told = ["PartNumberRequested", "ActualPartCount"].map(|name| behind.element(name));
-        assert_eq!(told, [Some("4".to_owned()), Some("3".to_owned())]);
+        past_end.expect_error(416, "InvalidPartNumber");
+        let error_details = ["PartNumberRequested", "ActualPartCount"].map(|name| past_end.element(name));
+        assert_eq!(error_details, [Some("4".to_owned()), Some("3".to_owned())]);
     }
     let both = client
         .send("GET", "/from/key?partNumber=1", &[("range", "bytes=0-1")], b"")
@@ -128,16 +135,16 @@ async fn a_part_is_read_by_its_number() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_object_checksum_and_its_type_come_only_with_a_sole_part() {
+async fn full_object_checksum_is_returned_for_a_part_only_if_it_is_the_only_part() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let bytes = content(5 * MIB + 7);
     let full = [
         ("x-amz-checksum-algorithm", "CRC32"),
         ("x-amz-checksum-type", "FULL_OBJECT"),
     ];
-    multipart(&client, "/from/two", &full, &bytes, &[5 * MIB, 7]).await;
-    let only = multipart(&client, "/from/one", &full, &bytes, &[7]).await;
+    upload_in_parts(&client, "/from/two", &full, &bytes, &[5 * MIB, 7]).await;
+    let only = upload_in_parts(&client, "/from/one", &full, &bytes, &[7]).await;
     assert!(only[0].is_some());
     for (target, checksum) in [
         ("/from/two?partNumber=2", None),
@@ -158,9 +165,9 @@ async fn a_full_object_checksum_and_its_type_come_only_with_a_sole_part() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_in_one_piece_is_its_own_first_part() {
+async fn non_multipart_object_is_readable_as_part_one() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let mode = [("x-amz-checksum-mode", "ENABLED")];
     for length in [1, 100_000] {
         let bytes = content(length);
@@ -173,11 +180,11 @@ async fn an_object_in_one_piece_is_its_own_first_part() {
         let range = format!("bytes 0-{}/{length}", length - 1);
         assert_eq!(got.header("content-range"), Some(range.as_str()));
         assert_eq!(got.header("x-amz-mp-parts-count"), None);
-        let made = stored.header("x-amz-checksum-crc64nvme");
-        assert!(made.is_some() && got.header("x-amz-checksum-crc64nvme") == made);
-        let behind = client.send("GET", "/from/key?partNumber=2", &[], b"").await;
-        behind.expect_error(416, "InvalidPartNumber");
-        assert_eq!(behind.element("ActualPartCount").as_deref(), Some("1"));
+        let stored_checksum = stored.header("x-amz-checksum-crc64nvme");
+        assert!(stored_checksum.is_some() && got.header("x-amz-checksum-crc64nvme") == stored_checksum);
+        let past_end = client.send("GET", "/from/key?partNumber=2", &[], b"").await;
+        past_end.expect_error(416, "InvalidPartNumber");
+        assert_eq!(past_end.element("ActualPartCount").as_deref(), Some("1"));
     }
     client.send("PUT", "/from/key", &[], b"").await.expect(200);
     let empty = client
@@ -185,7 +192,7 @@ async fn an_object_in_one_piece_is_its_own_first_part() {
         .await
         .expect(200);
     assert_eq!((empty.body.len(), empty.header("content-range")), (0, None));
-    multipart(&client, "/from/key", &[], b"", &[0]).await;
+    upload_in_parts(&client, "/from/key", &[], b"", &[0]).await;
     let empty = client
         .send("GET", "/from/key?partNumber=1", &[], b"")
         .await
@@ -193,16 +200,16 @@ async fn an_object_in_one_piece_is_its_own_first_part() {
     assert_eq!(empty.header("x-amz-mp-parts-count"), Some("1"));
 }
 
-async fn attributes(client: &Client, target: &str, headers: &[(&str, &str)]) -> Answer {
+async fn attributes(client: &Client, target: &str, headers: &[(&str, &str)]) -> TestResponse {
     client
         .send("GET", &format!("{target}?attributes="), headers, b"")
         .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn attributes_are_told_and_parts_page_by_page() {
+async fn get_object_attributes_returns_attributes_and_paginates_parts() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let all = (
         "x-amz-object-attributes",
         "ETag,Checksum,ObjectParts,StorageClass,ObjectSize",
@@ -230,7 +237,7 @@ async fn attributes_are_told_and_parts_page_by_page() {
 
     let bytes = content(10 * MIB + 9);
     let crc32 = [("x-amz-checksum-algorithm", "CRC32")];
-    let checksums = multipart(&client, "/from/key", &crc32, &bytes, &[5 * MIB, 5 * MIB, 9]).await;
+    let checksums = upload_in_parts(&client, "/from/key", &crc32, &bytes, &[5 * MIB, 5 * MIB, 9]).await;
     let page = [all, ("x-amz-max-parts", "2")];
     let first = attributes(&client, "/from/key", &page).await.expect(200);
     let expected: Vec<_> = checksums.iter().flatten().cloned().collect();
@@ -266,30 +273,34 @@ async fn attributes_are_told_and_parts_page_by_page() {
         .expect_error(400, "InvalidArgument");
 }
 
-/// Copies bytes of an object into a part.
+/// Sends UploadPartCopy.
 async fn copy_part(
     client: &Client,
     (target, upload, number): (&str, &str, usize),
     source: &str,
     headers: &[(&str, &str)],
-) -> Answer {
+) -> TestResponse {
     let headers = [&[("x-amz-copy-source", source)], headers].concat();
     let target = format!("{target}?partNumber={number}&uploadId={upload}");
     client.send("PUT", &target, &headers, b"").await
 }
 
-fn etag_of(answer: &Answer) -> String {
-    answer.element("ETag").expect("an ETag").replace("&quot;", "\"")
+fn etag_of(response: &TestResponse) -> String {
+    response
+        .element("ETag")
+        .expect("missing ETag")
+        .replace("&quot;", "\"")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_are_copied_by_parts_and_outlive_their_source() {
+async fn object_copied_by_parts_survives_deletion_of_its_source() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let bytes = content(17 * MIB + 3);
     let lengths = [6 * MIB, 5 * MIB, 6 * MIB + 3];
-    // By reference, by reference with checksums that the parts must have, and into another class.
-    for (headers, is_shown) in [
+    // Three cases: a copy by reference, a copy by reference that needs part checksums, and a copy into
+    // another class.
+    for (headers, has_checksums) in [
         (vec![], false),
         (vec![("x-amz-checksum-algorithm", "CRC32")], true),
         (
@@ -300,8 +311,8 @@ async fn objects_are_copied_by_parts_and_outlive_their_source() {
             true,
         ),
     ] {
-        multipart(&client, "/from/key", &[], &bytes, &lengths).await;
-        let upload = begin(&client, "/goal/copy", &headers).await;
+        upload_in_parts(&client, "/from/key", &[], &bytes, &lengths).await;
+        let upload = create_upload(&client, "/goal/copy", &headers).await;
         let mut parts = Vec::new();
         for (number, range) in [
             (1, 0..8 * MIB),
@@ -313,21 +324,33 @@ async fn objects_are_copied_by_parts_and_outlive_their_source() {
             let copied = copy_part(&client, ("/goal/copy", &upload, number), "/from/key", &range).await;
             let copied = copied.expect(200);
             assert!(copied.text().contains("<CopyPartResult"), "{}", copied.text());
-            let shown = copied.text().contains("<Checksum");
-            assert_eq!(shown, is_shown, "{}", copied.text());
-            parts.push(listed(&copied));
+            let checksum_returned = copied.text().contains("<Checksum");
+            assert_eq!(checksum_returned, has_checksums, "{}", copied.text());
+            parts.push(part_xml(&copied));
         }
         client.send("DELETE", "/from/key", &[], b"").await.expect(204);
         complete(&client, "/goal/copy", &upload, &parts).await.expect(200);
         let got = client.send("GET", "/goal/copy", &[], b"").await.expect(200);
         assert!(got.body == bytes, "{headers:?}");
-        // Of an object that has no checksum, nothing but the number of its parts is told.
-        let told = ("x-amz-object-attributes", "ObjectParts");
-        let told = attributes(&client, "/goal/copy", &[told]).await.expect(200);
-        assert_eq!(told.element("PartsCount").as_deref(), Some("3"));
-        let sizes = if is_shown { 3 } else { 0 };
-        assert_eq!(told.elements("Size").len(), sizes, "{}", told.text());
-        assert_eq!(told.element("MaxParts").is_some(), is_shown, "{}", told.text());
+        // For an object without a checksum, only the number of parts is returned.
+        let object_parts = ("x-amz-object-attributes", "ObjectParts");
+        let object_parts = attributes(&client, "/goal/copy", &[object_parts])
+            .await
+            .expect(200);
+        assert_eq!(object_parts.element("PartsCount").as_deref(), Some("3"));
+        let sizes = if has_checksums { 3 } else { 0 };
+        assert_eq!(
+            object_parts.elements("Size").len(),
+            sizes,
+            "{}",
+            object_parts.text()
+        );
+        assert_eq!(
+            object_parts.element("MaxParts").is_some(),
+            has_checksums,
+            "{}",
+            object_parts.text()
+        );
         let second = client
             .send("GET", "/goal/copy?partNumber=2", &[], b"")
             .await
@@ -340,14 +363,14 @@ async fn objects_are_copied_by_parts_and_outlive_their_source() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whole_objects_become_parts_with_what_is_known_of_them() {
+async fn copying_a_whole_object_into_a_part_keeps_its_etag_and_checksum() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let (first, last) = (content(5 * MIB), b"in the FAT itself");
     let stored = client.send("PUT", "/from/first", &[], &first).await.expect(200);
     client.send("PUT", "/from/last", &[], last).await.expect(200);
     let crc64 = [("x-amz-checksum-algorithm", "CRC64NVME")];
-    let upload = begin(&client, "/goal/copy", &crc64).await;
+    let upload = create_upload(&client, "/goal/copy", &crc64).await;
     let one = copy_part(&client, ("/goal/copy", &upload, 1), "from/first", &[])
         .await
         .expect(200);
@@ -359,7 +382,7 @@ async fn whole_objects_become_parts_with_what_is_known_of_them() {
     let two = copy_part(&client, ("/goal/copy", &upload, 2), "from/last", &[])
         .await
         .expect(200);
-    complete(&client, "/goal/copy", &upload, &[listed(&one), listed(&two)])
+    complete(&client, "/goal/copy", &upload, &[part_xml(&one), part_xml(&two)])
         .await
         .expect(200);
     let got = client
@@ -375,10 +398,10 @@ async fn whole_objects_become_parts_with_what_is_known_of_them() {
     assert_eq!(
         part.header("x-amz-checksum-type"),
         None,
-        "it is the whole object's"
+        "the checksum type applies to the whole object, not to a part"
     );
     assert_eq!(part.header("x-amz-checksum-crc64nvme"), None);
-    // The full-object checksum of what was never read as a whole is right.
+    // The full-object checksum is correct although the object was never read as a whole.
     let put = client.send("PUT", "/goal/same", &[], &got.body).await.expect(200);
     assert_eq!(
         got.header("x-amz-checksum-crc64nvme"),
@@ -387,12 +410,12 @@ async fn whole_objects_become_parts_with_what_is_known_of_them() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
+async fn invalid_part_copies_are_rejected_with_s3_error_codes() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let stored = client.send("PUT", "/from/key", &[], b"hello").await.expect(200);
     let etag = stored.header("etag").unwrap();
-    let upload = begin(&client, "/goal/copy", &[]).await;
+    let upload = create_upload(&client, "/goal/copy", &[]).await;
     let part = ("/goal/copy", upload.as_str(), 1);
     let range = |text| [("x-amz-copy-source-range", text)];
     for (headers, status, code) in [
@@ -416,8 +439,8 @@ async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
             "InvalidArgument",
         ),
     ] {
-        let refused = copy_part(&client, part, "from/key", &headers).await;
-        refused.expect_error(status, code);
+        let rejected = copy_part(&client, part, "from/key", &headers).await;
+        rejected.expect_error(status, code);
     }
     copy_part(&client, part, "from/none", &[])
         .await
@@ -426,19 +449,19 @@ async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
         .await
         .expect_error(404, "NoSuchBucket");
     let other = format!("{:032x}", 5);
-    let elsewhere = ("/goal/copy", other.as_str(), 1);
-    copy_part(&client, elsewhere, "from/key", &[])
+    let unknown_upload = ("/goal/copy", other.as_str(), 1);
+    copy_part(&client, unknown_upload, "from/key", &[])
         .await
         .expect_error(404, "NoSuchUpload");
     let numbered = ("/goal/copy", upload.as_str(), 10_001);
     copy_part(&client, numbered, "from/key", &[])
         .await
         .expect_error(400, "InvalidArgument");
-    // What is left of a short part in the middle is S3's rule at the end.
+    // As in S3, an undersized part that is not the last one is rejected only when the upload is completed.
     let mut parts = Vec::new();
     for number in [1, 2] {
         let part = ("/goal/copy", upload.as_str(), number);
-        parts.push(listed(
+        parts.push(part_xml(
             &copy_part(&client, part, "from/key", &range("bytes=1-3"))
                 .await
                 .expect(200),
@@ -446,20 +469,20 @@ async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
     }
     let short = complete(&client, "/goal/copy", &upload, &parts).await;
     short.expect_error(400, "EntityTooSmall");
-    let etag = parts[0].split('"').nth(1).expect("an ETag");
+    let etag = parts[0].split('"').nth(1).expect("missing ETag");
     for (name, value) in [("PartNumber", "1"), ("ProposedSize", "3"), ("ETag", etag)] {
         assert_eq!(short.element(name).as_deref(), Some(value), "{}", short.text());
     }
     let other = "0123456789abcdef0123456789abcdef";
     let wrong = [parts[0].replace(etag, other)];
-    let refused = complete(&client, "/goal/copy", &upload, &wrong).await;
-    refused.expect_error(400, "InvalidPart");
+    let rejected = complete(&client, "/goal/copy", &upload, &wrong).await;
+    rejected.expect_error(400, "InvalidPart");
     for (name, value) in [("PartNumber", "1"), ("UploadId", &upload), ("ETag", other)] {
         assert_eq!(
-            refused.element(name).as_deref(),
+            rejected.element(name).as_deref(),
             Some(value),
             "{}",
-            refused.text()
+            rejected.text()
         );
     }
     complete(&client, "/goal/copy", &upload, &parts[..1])
@@ -470,19 +493,25 @@ async fn parts_that_cannot_be_copied_are_refused_with_s3s_words() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn old_versions_have_their_parts_and_become_parts() {
+async fn noncurrent_versions_can_be_read_by_part_and_copied_into_parts() {
     let gateway = Gateway::start().await;
-    let client = buckets(&gateway).await;
+    let client = create_buckets(&gateway).await;
     let document = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
-    let set = client.send("PUT", "/from?versioning", &[], document.as_bytes());
-    set.await.expect(200);
+    let enable_versioning = client.send("PUT", "/from?versioning", &[], document.as_bytes());
+    enable_versioning.await.expect(200);
     let bytes = content(5 * MIB + 7);
-    multipart(&client, "/from/key", &[], &bytes, &[5 * MIB, 7]).await;
+    upload_in_parts(&client, "/from/key", &[], &bytes, &[5 * MIB, 7]).await;
     let head = client.send("HEAD", "/from/key", &[], b"").await.expect(200);
-    let old = head.header("x-amz-version-id").expect("a version").to_owned();
+    let old = head
+        .header("x-amz-version-id")
+        .expect("missing version ID")
+        .to_owned();
     client.send("PUT", "/from/key", &[], b"new").await.expect(200);
     let marker = client.send("DELETE", "/from/key", &[], b"").await.expect(204);
-    let marker = marker.header("x-amz-version-id").expect("a version").to_owned();
+    let marker = marker
+        .header("x-amz-version-id")
+        .expect("missing version ID")
+        .to_owned();
 
     let part = format!("/from/key?versionId={old}&partNumber=2");
     for method in ["GET", "HEAD"] {
@@ -491,10 +520,10 @@ async fn old_versions_have_their_parts_and_become_parts() {
         assert_eq!(got.header("x-amz-mp-parts-count"), Some("2"));
         assert!(method == "HEAD" || got.body == bytes[5 * MIB..]);
     }
-    let wanted = [("x-amz-object-attributes", "ObjectParts,ObjectSize")];
+    let attribute_headers = [("x-amz-object-attributes", "ObjectParts,ObjectSize")];
     let attributes = async |version: &str| {
         let target = format!("/from/key?attributes&versionId={version}");
-        client.send("GET", &target, &wanted, b"").await
+        client.send("GET", &target, &attribute_headers, b"").await
     };
     let got = attributes(&old).await.expect(200);
     assert_eq!(got.header("x-amz-version-id"), Some(old.as_str()));
@@ -504,10 +533,12 @@ async fn old_versions_have_their_parts_and_become_parts() {
     attributes(&"0".repeat(32))
         .await
         .expect_error(404, "NoSuchVersion");
-    let current = client.send("GET", "/from/key?attributes", &wanted, b"").await;
+    let current = client
+        .send("GET", "/from/key?attributes", &attribute_headers, b"")
+        .await;
     current.expect_error(404, "NoSuchKey");
 
-    let upload = begin(&client, "/goal/copy", &[]).await;
+    let upload = create_upload(&client, "/goal/copy", &[]).await;
     let from = |version: &str| format!("from/key?versionId={version}");
     let copied = copy_part(&client, ("/goal/copy", &upload, 1), &from(&old), &[]).await;
     let copied = copied.expect(200);
@@ -520,10 +551,10 @@ async fn old_versions_have_their_parts_and_become_parts() {
         (from("abc"), 400, "InvalidArgument"),
         ("from/key".to_owned(), 404, "NoSuchKey"),
     ] {
-        let refused = copy_part(&client, ("/goal/copy", &upload, 3), &source, &[]).await;
-        refused.expect_error(status, code);
+        let rejected = copy_part(&client, ("/goal/copy", &upload, 3), &source, &[]).await;
+        rejected.expect_error(status, code);
     }
-    let parts = [listed(&copied), listed(&last.expect(200))];
+    let parts = [part_xml(&copied), part_xml(&last.expect(200))];
     complete(&client, "/goal/copy", &upload, &parts).await.expect(200);
     client
         .send("DELETE", &format!("/from/key?versionId={old}"), &[], b"")

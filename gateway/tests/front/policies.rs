@@ -1,4 +1,5 @@
-//! What conditions see of a request, what denials reveal, and how much work a policy may cause.
+//! Tests for policies: which request properties conditions can see, what denials reveal, and the limit on
+//! evaluation work.
 
 mod existence;
 mod keys;
@@ -8,13 +9,13 @@ mod preconditions;
 
 use crate::front::Gateway;
 use crate::front::access::{root, send_as, user};
-use crate::front::client::{Answer, Client};
+use crate::front::client::{Client, TestResponse};
 use serde_json::{Value, json};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 type Headers<'a> = &'a [(&'a str, &'a str)];
 
-/// A gateway with the bucket `vault` and the user `ann`, who may do everything in S3.
+/// A gateway with the bucket `vault` and the user `ann`, who has full S3 access.
 struct Vault(Gateway);
 
 impl Vault {
@@ -25,26 +26,26 @@ impl Vault {
         Self(gateway)
     }
 
-    /// `request` is a method and a target.
-    async fn send(&self, who: &str, request: &str, headers: Headers<'_>, body: &str) -> Answer {
+    /// `request` is a method and a target, separated by a space.
+    async fn send(&self, caller: &str, request: &str, headers: Headers<'_>, body: &str) -> TestResponse {
         let (method, target) = request.split_once(' ').unwrap();
         let md5 = Checksum::of(ChecksumAlgorithm::Md5, body.as_bytes()).to_base64();
         let headers = [headers, &[("content-md5", md5.as_str())]].concat();
-        send_as(&self.0, who, method, target, &headers, body).await
+        send_as(&self.0, caller, method, target, &headers, body).await
     }
 
-    async fn check(&self, who: &str, request: &str, headers: Headers<'_>, status: u16) -> Answer {
-        let answer = self.send(who, request, headers, "").await;
+    async fn check(&self, caller: &str, request: &str, headers: Headers<'_>, status: u16) -> TestResponse {
+        let response = self.send(caller, request, headers, "").await;
         assert_eq!(
-            answer.status,
+            response.status,
             status,
-            "{who}: {request} {headers:?}: {}",
-            answer.text()
+            "{caller}: {request} {headers:?}: {}",
+            response.text()
         );
-        answer
+        response
     }
 
-    async fn try_policy(&self, statements: Value) -> Answer {
+    async fn try_policy(&self, statements: Value) -> TestResponse {
         let policy = json!({"Version": "2012-10-17", "Statement": statements});
         self.send("root", "PUT /vault?policy", &[], &policy.to_string())
             .await
@@ -55,12 +56,12 @@ impl Vault {
     }
 
     /// Sends DeleteObjects with these contents of `<Object>` elements.
-    async fn delete(&self, who: &str, headers: Headers<'_>, objects: &[String]) -> Answer {
+    async fn delete(&self, caller: &str, headers: Headers<'_>, objects: &[String]) -> TestResponse {
         let body = format!(
             "<Delete><Object>{}</Object></Delete>",
             objects.join("</Object><Object>")
         );
-        self.send(who, "POST /vault?delete", headers, &body)
+        self.send(caller, "POST /vault?delete", headers, &body)
             .await
             .expect(200)
     }
@@ -70,7 +71,7 @@ impl Vault {
     }
 }
 
-/// A statement about everybody.
+/// Returns a statement that applies to every principal and resource.
 fn statement(effect: &str, action: &str, condition: Value) -> Value {
     json!({"Effect": effect, "Principal": "*", "Action": action, "Resource": "*", "Condition": condition})
 }

@@ -1,10 +1,10 @@
-//! JSON in requests: numbers in policies keep their text, and errors do not repeat values.
+//! Tests for JSON in requests: numbers in policies keep their original text, and errors do not echo values.
 
 use crate::front::Gateway;
 use crate::front::access::{root, send_as};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unquoted_numbers_in_a_policy_are_compared_as_typed() {
+async fn unquoted_numbers_in_a_policy_are_compared_as_written() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/releases", &[], "").await.expect(200);
     let user = r#"{"name": "ann", "access_key": "ann", "secret_key": "long enough", "policy": {"Statement": {
@@ -31,23 +31,27 @@ async fn unquoted_numbers_in_a_policy_are_compared_as_typed() {
             "{target}"
         );
     }
-    let shown = admin.send("GET", "/v1/users/policy?user=ann", &[], b"").await;
-    assert!(shown.text().contains(r#"["1.10","1e3"]"#), "{}", shown.text());
+    let stored_policy = admin.send("GET", "/v1/users/policy?user=ann", &[], b"").await;
+    assert!(
+        stored_policy.text().contains(r#"["1.10","1e3"]"#),
+        "{}",
+        stored_policy.text()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_error_in_a_request_body_does_not_repeat_the_secret() {
+async fn request_body_parse_error_does_not_echo_the_secret() {
     let gateway = Gateway::start().await;
     for body in [
         r#"{"name": "ann", "access_key": "ann", "secret_key": 73196428, "policy": "none"}"#,
         r#"{"name": "ann", "access_key": "ann", "secret_key: 73196428": "", "policy": "none"}"#,
         r#""{\"secret_key\": \"73196428\"}""#,
     ] {
-        let answer = gateway
+        let response = gateway
             .admin_client()
             .send("POST", "/v1/users", &[], body.as_bytes())
             .await;
-        let text = answer.expect(400).text();
+        let text = response.expect(400).text();
         assert!(
             text.contains("line 1 column") && !text.contains("73196428") && !text.contains("struct"),
             "{text}"

@@ -1,7 +1,8 @@
-//! Storage proofs: what vendors sign is held against what they were asked, whatever they sign instead.
+//! Tests for storage proofs. The gateway checks each vendor's receipt against its request, and rejects a
+//! receipt that signs anything else.
 
 use super::Gateway;
-use crate::support::agents::Proving;
+use crate::support::agents::ProofBehaviour;
 use crate::support::metad::holders;
 use std::collections::BTreeSet;
 use ullage_admin_api::fat::ProofPage;
@@ -15,8 +16,8 @@ use ullage_protocol::proof_document::is_signed;
 
 const MIB: usize = 1 << 20;
 
-/// A store with an object of eight chunks.
-async fn filled() -> Gateway {
+/// Starts a store that holds one object of eight chunks.
+async fn start_with_object() -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     let client = gateway.client();
     client.send("PUT", "/cellar", &[], b"").await.expect(200);
@@ -28,39 +29,42 @@ async fn filled() -> Gateway {
 async fn proof(gateway: &Gateway, nonce: u8) -> ProofPage {
     let nonce = hex::encode([nonce; 32]);
     let target = format!("/v1/fat/proof?bucket=cellar&key=key&nonce={nonce}");
-    let answer = gateway
+    let response = gateway
         .admin_client()
         .send("GET", &target, &[], b"")
         .await
         .expect(200);
-    serde_json::from_slice(&answer.body).expect("a proof")
+    serde_json::from_slice(&response.body).expect("invalid proof page")
 }
 
-/// Copies that the answer says `vendor` has.
-fn copies_at(answer: &ProofPage, vendor: VendorId) -> BTreeSet<String> {
-    let copies = answer.proved.page.spans.iter().flat_map(|span| &span.copies);
-    let here = copies.filter(|copy| copy.vendor == vendor.0);
-    here.map(|copy| copy.copy.clone()).collect()
+/// Returns the copies that the proof lists at `vendor`.
+fn copies_at(response: &ProofPage, vendor: VendorId) -> BTreeSet<String> {
+    let copies = response.proved.page.spans.iter().flat_map(|span| &span.copies);
+    let at_vendor = copies.filter(|copy| copy.vendor == vendor.0);
+    at_vendor.map(|copy| copy.copy.clone()).collect()
 }
 
-/// Copies for which `vendor` did not sign, and why.
-fn missing_at(answer: &ProofPage, vendor: VendorId) -> (BTreeSet<String>, BTreeSet<&str>) {
-    let missing = answer.proved.missing.iter().filter(|it| it.vendor == vendor.0);
+/// Returns the copies that `vendor` did not sign for, and the reasons.
+fn missing_at(response: &ProofPage, vendor: VendorId) -> (BTreeSet<String>, BTreeSet<&str>) {
+    let missing = response.proved.missing.iter().filter(|it| it.vendor == vendor.0);
     missing
         .map(|missing| (missing.copy.clone(), missing.why.as_str()))
         .unzip()
 }
 
-/// Of each copy that the FAT has as damaged, the vendor.
-fn damaged(gateway: &Gateway) -> Vec<VendorId> {
+/// Returns the vendor of each copy that the FAT marks as damaged.
+fn vendors_of_damaged_copies(gateway: &Gateway) -> Vec<VendorId> {
     gateway.metad.read(|rows| {
         let mut found = Vec::new();
         for vendor in gateway.agents.vendors() {
             for (copy, place) in query::copies(rows, vendor, None, 1000).unwrap().0 {
                 let chunk = chunks::get(rows, place).unwrap().unwrap().row;
-                let here = chunk.copies.into_iter();
-                let here = here.filter(|row| row.vendor == vendor && row.lease == copy.lease);
-                found.extend(here.filter_map(|row| (row.state == CopyState::Damaged).then_some(vendor)));
+                let rows_at_vendor = chunk.copies.into_iter();
+                let rows_at_vendor =
+                    rows_at_vendor.filter(|row| row.vendor == vendor && row.lease == copy.lease);
+                found.extend(
+                    rows_at_vendor.filter_map(|row| (row.state == CopyState::Damaged).then_some(vendor)),
+                );
             }
         }
         found
@@ -68,15 +72,15 @@ fn damaged(gateway: &Gateway) -> Vec<VendorId> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_vendor_signs_for_its_copies_and_for_this_proof() {
-    let gateway = filled().await;
-    let answer = proof(&gateway, 7).await;
-    let page = &answer.proved.page;
-    assert_eq!((page.spans.len(), answer.next), (8, None));
-    assert!(answer.proved.missing.is_empty() && answer.keys.is_empty());
-    let nonce = page.commitment(&answer.object).unwrap();
+async fn every_vendor_signs_its_copies_with_the_nonce_of_the_proof() {
+    let gateway = start_with_object().await;
+    let response = proof(&gateway, 7).await;
+    let page = &response.proved.page;
+    assert_eq!((page.spans.len(), response.next), (8, None));
+    assert!(response.proved.missing.is_empty() && response.keys.is_empty());
+    let nonce = page.commitment(&response.object).unwrap();
     let mut signed = BTreeSet::new();
-    for receipt in &answer.proved.receipts {
+    for receipt in &response.proved.receipts {
         let vendor = page
             .vendors
             .iter()
@@ -95,64 +99,82 @@ async fn every_vendor_signs_for_its_copies_and_for_this_proof() {
         );
     }
     let spans = page.spans.iter().flat_map(|span| &span.copies);
-    let named: BTreeSet<_> = spans.map(|copy| (copy.vendor, copy.copy.clone())).collect();
+    let listed_copies: BTreeSet<_> = spans.map(|copy| (copy.vendor, copy.copy.clone())).collect();
     assert_eq!(
-        (signed, named.len()),
-        (named.clone(), 16),
-        "two copies of each chunk"
+        (signed, listed_copies.len()),
+        (listed_copies.clone(), 16),
+        "expected two signed copies of each chunk"
     );
-    // Another number, another thing to sign.
+    // A different nonce produces a different commitment.
     let other = proof(&gateway, 8).await;
     assert_ne!(other.proved.page.commitment(&other.object).unwrap(), nonce);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_vendor_signs_instead_is_no_receipt() {
-    let gateway = filled().await;
-    let liar = holders(&gateway.metad)[0];
-    // From now on there is an old receipt of everybody.
+async fn rejects_receipt_that_does_not_match_the_request() {
+    let gateway = start_with_object().await;
+    let dishonest = holders(&gateway.metad)[0];
+    // Gives every vendor an old receipt that it can replay.
     proof(&gateway, 1).await;
-    for lie in [
-        Proving::Replayed,
-        Proving::OtherNonce,
-        Proving::OtherCluster,
-        Proving::OtherVendor,
-        Proving::OtherKey,
+    for behaviour in [
+        ProofBehaviour::Replayed,
+        ProofBehaviour::OtherNonce,
+        ProofBehaviour::OtherCluster,
+        ProofBehaviour::OtherVendor,
+        ProofBehaviour::OtherKey,
     ] {
-        gateway.agents.set_proving(liar, lie);
-        let answer = proof(&gateway, 2).await;
-        let (missing, why) = missing_at(&answer, liar);
-        assert_eq!(missing, copies_at(&answer, liar), "{lie:?}");
+        gateway.agents.set_proof_behaviour(dishonest, behaviour);
+        let response = proof(&gateway, 2).await;
+        let (missing, reasons) = missing_at(&response, dishonest);
+        assert_eq!(missing, copies_at(&response, dishonest), "{behaviour:?}");
         assert!(!missing.is_empty());
-        let words = "its receipt is not what it was asked to sign";
-        assert_eq!(why, BTreeSet::from([words]), "{lie:?}");
-        let receipts = &answer.proved.receipts;
-        assert!(receipts.iter().all(|receipt| receipt.vendor != liar.0), "{lie:?}");
-        assert_eq!(answer.proved.missing.len(), missing.len(), "the others do sign");
+        let expected_reason = "its receipt is not what it was asked to sign";
+        assert_eq!(reasons, BTreeSet::from([expected_reason]), "{behaviour:?}");
+        let receipts = &response.proved.receipts;
+        assert!(
+            receipts.iter().all(|receipt| receipt.vendor != dishonest.0),
+            "{behaviour:?}"
+        );
+        assert_eq!(
+            response.proved.missing.len(),
+            missing.len(),
+            "only the dishonest vendor's copies should be missing"
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_with_other_bytes_is_reported_as_damaged_and_one_that_is_away_is_not() {
-    let gateway = filled().await;
-    let liar = holders(&gateway.metad)[0];
-    gateway.agents.set_down(liar, true);
-    let answer = proof(&gateway, 1).await;
-    assert_eq!(missing_at(&answer, liar).0, copies_at(&answer, liar));
-    gateway.agents.set_down(liar, false);
-    let answer = proof(&gateway, 2).await;
-    assert!(answer.proved.missing.is_empty(), "silence is no loss");
-    gateway.agents.set_proving(liar, Proving::WrongDigest);
-    let answer = proof(&gateway, 3).await;
-    let (missing, why) = missing_at(&answer, liar);
-    assert_eq!(missing, copies_at(&answer, liar));
-    assert_eq!(why, BTreeSet::from(["it has other bytes than were stored"]));
-    // Reports are on their way for a moment.
+async fn copy_with_wrong_digest_is_reported_as_damaged_but_offline_copy_is_not() {
+    let gateway = start_with_object().await;
+    let dishonest = holders(&gateway.metad)[0];
+    gateway.agents.set_down(dishonest, true);
+    let response = proof(&gateway, 1).await;
+    assert_eq!(
+        missing_at(&response, dishonest).0,
+        copies_at(&response, dishonest)
+    );
+    gateway.agents.set_down(dishonest, false);
+    let response = proof(&gateway, 2).await;
+    assert!(
+        response.proved.missing.is_empty(),
+        "copies must not be lost because their vendor was offline"
+    );
+    gateway
+        .agents
+        .set_proof_behaviour(dishonest, ProofBehaviour::WrongDigest);
+    let response = proof(&gateway, 3).await;
+    let (missing, reasons) = missing_at(&response, dishonest);
+    assert_eq!(missing, copies_at(&response, dishonest));
+    assert_eq!(reasons, BTreeSet::from(["it has other bytes than were stored"]));
+    // Damage reports arrive asynchronously.
     for _ in 0..200 {
-        if damaged(&gateway).len() == missing.len() {
+        if vendors_of_damaged_copies(&gateway).len() == missing.len() {
             break;
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
-    assert_eq!(damaged(&gateway), vec![liar; missing.len()]);
+    assert_eq!(
+        vendors_of_damaged_copies(&gateway),
+        vec![dishonest; missing.len()]
+    );
 }

@@ -9,7 +9,7 @@ use ullage_gateway::kek::Kek;
 
 const REGION: &str = "eu-west-1";
 const HEADER: &str = "x-amz-bucket-region";
-const NAMING_THE_REGION: [(&str, &str); 3] = [
+const REQUESTS_RETURNING_REGION: [(&str, &str); 3] = [
     ("HEAD", "/first"),
     ("GET", "/first"),
     ("GET", "/first?list-type=2"),
@@ -17,7 +17,7 @@ const NAMING_THE_REGION: [(&str, &str); 3] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_discovery_accepts_a_signature_for_us_east_1() {
-    let gateway = Gateway::start_set(|settings| settings.config.region = REGION.to_owned()).await;
+    let gateway = Gateway::start_with_settings(|settings| settings.config.region = REGION.to_owned()).await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     let again = root(&gateway, "PUT", "/first", &[], "").await;
     again.expect_error(409, "BucketAlreadyOwnedByYou");
@@ -43,36 +43,36 @@ async fn only_discovery_accepts_a_signature_for_us_east_1() {
          &X-Amz-SignedHeaders=host&X-Amz-Signature={:064}",
         0
     );
-    let refused = gateway.client().unsigned("GET", &presigned).await.expect(400);
-    assert_eq!(refused.header(HEADER), Some(REGION));
+    let rejected = gateway.client().unsigned("GET", &presigned).await.expect(400);
+    assert_eq!(rejected.header(HEADER), Some(REGION));
     for (method, target) in [("PUT", "/first/k"), ("HEAD", "/first/k"), ("DELETE", "/first")]
         .into_iter()
-        .chain(NAMING_THE_REGION)
+        .chain(REQUESTS_RETURNING_REGION)
     {
-        let refused = root(&gateway, method, target, &[], "").await.expect(400);
-        assert_eq!(refused.header(HEADER), Some(REGION), "{method} {target}");
+        let rejected = root(&gateway, method, target, &[], "").await.expect(400);
+        assert_eq!(rejected.header(HEADER), Some(REGION), "{method} {target}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn head_bucket_and_listings_name_the_region_even_when_denied() {
+async fn head_bucket_and_listings_return_the_region_even_when_denied() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     user(&gateway, "nobody", json!("none")).await;
-    for (method, target) in NAMING_THE_REGION {
-        for (who, status) in [
+    for (method, target) in REQUESTS_RETURNING_REGION {
+        for (caller, status) in [
             ("root", 200),
             ("nobody", 403),
             ("anonymous", 403),
             ("unknown", 403),
         ] {
-            let response = send_as(&gateway, who, method, target, &[], "")
+            let response = send_as(&gateway, caller, method, target, &[], "")
                 .await
                 .expect(status);
             assert_eq!(
                 response.header(HEADER),
                 Some(super::REGION),
-                "{who}: {method} {target}"
+                "{caller}: {method} {target}"
             );
         }
     }
@@ -81,11 +81,11 @@ async fn head_bucket_and_listings_name_the_region_even_when_denied() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn buckets_follow_a_change_of_the_region() {
+async fn existing_buckets_report_the_new_region_after_it_changes() {
     let before = Gateway::start().await;
     root(&before, "PUT", "/first", &[], "").await.expect(200);
     let cluster = (Arc::clone(&before.agents), Arc::clone(&before.metad));
-    let gateway = Gateway::start_in(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |settings| {
+    let gateway = Gateway::start_in_cluster(cluster, Kek::new(&[7; 32]), "127.0.0.1:0", |settings| {
         settings.config.region = REGION.to_owned();
     })
     .await;
@@ -93,9 +93,9 @@ async fn buckets_follow_a_change_of_the_region() {
         .await
         .expect(200);
     assert!(location.text().contains(">eu-west-1<"), "{}", location.text());
-    for (region, listed) in [(REGION, vec![REGION]), (super::REGION, vec![])] {
+    for (region, expected_regions) in [(REGION, vec![REGION]), (super::REGION, vec![])] {
         let target = format!("/?max-buckets=10&bucket-region={region}");
-        let buckets = root(&gateway, "GET", &target, &[], "").await.expect(200);
-        assert_eq!(buckets.elements("BucketRegion"), listed);
+        let listing = root(&gateway, "GET", &target, &[], "").await.expect(200);
+        assert_eq!(listing.elements("BucketRegion"), expected_regions);
     }
 }

@@ -1,9 +1,11 @@
-//! Replication from one gateway's bucket `first` into another's.
+//! Tests for replication from the bucket `first` of one store to that of another.
 
 use super::access::{send_as, user};
-use super::client::Answer;
-use super::encryption::{self, MINE, PAYROLL};
-use super::notifications::{self, TAGS, VERSIONING, Webhook, admin, becomes, s3, target, until};
+use super::client::TestResponse;
+use super::encryption::{self, PAYROLL, SSE_C};
+use super::notifications::{
+    self, TAGS, VERSIONING, Webhook, admin, s3, target, until, wait_for_target_state,
+};
 use super::{ACCESS_KEY, Gateway, SECRET_KEY};
 use serde_json::{Value, json};
 
@@ -11,7 +13,7 @@ const STATUS: &str = "x-amz-replication-status";
 const LOCK: &str =
     "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
 
-/// Two stores, each the other's target `far`.
+/// Starts two stores. Each has the other as its target `far`.
 async fn start(queue_limit: u64) -> (Gateway, Gateway) {
     let (near, far) = (Gateway::start_upgraded().await, Gateway::start_upgraded().await);
     for (from, to) in [(&near, &far), (&far, &near)] {
@@ -38,11 +40,11 @@ fn rule(priority: u32, filter: &str, markers: &str) -> String {
     )
 }
 
-fn everything() -> String {
+fn replicate_all_rule() -> String {
     rule(1, "", "Enabled")
 }
 
-async fn replicate(gateway: &Gateway, rules: &str) -> Answer {
+async fn replicate(gateway: &Gateway, rules: &str) -> TestResponse {
     s3(
         gateway,
         "PUT",
@@ -52,7 +54,7 @@ async fn replicate(gateway: &Gateway, rules: &str) -> Answer {
     .await
 }
 
-async fn put(gateway: &Gateway, key: &str, body: &str) -> Answer {
+async fn put(gateway: &Gateway, key: &str, body: &str) -> TestResponse {
     s3(gateway, "PUT", &format!("/first/{key}"), body)
         .await
         .expect(200)
@@ -65,7 +67,7 @@ async fn status(gateway: &Gateway, key: &str) -> String {
     head.header(STATUS).unwrap_or_default().to_owned()
 }
 
-/// One element of each version, and of each delete marker that has it.
+/// Returns the value of `element` for each version, and for each delete marker that has it.
 async fn versions(gateway: &Gateway, element: &str) -> Vec<String> {
     s3(gateway, "GET", "/first?versions", "")
         .await
@@ -82,24 +84,24 @@ async fn resync(gateway: &Gateway, all: bool) {
     )
     .await
     .expect(200);
-    until("the resync is through", async || {
-        let told = admin(gateway, "GET", "/v1/replication/first", &Value::Null)
+    until("the resync has finished", async || {
+        let progress = admin(gateway, "GET", "/v1/replication/first", &Value::Null)
             .await
             .expect(200)
             .json();
-        told["resync"].is_null() && told["targets"]["far"]["waiting"] == 0
+        progress["resync"].is_null() && progress["targets"]["far"]["waiting"] == 0
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_waits_for_its_target_and_arrives_with_all_that_it_has() {
+async fn version_waits_for_its_target_and_is_replicated_with_all_metadata() {
     let (near, far) = start(100).await;
     for gateway in [&near, &far] {
         s3(gateway, "PUT", "/first?object-lock", LOCK).await.expect(200);
     }
     connect(&near, &far, "a wrong secret", 100).await;
-    replicate(&near, &everything()).await.expect(200);
+    replicate(&near, &replicate_all_rule()).await.expect(200);
     let headers = [
         ("content-type", "text/odd"),
         ("cache-control", "max-age=5"),
@@ -110,33 +112,33 @@ async fn a_version_waits_for_its_target_and_arrives_with_all_that_it_has() {
         ("x-amz-object-lock-legal-hold", "ON"),
     ];
     let body: Vec<u8> = (0..1_100_000_u32).map(|at| (at % 251) as u8).collect();
-    let made = near
+    let stored = near
         .client()
         .send("PUT", "/first/k", &headers, &body)
         .await
         .expect(200);
-    becomes(&near, "far", "failing").await;
+    wait_for_target_state(&near, "far", "failing").await;
     assert_eq!(status(&near, "k").await, "PENDING");
     connect(&near, &far, SECRET_KEY, 100).await;
-    becomes(&near, "far", "idle").await;
-    let (here, there) = (
+    wait_for_target_state(&near, "far", "idle").await;
+    let (source, replica) = (
         s3(&near, "HEAD", "/first/k", "").await,
         s3(&far, "GET", "/first/k", "").await,
     );
     assert_eq!(
-        (here.header(STATUS), there.header(STATUS)),
+        (source.header(STATUS), replica.header(STATUS)),
         (Some("COMPLETED"), Some("REPLICA"))
     );
-    assert!(there.body == body);
+    assert!(replica.body == body);
     for (name, _) in headers {
-        assert_eq!(there.header(name), here.header(name), "{name}");
+        assert_eq!(replica.header(name), source.header(name), "{name}");
     }
     assert_eq!(
         s3(&far, "GET", "/first/k?tagging", "").await.elements("Value"),
         ["c+d"]
     );
 
-    // Later changes find their version, though it is current no more.
+    // Later changes are applied to the right replica, although the version is no longer current.
     put(&near, "k", "newer").await;
     let retention = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2101-01-01T00:00:00Z</RetainUntilDate></Retention>";
     for (part, document) in [
@@ -144,35 +146,37 @@ async fn a_version_waits_for_its_target_and_arrives_with_all_that_it_has() {
         ("retention", retention),
         ("legal-hold", "<LegalHold><Status>OFF</Status></LegalHold>"),
     ] {
-        let of = |answer: &Answer| {
+        let version_target = |response: &TestResponse| {
             format!(
                 "/first/k?{part}&versionId={}",
-                answer.header("x-amz-version-id").unwrap()
+                response.header("x-amz-version-id").unwrap()
             )
         };
-        s3(&near, "PUT", &of(&made), document).await.expect(200);
-        becomes(&near, "far", "idle").await;
+        s3(&near, "PUT", &version_target(&stored), document)
+            .await
+            .expect(200);
+        wait_for_target_state(&near, "far", "idle").await;
         assert_eq!(
-            s3(&far, "GET", &of(&there), "").await.text(),
-            s3(&near, "GET", &of(&made), "").await.text()
+            s3(&far, "GET", &version_target(&replica), "").await.text(),
+            s3(&near, "GET", &version_target(&stored), "").await.text()
         );
     }
     assert_eq!(versions(&far, "ETag").await, versions(&near, "ETag").await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_stores_that_replicate_to_each_other_send_nothing_back() {
+async fn bidirectional_replication_does_not_send_replicas_back() {
     let (near, far) = start(100).await;
     for gateway in [&near, &far] {
-        replicate(gateway, &everything()).await.expect(200);
+        replicate(gateway, &replicate_all_rule()).await.expect(200);
     }
     for key in ["k", "k", "../second/k", "a/./b//", "%C3%BC%20%2B%3F%23%25%5C"] {
         put(&near, key, key).await;
     }
     put(&far, "back", "").await;
     s3(&near, "DELETE", "/first/k", "").await.expect(204);
-    becomes(&near, "far", "idle").await;
-    becomes(&far, "far", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
+    wait_for_target_state(&far, "far", "idle").await;
     assert_eq!(versions(&far, "Key").await, versions(&near, "Key").await);
     s3(&far, "GET", "/first/k", "").await.expect(404);
     assert_eq!(target(&near, "far").await["delivered"], 6);
@@ -186,18 +190,18 @@ async fn two_stores_that_replicate_to_each_other_send_nothing_back() {
         json!({"Version": "2012-10-17", "Statement": [statement]}),
     )
     .await;
-    for (method, done) in [("PUT", 200), ("DELETE", 204)] {
+    for (method, success_status) in [("PUT", 200), ("DELETE", 204)] {
         send_as(&near, "writer", method, "/first/w", &[(STATUS, "REPLICA")], "")
             .await
             .expect_error(403, "AccessDenied");
         send_as(&near, "writer", method, "/first/w", &[], "")
             .await
-            .expect(done);
+            .expect(success_status);
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn filters_and_priorities_decide_and_removals_for_good_stay_here() {
+async fn filters_and_priorities_apply_and_permanent_deletes_are_not_replicated() {
     let (near, far) = start(100).await;
     let rules = [
         rule(1, "<Prefix>a</Prefix>", "Enabled"),
@@ -218,7 +222,7 @@ async fn filters_and_priorities_decide_and_removals_for_good_stay_here() {
         .send("PUT", "/first/t/tagged", &[("x-amz-tagging", "k=v")], b"x")
         .await
         .expect(200);
-    becomes(&near, "far", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
     for key in [
         "a/gone",
         "a/kept",
@@ -231,7 +235,7 @@ async fn filters_and_priorities_decide_and_removals_for_good_stay_here() {
             .await
             .expect(204);
     }
-    becomes(&near, "far", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
     assert_eq!(
         s3(&far, "GET", "/first", "").await.elements("Key"),
         ["a/kept", "t/tagged"]
@@ -240,7 +244,7 @@ async fn filters_and_priorities_decide_and_removals_for_good_stay_here() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_resync_brings_what_is_older_or_has_failed_and_the_newest_stays_current() {
+async fn resync_replicates_older_and_failed_versions_and_keeps_the_newest_current() {
     let (near, far) = start(8).await;
     let hook = Webhook::start(&near, 100).await;
     notifications::notify(&near, &notifications::rule("hook", &["Replication:*"], &[]))
@@ -252,15 +256,15 @@ async fn a_resync_brings_what_is_older_or_has_failed_and_the_newest_stays_curren
     s3(&near, "DELETE", "/first/deleted", "").await.expect(204);
     replicate(
         &near,
-        &everything().replace("</Bucket>", "</Bucket><StorageClass>UNKNOWN</StorageClass>"),
+        &replicate_all_rule().replace("</Bucket>", "</Bucket><StorageClass>UNKNOWN</StorageClass>"),
     )
     .await
     .expect(200);
     put(&near, "refused", "4444").await;
-    replicate(&near, &everything()).await.expect(200);
+    replicate(&near, &replicate_all_rule()).await.expect(200);
     put(&near, "k", "55555").await;
-    becomes(&near, "far", "idle").await;
-    becomes(&near, "hook", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
+    wait_for_target_state(&near, "hook", "idle").await;
     assert_eq!(status(&near, "refused").await, "FAILED");
     assert!(
         target(&near, "far").await["last_failure"]
@@ -272,7 +276,11 @@ async fn a_resync_brings_what_is_older_or_has_failed_and_the_newest_stays_curren
     for _ in 0..2 {
         resync(&near, false).await;
         assert_eq!(versions(&far, "Size").await, ["3", "5", "2", "1", "5", "4"]);
-        assert_eq!(versions(&far, "Key").await.len(), 7, "with one delete marker");
+        assert_eq!(
+            versions(&far, "Key").await.len(),
+            7,
+            "expected six versions and one delete marker"
+        );
     }
     assert_eq!(status(&near, "refused").await, "COMPLETED");
     resync(&near, true).await;
@@ -281,10 +289,10 @@ async fn a_resync_brings_what_is_older_or_has_failed_and_the_newest_stays_curren
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_go_on_when_the_queue_is_full_and_their_replication_has_failed() {
+async fn writes_succeed_with_failed_replication_status_when_the_queue_is_full() {
     let (near, far) = start(1).await;
     far.ready.set(false);
-    replicate(&near, &everything()).await.expect(200);
+    replicate(&near, &replicate_all_rule()).await.expect(200);
     for (key, expected) in [("a", "PENDING"), ("b", "FAILED")] {
         put(&near, key, "x").await;
         assert_eq!(status(&near, key).await, expected);
@@ -293,17 +301,17 @@ async fn writes_go_on_when_the_queue_is_full_and_their_replication_has_failed() 
     admin(&near, "DELETE", "/v1/targets/far?force=true", &Value::Null)
         .await
         .expect(200);
-    until("what waited has failed", async || {
+    until("the pending replication is marked as failed", async || {
         status(&near, "a").await == "FAILED"
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn configurations_are_judged_as_s3_does() {
+async fn replication_configurations_are_validated_as_in_s3() {
     let (near, _far) = start(100).await;
     let tag = "<Tag><Key>k</Key><Value>v</Value></Tag>";
-    let old = |prefix: &str| {
+    let legacy_rule = |prefix: &str| {
         format!(
             "<Rule><Prefix>{prefix}</Prefix><Status>Enabled</Status><Destination><Bucket>arn:aws:s3:::far</Bucket></Destination></Rule>"
         )
@@ -313,15 +321,23 @@ async fn configurations_are_judged_as_s3_does() {
         (rule(1, "", "On"), "MalformedXML"),
         (rule(1, &format!("<Prefix/>{tag}"), "Disabled"), "MalformedXML"),
         (rule(1, tag, "Enabled"), "InvalidRequest"),
-        (everything().repeat(2), "InvalidRequest"),
-        (everything() + &old("a"), "InvalidRequest"),
-        (old("ab") + &old("b") + &old("a"), "InvalidRequest"),
-        (everything().replace(":far", ":unknown"), "InvalidRequest"),
-        (everything().replace("arn:aws:s3:::", ""), "InvalidArgument"),
+        (replicate_all_rule().repeat(2), "InvalidRequest"),
+        (replicate_all_rule() + &legacy_rule("a"), "InvalidRequest"),
+        (
+            legacy_rule("ab") + &legacy_rule("b") + &legacy_rule("a"),
+            "InvalidRequest",
+        ),
+        (replicate_all_rule().replace(":far", ":unknown"), "InvalidRequest"),
+        (
+            replicate_all_rule().replace("arn:aws:s3:::", ""),
+            "InvalidArgument",
+        ),
     ] {
         replicate(&near, &rules).await.expect_error(400, code);
     }
-    replicate(&near, &(old("a") + &old("b"))).await.expect(200);
+    replicate(&near, &(legacy_rule("a") + &legacy_rule("b")))
+        .await
+        .expect(200);
     assert_eq!(
         s3(&near, "GET", "/first?replication", "")
             .await
@@ -340,20 +356,20 @@ async fn configurations_are_judged_as_s3_does() {
     s3(&near, "PUT", "/first?versioning", &suspended)
         .await
         .expect(200);
-    replicate(&near, &everything())
+    replicate(&near, &replicate_all_rule())
         .await
         .expect_error(400, "InvalidRequest");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_owner_of_the_bucket_may_not_read_is_not_replicated() {
+async fn objects_that_the_bucket_owner_cannot_read_are_not_replicated() {
     let (near, far) = start(100).await;
     let (_, other) = super::iam::account(&near, "other").await;
     near.client()
         .send("PUT", "/first?acl", &[("x-amz-acl", "public-read-write")], b"")
         .await
         .expect(200);
-    replicate(&near, &everything()).await.expect(200);
+    replicate(&near, &replicate_all_rule()).await.expect(200);
     for acl in ["private", "bucket-owner-read"] {
         other
             .send("PUT", &format!("/first/{acl}"), &[("x-amz-acl", acl)], b"x")
@@ -365,7 +381,7 @@ async fn what_the_owner_of_the_bucket_may_not_read_is_not_replicated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_version_under_a_kms_key_goes_only_where_a_rule_names_another() {
+async fn sse_kms_version_is_replicated_only_by_a_rule_with_a_replica_key() {
     let ((near, client), (far, _)) = (encryption::start().await, encryption::start().await);
     for gateway in [&near, &far] {
         s3(gateway, "PUT", "/first", "").await.expect(200);
@@ -380,33 +396,35 @@ async fn a_version_under_a_kms_key_goes_only_where_a_rule_names_another() {
          <SourceSelectionCriteria><SseKmsEncryptedObjects><Status>Enabled</Status></SseKmsEncryptedObjects>\
          </SourceSelectionCriteria>",
     );
-    replicate(&near, &(with_key + &everything())).await.expect(200);
-    for (key, headers) in [("a/kms", PAYROLL), ("a/customer", MINE), ("b/kms", PAYROLL)] {
+    replicate(&near, &(with_key + &replicate_all_rule()))
+        .await
+        .expect(200);
+    for (key, headers) in [("a/kms", PAYROLL), ("a/customer", SSE_C), ("b/kms", PAYROLL)] {
         client
             .send("PUT", &format!("/first/{key}"), headers, b"wages")
             .await
             .expect(200);
     }
-    becomes(&near, "far", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
     assert_eq!(versions(&far, "Key").await, ["a/kms"]);
     assert_eq!(target(&near, "far").await["failed"], 0);
-    let there = s3(&far, "GET", "/first/a/kms", "").await;
-    assert_eq!(there.header("x-amz-server-side-encryption"), Some("aws:kms"));
-    assert_eq!(there.text(), "wages");
+    let replica = s3(&far, "GET", "/first/a/kms", "").await;
+    assert_eq!(replica.header("x-amz-server-side-encryption"), Some("aws:kms"));
+    assert_eq!(replica.text(), "wages");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_sent_while_the_destination_keeps_no_versions() {
+async fn replication_pauses_while_destination_versioning_is_suspended() {
     let (near, far) = start(100).await;
-    replicate(&near, &everything()).await.expect(200);
+    replicate(&near, &replicate_all_rule()).await.expect(200);
     put(&near, "k", "1").await;
-    becomes(&near, "far", "idle").await;
+    wait_for_target_state(&near, "far", "idle").await;
     let suspended = VERSIONING.replace("Enabled", "Suspended");
-    for (method, body, done) in [("PUT", "22", 200), ("DELETE", "", 204)] {
+    for (method, body, success_status) in [("PUT", "22", 200), ("DELETE", "", 204)] {
         let before = versions(&far, "VersionId").await;
         s3(&far, "PUT", "/first?versioning", &suspended).await.expect(200);
-        s3(&near, method, "/first/k", body).await.expect(done);
-        until("the reason shows", async || {
+        s3(&near, method, "/first/k", body).await.expect(success_status);
+        until("the target reports the error", async || {
             target(&near, "far").await["error"]
                 .to_string()
                 .contains("versioning is not enabled")
@@ -414,7 +432,7 @@ async fn nothing_is_sent_while_the_destination_keeps_no_versions() {
         .await;
         assert_eq!(versions(&far, "VersionId").await, before);
         s3(&far, "PUT", "/first?versioning", VERSIONING).await.expect(200);
-        becomes(&near, "far", "idle").await;
+        wait_for_target_state(&near, "far", "idle").await;
         assert_eq!(versions(&far, "VersionId").await[1..], before);
     }
 }

@@ -1,18 +1,18 @@
-//! Room kept for users: who may ask for it, what is answered, and which writes are stored in it.
+//! Tests for space reservations: who may create them, what the API returns, and which writes use them.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use serde_json::json;
 use std::time::{Duration, Instant};
 use ullage_model::command::Command;
 use ullage_model::fat::rows::{ClassRow, PlacementConstraints};
 
 const MIB: usize = 1 << 20;
-/// How long the gateway has to hear of something.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// How long to wait for the gateway to learn of a change.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const HEADER: &str = "x-ullage-reservation";
 
-/// A gateway with a bucket and users: `anna` and `bert`, and `eva`, who may only read.
+/// Starts a gateway with a bucket, the read-write users `anna` and `bert`, and the read-only user `eva`.
 async fn start() -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     gateway
@@ -23,8 +23,8 @@ async fn start() -> Gateway {
     for (name, policy) in [("anna", "readwrite"), ("bert", "readwrite"), ("eva", "readonly")] {
         let user = json!({"name": name, "access_key": name, "secret_key": "long enough", "policy": policy});
         let (admin, user) = (gateway.admin_client(), user.to_string());
-        let made = admin.send("POST", "/v1/users", &[], user.as_bytes());
-        made.await.expect(200);
+        let created = admin.send("POST", "/v1/users", &[], user.as_bytes());
+        created.await.expect(200);
     }
     gateway
 }
@@ -33,16 +33,16 @@ fn user(gateway: &Gateway, name: &str) -> Client {
     Client::new(gateway.s3, "s3", name, "long enough")
 }
 
-/// Has room kept; the reservation's name.
+/// Creates a reservation and returns its ID.
 async fn reserve(client: &Client, parameters: &str) -> String {
     let target = format!("/?ullage-reservation&{parameters}");
-    let answer = client.send("POST", &target, &[], b"").await.expect(200);
-    answer.element("Id").expect("an id")
+    let response = client.send("POST", &target, &[], b"").await.expect(200);
+    response.element("Id").expect("missing reservation ID")
 }
 
 /// Runs `write` while the gateway renews its session often. The last space of a reservation is scattered over leases, which
 /// the leader recalls. The gateway learns of that when it renews, which it otherwise does every ten seconds.
-async fn with_quick_recalls(gateway: &Gateway, write: impl Future<Output = Answer>) -> Answer {
+async fn with_quick_recalls(gateway: &Gateway, write: impl Future<Output = TestResponse>) -> TestResponse {
     let renew = async {
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -50,20 +50,20 @@ async fn with_quick_recalls(gateway: &Gateway, write: impl Future<Output = Answe
         }
     };
     tokio::select! {
-        answer = write => answer,
-        answer = renew => answer,
+        response = write => response,
+        response = renew => response,
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_see_and_change_their_own() {
+async fn users_can_view_and_change_only_their_own_reservations() {
     let gateway = start().await;
     let (anna, bert) = (user(&gateway, "anna"), user(&gateway, "bert"));
-    let made = anna
+    let created = anna
         .send("POST", "/?ullage-reservation&size=100MiB&for=7d", &[], b"")
         .await
         .expect(200);
-    let field = |name: &str| made.element(name).unwrap_or_default();
+    let field = |name: &str| created.element(name).unwrap_or_default();
     assert_eq!(
         (field("State"), field("StorageClass"), field("Size")),
         (
@@ -72,18 +72,18 @@ async fn users_see_and_change_their_own() {
             (100 * MIB).to_string()
         )
     );
-    let kept: usize = made
+    let reserved_bytes: usize = created
         .elements("Reserved")
         .iter()
         .map(|bytes| bytes.parse::<usize>().unwrap())
         .sum();
-    assert!(kept >= 100 * MIB, "{}", made.text());
+    assert!(reserved_bytes >= 100 * MIB, "{}", created.text());
     let id = field("Id");
-    let of_bert = reserve(&bert, "size=1MiB&for=1h").await;
+    let berts_id = reserve(&bert, "size=1MiB&for=1h").await;
 
-    // Vendors have ids, too.
-    let listed = |answer: Answer| {
-        let mut ids = answer.expect(200).elements("Id");
+    // The response also contains the `Id` elements of vendors.
+    let listed = |response: TestResponse| {
+        let mut ids = response.expect(200).elements("Id");
         ids.retain(|id| id.starts_with("reservation-"));
         ids
     };
@@ -95,7 +95,7 @@ async fn users_see_and_change_their_own() {
     let root = gateway.client();
     assert_eq!(
         listed(root.send("GET", all, &[], b"").await),
-        [id.clone(), of_bert]
+        [id.clone(), berts_id]
     );
 
     let one = format!("/?ullage-reservation&id={id}");
@@ -111,7 +111,7 @@ async fn users_see_and_change_their_own() {
         .await
         .expect_error(403, "AccessDenied");
     let extended = anna.send("POST", &longer, &[], b"").await.expect(200);
-    assert!(extended.element("Until") > made.element("Until"));
+    assert!(extended.element("Until") > created.element("Until"));
     anna.send("DELETE", &one, &[], b"").await.expect(204);
     let returned = anna.send("GET", &one, &[], b"").await.expect(200);
     assert_eq!(returned.element("State").as_deref(), Some("returned"));
@@ -122,7 +122,7 @@ async fn users_see_and_change_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn policies_say_who_may_reserve() {
+async fn policies_control_who_may_reserve() {
     let gateway = start().await;
     let (eva, all) = (user(&gateway, "eva"), "/?ullage-reservation");
     eva.send("GET", all, &[], b"").await.expect(200);
@@ -135,16 +135,16 @@ async fn policies_say_who_may_reserve() {
         ("POST", new),
         ("DELETE", "/?ullage-reservation&id=1"),
     ] {
-        let answer = gateway.client().unsigned(method, target).await;
-        answer.expect_error(403, "AccessDenied");
+        let response = gateway.client().unsigned(method, target).await;
+        response.expect_error(403, "AccessDenied");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_wrong_is_named() {
+async fn invalid_parameters_are_named_in_the_error() {
     let gateway = start().await;
     let anna = user(&gateway, "anna");
-    for (parameters, status, code, said) in [
+    for (parameters, status, code, expected_message) in [
         ("for=1h", 400, "InvalidArgument", "parameter size is missing"),
         ("size=1MiB", 400, "InvalidArgument", "parameter for is missing"),
         ("size=1XB&for=1h", 400, "InvalidArgument", "no unit"),
@@ -161,41 +161,53 @@ async fn what_is_wrong_is_named() {
         ("id=999&for=1h", 404, "NoSuchReservation", "not known"),
     ] {
         let target = format!("/?ullage-reservation&{parameters}");
-        let answer = anna.send("POST", &target, &[], b"").await;
-        answer.expect_error(status, code);
-        assert!(answer.text().contains(said), "{parameters}: {}", answer.text());
+        let response = anna.send("POST", &target, &[], b"").await;
+        response.expect_error(status, code);
+        assert!(
+            response.text().contains(expected_message),
+            "{parameters}: {}",
+            response.text()
+        );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_name_the_reservation_that_they_are_stored_in() {
+async fn writes_use_the_reservation_given_in_their_header() {
     let gateway = start().await;
     let (anna, bert) = (user(&gateway, "anna"), user(&gateway, "bert"));
     let id = reserve(&anna, "size=8MiB&for=1h").await;
-    // In whole MiB: what stands around the bytes counts, too.
+    // Rounded down to whole MiB, because the usage includes storage overhead.
     let used = async || {
         let one = format!("/?ullage-reservation&id={id}");
-        let shown = anna.send("GET", &one, &[], b"").await.expect(200);
-        shown.element("Used").unwrap().parse::<usize>().unwrap() / MIB
+        let details = anna.send("GET", &one, &[], b"").await.expect(200);
+        details.element("Used").unwrap().parse::<usize>().unwrap() / MIB
     };
     let body = vec![7; MIB];
-    let under = [(HEADER, id.as_str())];
-    anna.send("PUT", "/cellar/a", &under, &body).await.expect(200);
+    let reservation_headers = [(HEADER, id.as_str())];
+    anna.send("PUT", "/cellar/a", &reservation_headers, &body)
+        .await
+        .expect(200);
     assert_eq!(used().await, 1);
     anna.send("PUT", "/cellar/b", &[], &body).await.expect(200);
-    assert_eq!(used().await, 1, "what names none is stored elsewhere");
-    // Parts, and what is copied with its bytes read anew.
+    assert_eq!(
+        used().await,
+        1,
+        "a write without the header must not use the reservation"
+    );
+    // Uploaded parts can use a reservation too, as can copies that rewrite their data.
     let upload = anna
         .send("POST", "/cellar/parts?uploads", &[], b"")
         .await
         .expect(200);
     let upload = upload.element("UploadId").unwrap();
     let part = format!("/cellar/parts?partNumber=1&uploadId={upload}");
-    anna.send("PUT", &part, &under, &body).await.expect(200);
+    anna.send("PUT", &part, &reservation_headers, &body)
+        .await
+        .expect(200);
     assert_eq!(used().await, 2);
-    // Many clients say it once, when they begin, and others with every request.
+    // Many clients send the header only when they create the upload. Others send it with every request.
     let upload = anna
-        .send("POST", "/cellar/parts?uploads", &under, b"")
+        .send("POST", "/cellar/parts?uploads", &reservation_headers, b"")
         .await
         .expect(200);
     let upload = upload.element("UploadId").unwrap();
@@ -207,19 +219,22 @@ async fn writes_name_the_reservation_that_they_are_stored_in() {
         etag.header("etag").unwrap()
     );
     let whole = format!("/cellar/parts?uploadId={upload}");
-    anna.send("POST", &whole, &under, list.as_bytes())
+    anna.send("POST", &whole, &reservation_headers, list.as_bytes())
         .await
         .expect(200);
-    let read = anna.send("GET", "/cellar/parts", &under, b"").await.expect(200);
+    let read = anna
+        .send("GET", "/cellar/parts", &reservation_headers, b"")
+        .await
+        .expect(200);
     assert!(read.body == body);
 
-    let refused = async |client: &Client, headers: &[(&str, &str)], status, code: &str| {
-        let answer = client.send("PUT", "/cellar/refused", headers, &body).await;
-        answer.expect_error(status, code);
+    let rejected = async |client: &Client, headers: &[(&str, &str)], status, code: &str| {
+        let response = client.send("PUT", "/cellar/refused", headers, &body).await;
+        response.expect_error(status, code);
     };
-    refused(&bert, &under, 403, "AccessDenied").await;
-    refused(&anna, &[(HEADER, "bottle")], 400, "InvalidArgument").await;
-    refused(&anna, &[(HEADER, "reservation-999")], 404, "NoSuchReservation").await;
+    rejected(&bert, &reservation_headers, 403, "AccessDenied").await;
+    rejected(&anna, &[(HEADER, "bottle")], 400, "InvalidArgument").await;
+    rejected(&anna, &[(HEADER, "reservation-999")], 404, "NoSuchReservation").await;
     let root = gateway.admin_client();
     let cold = json!({
         "copies": 1, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": MIB,
@@ -228,38 +243,41 @@ async fn writes_name_the_reservation_that_they_are_stored_in() {
         .await
         .expect(200);
     let cold = [(HEADER, id.as_str()), ("x-amz-storage-class", "COLD")];
-    refused(&anna, &cold, 400, "InvalidStorageClass").await;
+    rejected(&anna, &cold, 400, "InvalidStorageClass").await;
     let mut stored = 3;
     let last = loop {
         let key = format!("/cellar/more/{stored}");
-        let answer = with_quick_recalls(&gateway, anna.send("PUT", &key, &under, &body)).await;
-        if answer.status != 200 {
-            break answer;
+        let response =
+            with_quick_recalls(&gateway, anna.send("PUT", &key, &reservation_headers, &body)).await;
+        if response.status != 200 {
+            break response;
         }
         stored += 1;
     };
     last.expect_error(403, "ReservationUsedUp");
     assert!(
         (8..32).contains(&stored),
-        "{stored} MiB were stored in 8 that were reserved"
+        "stored {stored} MiB in a reservation of 8 MiB"
     );
     anna.send("DELETE", &format!("/?ullage-reservation&id={id}"), &[], b"")
         .await
         .expect(204);
-    // That it is used up is remembered for a moment.
-    let began = Instant::now();
+    // The gateway briefly caches that the reservation is used up.
+    let started = Instant::now();
     let ended = loop {
-        let answer = anna.send("PUT", "/cellar/refused", &under, &body).await;
-        if answer.status != 403 || began.elapsed() > PATIENCE {
-            break answer;
+        let response = anna
+            .send("PUT", "/cellar/refused", &reservation_headers, &body)
+            .await;
+        if response.status != 403 || started.elapsed() > WAIT_TIMEOUT {
+            break response;
         }
     };
     ended.expect_error(400, "ReservationEnded");
 }
 
-/// Vendor N of these tests is N ms away.
+/// In these tests, vendor N has a latency of N ms.
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_that_are_too_far_for_the_class_keep_nothing() {
+async fn vendors_above_the_class_latency_limit_reserve_no_space() {
     let gateway = start().await;
     let anna = user(&gateway, "anna");
     let near = ClassRow {
@@ -281,41 +299,41 @@ async fn vendors_that_are_too_far_for_the_class_keep_nothing() {
         .metad
         .apply(&Command::SetClassBounds((&near).into()))
         .await;
-    // The gateway hears of the class, and how far vendors are, in its own time.
-    let began = Instant::now();
+    // The gateway learns of the class and measures the vendors' latency asynchronously.
+    let started = Instant::now();
     let id = loop {
         let target = "/?ullage-reservation&class=NEAR&size=20MiB&for=1h";
-        let made = anna.send("POST", target, &[], b"").await.expect(200);
-        let [id, vendors @ ..] = &made.elements("Id")[..] else {
-            panic!("{}", made.text());
+        let created = anna.send("POST", target, &[], b"").await.expect(200);
+        let [id, vendors @ ..] = &created.elements("Id")[..] else {
+            panic!("{}", created.text());
         };
         if vendors == ["1", "2"] {
             break id.clone();
         }
-        assert!(began.elapsed() < PATIENCE, "{}", made.text());
+        assert!(started.elapsed() < WAIT_TIMEOUT, "{}", created.text());
         let one = format!("/?ullage-reservation&id={id}");
         anna.send("DELETE", &one, &[], b"").await.expect(204);
     };
-    let under = [(HEADER, id.as_str()), ("x-amz-storage-class", "NEAR")];
-    anna.send("PUT", "/cellar/near", &under, &vec![7; MIB])
+    let reservation_headers = [(HEADER, id.as_str()), ("x-amz-storage-class", "NEAR")];
+    anna.send("PUT", "/cellar/near", &reservation_headers, &vec![7; MIB])
         .await
         .expect(200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_is_stored_elsewhere_when_its_reservation_is_no_use() {
+async fn multipart_upload_uses_unreserved_space_when_its_reservation_does_not_apply() {
     let gateway = start().await;
     let (anna, bert) = (user(&gateway, "anna"), user(&gateway, "bert"));
     let id = reserve(&anna, "size=8MiB&for=1h").await;
     let one = format!("/?ullage-reservation&id={id}");
     let used = async || {
-        let shown = anna.send("GET", &one, &[], b"").await.expect(200);
-        shown.element("Used").unwrap().parse::<usize>().unwrap() / MIB
+        let details = anna.send("GET", &one, &[], b"").await.expect(200);
+        details.element("Used").unwrap().parse::<usize>().unwrap() / MIB
     };
-    let (body, under) = (vec![7; MIB], [(HEADER, id.as_str())]);
+    let (body, reservation_headers) = (vec![7; MIB], [(HEADER, id.as_str())]);
     let begin = async |client: &Client, key: &str| {
         let target = format!("/cellar/{key}?uploads");
-        client.send("POST", &target, &under, b"").await
+        client.send("POST", &target, &reservation_headers, b"").await
     };
     begin(&bert, "foreign").await.expect_error(403, "AccessDenied");
     let upload = begin(&anna, "parts")
@@ -329,33 +347,39 @@ async fn an_upload_is_stored_elsewhere_when_its_reservation_is_no_use() {
 
     anna.send("PUT", &part(1), &[], &body).await.expect(200);
     assert_eq!(used().await, 1);
-    // Whoever else may add parts has no part in the reservation.
+    // Parts that another user uploads do not use the reservation.
     bert.send("PUT", &part(2), &[], &body).await.expect(200);
     assert_eq!(used().await, 1);
-    bert.send("PUT", &part(2), &under, &body)
+    bert.send("PUT", &part(2), &reservation_headers, &body)
         .await
         .expect_error(403, "AccessDenied");
-    // Its owner is told when it is used up, and goes on when it is over.
+    // The owner gets an error when the reservation is used up, and can continue the upload after the
+    // reservation has ended.
     let last = loop {
-        let answer = with_quick_recalls(&gateway, anna.send("PUT", &part(3), &[], &body)).await;
-        if answer.status != 200 {
-            break answer;
+        let response = with_quick_recalls(&gateway, anna.send("PUT", &part(3), &[], &body)).await;
+        if response.status != 200 {
+            break response;
         }
     };
     last.expect_error(403, "ReservationUsedUp");
     anna.send("DELETE", &one, &[], b"").await.expect(204);
     let sent = async |headers: &[(&str, &str)]| anna.send("PUT", &part(4), headers, &body).await;
-    let began = Instant::now();
+    let started = Instant::now();
     while sent(&[]).await.status != 200 {
-        let waited = began.elapsed();
-        assert!(waited < PATIENCE, "it is remembered as used up");
+        let waited = started.elapsed();
+        assert!(
+            waited < WAIT_TIMEOUT,
+            "the reservation is still cached as used up"
+        );
     }
-    sent(&under).await.expect_error(400, "ReservationEnded");
+    sent(&reservation_headers)
+        .await
+        .expect_error(400, "ReservationEnded");
     begin(&anna, "late").await.expect_error(400, "ReservationEnded");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_that_is_not_upgraded_says_so() {
+async fn reservations_return_not_implemented_before_the_upgrade() {
     let gateway = Gateway::start().await;
     let root = gateway.client();
     root.send("PUT", "/cellar", &[], b"").await.expect(200);
@@ -363,14 +387,14 @@ async fn a_cluster_that_is_not_upgraded_says_so() {
     root.send("POST", new, &[], b"")
         .await
         .expect_error(501, "NotImplemented");
-    let under = [(HEADER, "reservation-1")];
-    root.send("PUT", "/cellar/a", &under, b"x")
+    let reservation_headers = [(HEADER, "reservation-1")];
+    root.send("PUT", "/cellar/a", &reservation_headers, b"x")
         .await
         .expect_error(501, "NotImplemented");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_post_with_the_content_type_of_a_form_reserves_too() {
+async fn post_with_form_content_type_creates_a_reservation() {
     let gateway = start().await;
     let form = [("content-type", "application/x-www-form-urlencoded")];
     user(&gateway, "anna")

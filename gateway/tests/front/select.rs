@@ -1,8 +1,9 @@
-//! SelectObjectContent on a socket: its document, its event stream, who may, and how it ends.
+//! End-to-end tests for SelectObjectContent: the request document, the event stream, authorization and
+//! termination.
 
 use super::Gateway;
 use super::access::{root, send_as, user};
-use super::client::{Answer, Connection};
+use super::client::{Connection, TestResponse};
 use bytes::Buf as _;
 use crc_fast::CrcAlgorithm;
 use serde_json::json;
@@ -14,11 +15,11 @@ use ullage_gateway::api::limits::SELECT_SLOTS;
 const TARGET: &str = "/data/table?select&select-type=2";
 const ALL: &str = "SELECT * FROM S3Object";
 const PROGRESS: &str = "<RequestProgress><Enabled>TRUE</Enabled></RequestProgress>";
-/// No sign of life comes between the messages that a test expects.
-const PATIENT: Duration = Duration::from_secs(600);
+/// Long enough that no keep-alive message appears between the messages that a test expects.
+const LONG_KEEP_ALIVE: Duration = Duration::from_secs(600);
 
-async fn gateway_with(object: &[u8], pulse: Duration) -> Gateway {
-    let gateway = Gateway::start_with(pulse).await;
+async fn gateway_with(object: &[u8], keep_alive: Duration) -> Gateway {
+    let gateway = Gateway::start_with_keep_alive(keep_alive).await;
     root(&gateway, "PUT", "/data", &[], "").await.expect(200);
     gateway
         .client()
@@ -35,13 +36,13 @@ fn document(sql: &str, input: &str, more: &str) -> String {
     )
 }
 
-async fn select(gateway: &Gateway, document: &str) -> Answer {
+async fn select(gateway: &Gateway, document: &str) -> TestResponse {
     root(gateway, "POST", TARGET, &[], document).await
 }
 
-/// The type of each event with its payload, or an error's code with its message.
-fn messages(answer: Answer) -> Vec<(String, String)> {
-    let body = answer.expect(200).body;
+/// Decodes an event stream into the type and payload of each event, or the code and message of an error.
+fn messages(response: TestResponse) -> Vec<(String, String)> {
+    let body = response.expect(200).body;
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     let (mut rest, mut all) = (&body[..], Vec::new());
     while !rest.is_empty() {
@@ -77,17 +78,17 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn records_are_followed_by_progress_if_asked_then_stats_and_the_end() {
+async fn stream_contains_records_optional_progress_stats_and_end() {
     let packed = gzip(b"a\tb\r\n1\t2\r\n");
-    let gateway = gateway_with(&packed, PATIENT).await;
+    let gateway = gateway_with(&packed, LONG_KEEP_ALIVE).await;
     let input = "<CompressionType>gzip</CompressionType><CSV><FileHeaderInfo>Use</FileHeaderInfo>\
                  <FieldDelimiter>\\t</FieldDelimiter><RecordDelimiter/><Comments/></CSV>";
     for (more, expected) in [
         ("", "Records Stats End"),
         (PROGRESS, "Records Progress Stats End"),
     ] {
-        let answer = select(&gateway, &document("SELECT b, a FROM S3Object", input, more)).await;
-        let (types, payloads): (Vec<_>, Vec<_>) = messages(answer).into_iter().unzip();
+        let response = select(&gateway, &document("SELECT b, a FROM S3Object", input, more)).await;
+        let (types, payloads): (Vec<_>, Vec<_>) = messages(response).into_iter().unzip();
         assert_eq!(
             (types.join(" ").as_str(), payloads[0].as_str()),
             (expected, "2,1\n")
@@ -101,8 +102,8 @@ async fn records_are_followed_by_progress_if_asked_then_stats_and_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_requests_get_amazons_codes() {
-    let gateway = gateway_with(b"1\n", PATIENT).await;
+async fn invalid_requests_return_amazon_error_codes() {
+    let gateway = gateway_with(b"1\n", LONG_KEEP_ALIVE).await;
     let range = "<ScanRange><Start>0</Start></ScanRange>";
     for (input, more, code) in [
         ("", "", "MissingRequiredParameter"),
@@ -152,11 +153,11 @@ async fn wrong_requests_get_amazons_codes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_select_that_fails_never_has_an_end() {
+async fn failed_select_sends_no_end_event() {
     let line = format!("1,{}\n", "x".repeat(1000));
-    let gateway = gateway_with((line.repeat(3000) + "one,x\n").as_bytes(), PATIENT).await;
-    let asked = document("SELECT CAST(_1 AS INT), _2 FROM S3Object", "<CSV/>", "");
-    let all = messages(select(&gateway, &asked).await);
+    let gateway = gateway_with((line.repeat(3000) + "one,x\n").as_bytes(), LONG_KEEP_ALIVE).await;
+    let request = document("SELECT CAST(_1 AS INT), _2 FROM S3Object", "<CSV/>", "");
+    let all = messages(select(&gateway, &request).await);
     let ((code, message), before) = all.split_last().unwrap();
     assert!(
         before.len() > 1
@@ -177,9 +178,9 @@ async fn a_select_that_fails_never_has_an_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_may_get_the_object_may_select_from_it() {
-    let gateway = gateway_with(b"1\n", PATIENT).await;
-    let asked = document(ALL, "<CSV/>", "");
+async fn select_requires_get_object_permission() {
+    let gateway = gateway_with(b"1\n", LONG_KEEP_ALIVE).await;
+    let request = document(ALL, "<CSV/>", "");
     for (name, action, status) in [("reader", "s3:GetObject", 200), ("writer", "s3:PutObject", 403)] {
         let statement = json!({"Effect": "Allow", "Action": action, "Resource": "arn:aws:s3:::data/*"});
         user(
@@ -188,31 +189,32 @@ async fn who_may_get_the_object_may_select_from_it() {
             json!({"Version": "2012-10-17", "Statement": [statement]}),
         )
         .await;
-        send_as(&gateway, name, "POST", TARGET, &[], &asked)
+        send_as(&gateway, name, "POST", TARGET, &[], &request)
             .await
             .expect(status);
     }
-    for (who, target) in [
+    for (caller, target) in [
         ("anonymous", TARGET),
         ("reader", "/data/table?select&select-type=2&versionId=null"),
     ] {
-        send_as(&gateway, who, "POST", target, &[], &asked)
+        send_as(&gateway, caller, "POST", target, &[], &request)
             .await
             .expect_error(403, "AccessDenied");
     }
 }
 
-/// Begins a select that finds nothing, and waits for its signs of life. `None` if it is told to slow down.
-async fn begin(gateway: &Gateway) -> Option<Connection> {
+/// Starts a select that matches no records, and waits for its keep-alive and progress messages. Returns
+/// `None` on `SlowDown`.
+async fn start_select(gateway: &Gateway) -> Option<Connection> {
     let body = document(ALL, "<CSV/><CompressionType>BZIP2</CompressionType>", PROGRESS);
     let mut connection = gateway.client().connect().await;
     connection
         .send((gateway.client().head("POST", TARGET, &[], body.len()) + &body).as_bytes())
         .await;
-    let mut seen = String::new();
-    while !(seen.contains("\u{4}Cont") && seen.contains("</Progress>")) {
-        seen += &String::from_utf8_lossy(&connection.some_bytes().await);
-        if seen.contains("SlowDown") {
+    let mut received = String::new();
+    while !(received.contains("\u{4}Cont") && received.contains("</Progress>")) {
+        received += &String::from_utf8_lossy(&connection.read_some().await);
+        if received.contains("SlowDown") {
             return None;
         }
     }
@@ -220,27 +222,27 @@ async fn begin(gateway: &Gateway) -> Option<Connection> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn selects_give_signs_of_life_and_free_their_place_when_the_client_leaves() {
-    // 100 GB of empty lines: no select of it ends by itself while this test runs.
+async fn selects_send_keep_alives_and_free_their_slot_on_disconnect() {
+    // 100 GB of empty lines, so that no select can finish while this test runs.
     let mut encoder = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::best());
     encoder.write_all(&vec![b'\n'; 10_000_000]).unwrap();
     let endless = encoder.finish().unwrap().repeat(10_000);
     let gateway = gateway_with(&endless, Duration::from_millis(20)).await;
-    let one_more_than_places = async {
+    let exceed_slot_count = async {
         for _ in 0..=SELECT_SLOTS {
-            while begin(&gateway).await.is_none() {}
+            while start_select(&gateway).await.is_none() {}
         }
     };
-    tokio::time::timeout(Duration::from_secs(120), one_more_than_places)
+    tokio::time::timeout(Duration::from_secs(120), exceed_slot_count)
         .await
-        .expect("places become free");
+        .expect("timed out waiting for a free select slot");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_that_holds_every_slot_does_not_keep_another_out() {
+async fn account_holding_every_slot_does_not_block_other_accounts() {
     // The clients read nothing, so these selects block on their output and use no CPU.
     let lines = gzip(format!("{}\n", "x".repeat(9999)).repeat(100).as_bytes());
-    let gateway = gateway_with(&lines.repeat(1000), PATIENT).await;
+    let gateway = gateway_with(&lines.repeat(1000), LONG_KEEP_ALIVE).await;
     gateway.metad.finalize_upgrade().await;
     let account = json!({"name": "shop", "access_key": "shop", "secret_key": "long enough"}).to_string();
     gateway
@@ -256,11 +258,11 @@ async fn an_account_that_holds_every_slot_does_not_keep_another_out() {
     let endless = document(ALL, "<CSV/><CompressionType>GZIP</CompressionType>", "");
     let mut connections = Vec::new();
     for _ in 0..SELECT_SLOTS {
-        let mut connection = gateway.client().connect_narrow().await;
+        let mut connection = gateway.client().connect_with_small_buffer().await;
         connection
             .send((gateway.client().head("POST", TARGET, &[], endless.len()) + &endless).as_bytes())
             .await;
-        assert!(connection.some_bytes().await.starts_with(b"HTTP/1.1 200"));
+        assert!(connection.read_some().await.starts_with(b"HTTP/1.1 200"));
         connections.push(connection);
     }
     let small = document(ALL, "<CSV/>", "");

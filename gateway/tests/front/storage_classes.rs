@@ -1,4 +1,5 @@
-//! Amazon's storage class names: accepted without a definition, and reported as restored where Amazon archives.
+//! Amazon's storage class names are accepted without being defined. Objects in its archive classes are
+//! reported as restored.
 
 use super::access::root;
 use super::forms::{FOREVER, Form};
@@ -16,7 +17,7 @@ async fn start() -> Gateway {
     gateway
 }
 
-/// Too large to be inlined.
+/// Returns a body that is too large to be stored inline.
 fn body() -> String {
     "x".repeat(200_000)
 }
@@ -37,7 +38,7 @@ async fn admin_get(gateway: &Gateway, target: &str) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn amazons_names_need_format_level_7_and_others_a_definition() {
+async fn amazon_class_names_require_format_level_7_and_others_a_definition() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     for (method, target) in [("PUT", "/first/k"), ("POST", "/first/k?uploads")] {
@@ -81,10 +82,10 @@ async fn every_kind_of_write_accepts_a_built_in_class() {
     let copy = [GLACIER[0], ("x-amz-copy-source", "first/source")];
     root(&gateway, "PUT", "/first/copy", &copy, "").await.expect(200);
 
-    let begun = root(&gateway, "POST", "/first/parts?uploads", &GLACIER, "").await;
+    let created = root(&gateway, "POST", "/first/parts?uploads", &GLACIER, "").await;
     let upload = format!(
         "/first/parts?uploadId={}",
-        begun.expect(200).element("UploadId").unwrap()
+        created.expect(200).element("UploadId").unwrap()
     );
     let part = root(&gateway, "PUT", &format!("{upload}&partNumber=1"), &[], &body).await;
     let parts = format!(
@@ -119,7 +120,7 @@ async fn every_kind_of_write_accepts_a_built_in_class() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_definition_equal_to_standard_stops_following_it() {
+async fn class_defined_like_standard_does_not_follow_later_changes_to_standard() {
     let gateway = start().await;
     let define = async |name: &str, copies: u32| {
         let rule = json!({"copies": copies, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": 1 << 20});
@@ -167,8 +168,10 @@ async fn archive_classes_are_reported_as_restored() {
             .await
             .expect(status);
         for target in ["/first", "/first?list-type=2", "/first?versions"] {
-            let asked = [("x-amz-optional-object-attributes", "RestoreStatus")];
-            let listed = root(&gateway, "GET", target, &asked, "").await.expect(200);
+            let attribute_headers = [("x-amz-optional-object-attributes", "RestoreStatus")];
+            let listed = root(&gateway, "GET", target, &attribute_headers, "")
+                .await
+                .expect(200);
             assert_eq!(
                 listed.element("IsRestoreInProgress").as_deref(),
                 header.map(|_| "false"),

@@ -1,7 +1,7 @@
-//! Tags of objects as clients set and see them.
+//! Tests for setting and reading object tags.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 
 const TAGGING: &str = "/first/key?tagging=";
 
@@ -17,17 +17,17 @@ fn document(tags: &[(&str, &str)]) -> String {
     format!("<Tagging xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><TagSet>{tags}</TagSet></Tagging>")
 }
 
-async fn put(client: &Client, tags: &[(&str, &str)]) -> Answer {
+async fn put(client: &Client, tags: &[(&str, &str)]) -> TestResponse {
     client.send("PUT", TAGGING, &[], document(tags).as_bytes()).await
 }
 
 async fn check(client: &Client, key: &str, expected: &[(&str, &str)]) {
-    let answer = client
+    let response = client
         .send("GET", &format!("/first/{key}?tagging="), &[], b"")
         .await;
-    let answer = answer.expect(200);
-    let keys = answer.elements("Key");
-    let values = answer.elements("Value");
+    let response = response.expect(200);
+    let keys = response.elements("Key");
+    let values = response.elements("Value");
     let got: Vec<(&str, &str)> = keys
         .iter()
         .zip(&values)
@@ -49,7 +49,7 @@ async fn check(client: &Client, key: &str, expected: &[(&str, &str)]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tags_come_with_the_object_and_are_replaced_and_taken_away() {
+async fn tags_are_set_on_put_and_can_be_replaced_and_deleted() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let tagged = [("x-amz-tagging", "colour=dark%20red&empty=")];
@@ -70,14 +70,14 @@ async fn tags_come_with_the_object_and_are_replaced_and_taken_away() {
 
     client.send("DELETE", TAGGING, &[], b"").await.expect(204);
     check(&client, "key", &[]).await;
-    // Another PUT has other tags: none.
+    // Overwriting the object without tags removes the old tags.
     put(&client, &[("cask", "12")]).await.expect(200);
     client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
     check(&client, "key", &[]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_and_uploads_have_the_tags_that_were_asked_for() {
+async fn copies_and_multipart_uploads_get_the_requested_tags() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let tagged = [("x-amz-tagging", "a=1"), ("x-amz-meta-m", "n")];
@@ -105,14 +105,14 @@ async fn copies_and_uploads_have_the_tags_that_were_asked_for() {
         check(&client, "copy", expected).await;
     }
     let unknown = [source, ("x-amz-tagging-directive", "MERGE")];
-    let refused = client.send("PUT", "/first/copy", &unknown, b"").await;
-    refused.expect_error(400, "InvalidArgument");
+    let rejected = client.send("PUT", "/first/copy", &unknown, b"").await;
+    rejected.expect_error(400, "InvalidArgument");
 
-    let begun = client
+    let created = client
         .send("POST", "/first/parts?uploads=", &[tags], b"")
         .await
         .expect(200);
-    let upload = begun.element("UploadId").unwrap();
+    let upload = created.element("UploadId").unwrap();
     let target = format!("/first/parts?partNumber=1&uploadId={upload}");
     let part = client.send("PUT", &target, &[], b"bytes").await.expect(200);
     let complete = format!(
@@ -128,7 +128,7 @@ async fn copies_and_uploads_have_the_tags_that_were_asked_for() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tags_that_break_the_rules_change_nothing() {
+async fn invalid_tags_are_rejected_and_change_nothing() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
@@ -161,8 +161,8 @@ async fn tags_that_break_the_rules_change_nothing() {
     let damaged = client.send("PUT", TAGGING, &wrong, other.as_bytes()).await;
     damaged.expect_error(400, "BadDigest");
     let twice = [("x-amz-tagging", "a=1&a=2")];
-    let refused = client.send("PUT", "/first/key", &twice, b"new").await;
-    refused.expect_error(400, "InvalidArgument");
+    let rejected = client.send("PUT", "/first/key", &twice, b"new").await;
+    rejected.expect_error(400, "InvalidArgument");
     check(&client, "key", &[("kept", "1")]).await;
 
     for method in ["GET", "PUT", "DELETE"] {
@@ -175,7 +175,7 @@ async fn tags_that_break_the_rules_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_control_changes_single_tags_of_a_bucket() {
+async fn s3_control_changes_individual_bucket_tags() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let control = async |method: &str, rest: &str, body: &str| {
@@ -211,12 +211,12 @@ async fn s3_control_changes_single_tags_of_a_bucket() {
     let keys: Vec<String> = (0..49).map(|number| number.to_string()).collect();
     let one_too_many: Vec<_> = keys.iter().map(|key| (key.as_str(), "")).collect();
     tag(&one_too_many).await.expect_error(400, "BadRequest");
-    for shown in [
+    for response in [
         control("GET", "first", "").await,
         client.send("GET", "/first?tagging=", &[], b"").await,
     ] {
-        assert_eq!(shown.elements("Key"), ["c", "a"]);
-        assert_eq!(shown.elements("Value"), ["3", "new"]);
+        assert_eq!(response.elements("Key"), ["c", "a"]);
+        assert_eq!(response.elements("Value"), ["3", "new"]);
     }
     control("GET", "first/key", "")
         .await

@@ -2,7 +2,7 @@
 
 use crate::front::Gateway;
 use crate::front::access::{root, send_as, user};
-use crate::front::client::{Answer, Client};
+use crate::front::client::{Client, TestResponse};
 use crate::front::console::Browser;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -14,7 +14,7 @@ use ullage_gateway::api::limits::{ADMIN_PAGE_OBJECTS, ADMIN_SCAN_ROWS};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const SECRET: &str = "long enough";
-/// Part of every name that belongs to the tenant under protection.
+/// A substring of every name that belongs to the protected tenant.
 const PRIVATE: &str = "clinic";
 /// A version ID that sorts before all versions of a key.
 const NEWEST: &str = "ffffffffffffffffffffffffffffffff";
@@ -55,24 +55,24 @@ async fn post(gateway: &Gateway, path: &str, body: Value) {
         .expect(200);
 }
 
-async fn put(gateway: &Gateway, who: &str, target: &str, body: &str) {
-    let answer = send_as(gateway, who, "PUT", target, &[], body).await;
-    assert!(answer.status < 300, "{target}: {}", answer.text());
+async fn put(gateway: &Gateway, caller: &str, target: &str, body: &str) {
+    let response = send_as(gateway, caller, "PUT", target, &[], body).await;
+    assert!(response.status < 300, "{target}: {}", response.text());
 }
 
-async fn admin(gateway: &Gateway, who: &str, method: &str, target: &str) -> Answer {
-    Client::new(gateway.admin, "ullage", who, SECRET)
+async fn admin(gateway: &Gateway, caller: &str, method: &str, target: &str) -> TestResponse {
+    Client::new(gateway.admin, "ullage", caller, SECRET)
         .send(method, target, &[], b"")
         .await
 }
 
-/// Follows the listing to its end. Returns `bucket/key` of each object, and the cursors.
-async fn list(gateway: &Gateway, who: &str, after: Option<&str>) -> (Vec<String>, Vec<String>) {
+/// Pages through the whole listing. Returns `bucket/key` for each object, and the cursors.
+async fn list(gateway: &Gateway, caller: &str, after: Option<&str>) -> (Vec<String>, Vec<String>) {
     let (mut names, mut cursors, mut after) = (Vec::new(), Vec::new(), after.map(str::to_owned));
     loop {
         let query = after.map(|after| format!("?after={}", after.replace('/', "%2F")));
         let target = format!("/v1/fat/user{}", query.unwrap_or_default());
-        let page = admin(gateway, who, "GET", &target).await.expect(200).json();
+        let page = admin(gateway, caller, "GET", &target).await.expect(200).json();
         let objects = page["objects"].as_array().unwrap();
         assert!(objects.len() <= ADMIN_PAGE_OBJECTS);
         names.extend(
@@ -104,10 +104,10 @@ async fn no_route_reveals_the_names_of_another_tenant() {
         .await;
     assert!(
         control.expect(200).text().contains(PRIVATE),
-        "root's cursor names the other tenant"
+        "root's response should contain the other tenant's name"
     );
 
-    let about = |name: &str| {
+    let queries_for = |name: &str| {
         let object = format!("bucket={name}&key={name}-scan.pdf&nonce={}", "0".repeat(64));
         [
             format!("?{object}"),
@@ -115,14 +115,14 @@ async fn no_route_reveals_the_names_of_another_tenant() {
             format!("?after={name}%2F{NEWEST}%2F{name}-scan.pdf"),
         ]
     };
-    for who in ["shop", "shop-clerk", "neighbour"] {
-        let browser = Browser::of(&gateway, who, SECRET).await;
+    for caller in ["shop", "shop-clerk", "neighbour"] {
+        let browser = Browser::signed_in(&gateway, caller, SECRET).await;
         for route @ Route { method, path, .. } in routes() {
             let send = async |target: String| {
-                let direct = admin(&gateway, who, method, &target).await;
-                let by_console = browser.ask(method, &target[1..]).await;
-                assert_eq!(direct.status, by_console.status, "{who}: {method} {target}");
-                direct.text() + &by_console.text()
+                let direct = admin(&gateway, caller, method, &target).await;
+                let via_console = browser.request(method, &target[1..]).await;
+                assert_eq!(direct.status, via_console.status, "{caller}: {method} {target}");
+                direct.text() + &via_console.text()
             };
             let target = path.replace("{}", "1");
             let mut text = send(target.clone()).await;
@@ -132,20 +132,20 @@ async fn no_route_reveals_the_names_of_another_tenant() {
                 "{route:?}: {text}"
             );
             text += &send(path.replace("{}", &reservation)).await;
-            assert!(!text.contains(PRIVATE), "{who}: {route:?}: {text}");
+            assert!(!text.contains(PRIVATE), "{caller}: {route:?}: {text}");
 
-            // A right guess is answered like a wrong one, apart from the random cursor.
-            for (right, wrong) in about(PRIVATE).into_iter().zip(about("zzzzzz")) {
+            // A correct guess gets the same response as a wrong one, apart from the random cursor.
+            for (right, wrong) in queries_for(PRIVATE).into_iter().zip(queries_for("zzzzzz")) {
                 let (right, wrong) = (
                     send(format!("{target}{right}")).await,
                     send(format!("{target}{wrong}")).await,
                 );
-                assert!(!right.contains(PRIVATE), "{who}: {route:?}: {right}");
-                assert_eq!(right.len(), wrong.len(), "{who}: {route:?}: {right} {wrong}");
+                assert!(!right.contains(PRIVATE), "{caller}: {route:?}: {right}");
+                assert_eq!(right.len(), wrong.len(), "{caller}: {route:?}: {right} {wrong}");
             }
         }
-        let mut text = browser.ask("GET", "session").await.expect(200).text();
-        text += &browser.ask("GET", "s3").await.text();
+        let mut text = browser.request("GET", "session").await.expect(200).text();
+        text += &browser.request("GET", "s3").await.text();
         for action in [
             "ListUsers",
             "ListGroups",
@@ -157,7 +157,7 @@ async fn no_route_reveals_the_names_of_another_tenant() {
             let body = format!("Action={action}&Version=2010-05-08");
             text += &browser.send("POST", "iam", &form, &body).await.text();
         }
-        assert!(!text.contains(PRIVATE), "{who}: {text}");
+        assert!(!text.contains(PRIVATE), "{caller}: {text}");
     }
     for path in PUBLIC_ROUTES.iter().chain(&[BUCKET_METRICS]) {
         let text = gateway.admin_client().unsigned("GET", path).await.text();
@@ -173,9 +173,12 @@ async fn cursors_are_opaque_and_bound_to_their_user() {
     }
     let (names, cursors) = list(&gateway, "shop", None).await;
     assert_eq!(names, ["bakery/bread", "winery/red"]);
-    assert!(!cursors.is_empty(), "one request does not scan the whole store");
+    assert!(
+        !cursors.is_empty(),
+        "a single request must not scan the whole store"
+    );
 
-    // The length is the same wherever the scan stopped.
+    // The cursor has the same length wherever the scan stopped.
     let mut lengths = BTreeSet::new();
     for cursor in cursors.iter().chain(&list(&gateway, "shop-clerk", None).await.1) {
         let bytes = URL_SAFE_NO_PAD.decode(cursor).unwrap();
@@ -183,8 +186,8 @@ async fn cursors_are_opaque_and_bound_to_their_user() {
         lengths.insert(bytes.len());
     }
     assert!(lengths.len() == 1 && lengths.first() > Some(&1024), "{lengths:?}");
-    for (who, cursor) in [("shop-clerk", &cursors[0][..]), ("shop", &cursors[0][4..])] {
-        admin(&gateway, who, "GET", &format!("/v1/fat/user?after={cursor}"))
+    for (caller, cursor) in [("shop-clerk", &cursors[0][..]), ("shop", &cursors[0][4..])] {
+        admin(&gateway, caller, "GET", &format!("/v1/fat/user?after={cursor}"))
             .await
             .expect(400);
     }
@@ -200,8 +203,8 @@ async fn pages_depend_only_on_the_callers_own_objects() {
     let keys: Vec<String> = (0..ADMIN_PAGE_OBJECTS + 2)
         .map(|n| format!("winery/{n:04}"))
         .collect();
-    for some in keys.chunks(50) {
-        let targets: Vec<String> = some.iter().map(|key| format!("/{key}")).collect();
+    for batch in keys.chunks(50) {
+        let targets: Vec<String> = batch.iter().map(|key| format!("/{key}")).collect();
         let puts = targets.iter().map(|target| put(&gateway, "shop", target, ""));
         futures::future::join_all(puts).await;
     }
@@ -210,7 +213,7 @@ async fn pages_depend_only_on_the_callers_own_objects() {
     assert_eq!(list(&gateway, "shop", None).await.0, keys);
     assert_eq!(list(&gateway, "shop-clerk", None).await, (vec![], vec![]));
 
-    // The console looks one key up by its position.
+    // The console looks up a single key by its position.
     let position = format!("winery/{NEWEST}/0999");
     assert_eq!(list(&gateway, "shop", Some(&position)).await.0, keys[999..]);
     let target = format!("/v1/fat/user?after={}", position.replace('/', "%2F"));
@@ -221,7 +224,7 @@ async fn pages_depend_only_on_the_callers_own_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_uploader_does_not_see_the_key_that_another_account_gave_its_object() {
+async fn uploader_cannot_see_the_new_key_after_another_account_renames_its_object() {
     let gateway = start(0).await;
     let ownership = [("x-amz-object-ownership", "BucketOwnerEnforced")];
     send_as(&gateway, PRIVATE, "PUT", "/inbox", &ownership, "")
@@ -235,14 +238,14 @@ async fn the_uploader_does_not_see_the_key_that_another_account_gave_its_object(
     for target in ["/inbox/kept", "/inbox/moved", "/own", "/own/moved"] {
         put(&gateway, "shop", target, "").await;
     }
-    for (who, bucket, key) in [(PRIVATE, "inbox", "clinic-patient"), ("shop", "own", "renamed")] {
+    for (caller, bucket, key) in [(PRIVATE, "inbox", "clinic-patient"), ("shop", "own", "renamed")] {
         let (source, target) = (
             format!("/{bucket}/moved"),
             format!("/{bucket}/{key}?renameObject"),
         );
         send_as(
             &gateway,
-            who,
+            caller,
             "PUT",
             &target,
             &[("x-amz-rename-source", &source)],

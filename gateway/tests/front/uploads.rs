@@ -1,14 +1,14 @@
-//! Open uploads and their parts, listed.
+//! Tests for listing in-progress multipart uploads and their parts.
 
 use super::Gateway;
 use super::client::Client;
 
-async fn begin(client: &Client, key: &str) -> String {
-    let answer = client
+async fn create_upload(client: &Client, key: &str) -> String {
+    let response = client
         .send("POST", &format!("/buck/{key}?uploads"), &[], b"")
         .await
         .expect(200);
-    answer.element("UploadId").expect("an id")
+    response.element("UploadId").expect("missing UploadId")
 }
 
 async fn bucket(gateway: &Gateway) -> Client {
@@ -18,12 +18,12 @@ async fn bucket(gateway: &Gateway) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn open_uploads_are_listed_page_by_page() {
+async fn in_progress_uploads_are_listed_in_pages() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    let mut begun = Vec::new();
+    let mut uploads = Vec::new();
     for key in ["a", "b", "b", "c/1", "c/2", "d"] {
-        begun.push((key.to_owned(), begin(&client, key).await));
+        uploads.push((key.to_owned(), create_upload(&client, key).await));
     }
     let (mut listed, mut query) = (Vec::new(), String::from("max-uploads=2"));
     for _ in 0..5 {
@@ -36,22 +36,26 @@ async fn open_uploads_are_listed_page_by_page() {
         if page.element("IsTruncated").as_deref() == Some("false") {
             break;
         }
-        let marker = |name| page.element(name).expect("a marker").replace('/', "%2F");
+        let marker = |name| {
+            page.element(name)
+                .expect("missing pagination marker")
+                .replace('/', "%2F")
+        };
         query = format!(
             "max-uploads=2&key-marker={}&upload-id-marker={}",
             marker("NextKeyMarker"),
             marker("NextUploadIdMarker")
         );
     }
-    assert_eq!(listed, begun);
+    assert_eq!(listed, uploads);
 
-    let folded = client
+    let grouped = client
         .send("GET", "/buck?uploads&delimiter=%2F", &[], b"")
         .await
         .expect(200);
-    assert_eq!(folded.elements("Key"), ["a", "b", "b", "d"]);
+    assert_eq!(grouped.elements("Key"), ["a", "b", "b", "d"]);
     assert!(
-        folded
+        grouped
             .text()
             .contains("<CommonPrefixes><Prefix>c/</Prefix></CommonPrefixes>")
     );
@@ -60,13 +64,13 @@ async fn open_uploads_are_listed_page_by_page() {
         .await
         .expect(200);
     assert_eq!(inside.elements("Key"), ["c/1", "c/2"]);
-    let behind = client
+    let after_marker = client
         .send("GET", "/buck?uploads&key-marker=b", &[], b"")
         .await
         .expect(200);
-    assert_eq!(behind.elements("Key"), ["c/1", "c/2", "d"]);
+    assert_eq!(after_marker.elements("Key"), ["c/1", "c/2", "d"]);
 
-    for (key, id) in &begun {
+    for (key, id) in &uploads {
         client
             .send("DELETE", &format!("/buck/{key}?uploadId={id}"), &[], b"")
             .await
@@ -88,17 +92,17 @@ async fn parts_are_listed_with_their_checksums() {
         ("x-amz-checksum-algorithm", "CRC32C"),
         ("x-amz-checksum-type", "FULL_OBJECT"),
     ];
-    let begun = client
+    let created = client
         .send("POST", "/buck/key?uploads", &headers, b"")
         .await
         .expect(200);
-    let id = begun.element("UploadId").expect("an id");
+    let id = created.element("UploadId").expect("missing UploadId");
     let mut etags = Vec::new();
     for number in [1, 2, 7] {
         let body = vec![b'x'; 5 << 20 | number];
         let target = format!("/buck/key?partNumber={number}&uploadId={id}");
         let part = client.send("PUT", &target, &[], &body).await.expect(200);
-        etags.push(part.header("etag").expect("an ETag").to_owned());
+        etags.push(part.header("etag").expect("missing ETag").to_owned());
     }
     let page = client
         .send("GET", &format!("/buck/key?uploadId={id}&max-parts=2"), &[], b"")
@@ -142,20 +146,20 @@ async fn parts_are_listed_with_their_checksums() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_goes_with_its_unfinished_uploads_but_not_with_objects() {
+async fn incomplete_uploads_do_not_block_bucket_deletion_but_objects_do() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     for number in 0..40 {
-        begin(&client, &format!("k{number}")).await;
+        create_upload(&client, &format!("k{number}")).await;
     }
     client.send("PUT", "/buck/kept", &[], b"x").await.expect(200);
-    let refused = client.send("DELETE", "/buck", &[], b"").await;
-    refused.expect_error(409, "BucketNotEmpty");
+    let rejected = client.send("DELETE", "/buck", &[], b"").await;
+    rejected.expect_error(409, "BucketNotEmpty");
     let listed = client.send("GET", "/buck?uploads", &[], b"").await.expect(200);
     assert_eq!(
         listed.elements("UploadId").len(),
         40,
-        "a refused delete costs no upload"
+        "a rejected DeleteBucket must not abort any upload"
     );
 
     client.send("DELETE", "/buck/kept", &[], b"").await.expect(204);
@@ -167,16 +171,16 @@ async fn a_bucket_goes_with_its_unfinished_uploads_but_not_with_objects() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_complete_is_repeated_only_with_the_same_parts() {
+async fn complete_can_be_retried_only_with_the_same_parts() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    let target = format!("/buck/key?uploadId={}", begin(&client, "key").await);
+    let target = format!("/buck/key?uploadId={}", create_upload(&client, "key").await);
     let mut parts = Vec::new();
     for (number, body) in [(1, b"one"), (2, b"two")] {
         let part = client
             .send("PUT", &format!("{target}&partNumber={number}"), &[], body)
             .await;
-        let etag = part.header("etag").expect("an ETag");
+        let etag = part.header("etag").expect("missing ETag");
         parts.push(format!(
             "<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>"
         ));
@@ -186,8 +190,8 @@ async fn a_complete_is_repeated_only_with_the_same_parts() {
             "<CompleteMultipartUpload>{}</CompleteMultipartUpload>",
             parts.concat()
         );
-        let answer = client.send("POST", &target, &[], body.as_bytes()).await;
-        answer.element("Code")
+        let response = client.send("POST", &target, &[], body.as_bytes()).await;
+        response.element("Code")
     };
     assert_eq!(complete(&parts[..1]).await, None);
     assert_eq!(complete(&parts).await.as_deref(), Some("NoSuchUpload"));

@@ -1,12 +1,12 @@
-//! Versions as clients make, name, list and delete them.
+//! Tests for creating, reading, listing and deleting object versions.
 
 use super::Gateway;
-use super::client::{Answer, Client};
+use super::client::{Client, TestResponse};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest as _, Md5};
 
-async fn set(client: &Client, status: &str) {
+async fn set_versioning(client: &Client, status: &str) {
     let document = format!("<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>");
     client
         .send("PUT", "/first?versioning", &[], document.as_bytes())
@@ -19,7 +19,7 @@ async fn set(client: &Client, status: &str) {
     assert_eq!(got.element("Status").as_deref(), Some(status));
 }
 
-/// A bucket that keeps old versions.
+/// Creates a bucket with versioning enabled.
 async fn bucket(gateway: &Gateway) -> Client {
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
@@ -28,12 +28,15 @@ async fn bucket(gateway: &Gateway) -> Client {
         .await
         .expect(200);
     assert_eq!(off.element("Status"), None);
-    set(&client, "Enabled").await;
+    set_versioning(&client, "Enabled").await;
     client
 }
 
-fn version(answer: &Answer) -> String {
-    answer.header("x-amz-version-id").expect("a version").to_owned()
+fn version(response: &TestResponse) -> String {
+    response
+        .header("x-amz-version-id")
+        .expect("missing version ID")
+        .to_owned()
 }
 
 async fn put(client: &Client, key: &str, body: &[u8]) -> String {
@@ -42,26 +45,26 @@ async fn put(client: &Client, key: &str, body: &[u8]) -> String {
 }
 
 async fn delete(client: &Client, target: &str) -> (Option<String>, bool) {
-    let answer = client.send("DELETE", target, &[], b"").await.expect(204);
-    let version = answer.header("x-amz-version-id").map(str::to_owned);
-    (version, answer.header("x-amz-delete-marker") == Some("true"))
+    let response = client.send("DELETE", target, &[], b"").await.expect(204);
+    let version = response.header("x-amz-version-id").map(str::to_owned);
+    (version, response.header("x-amz-delete-marker") == Some("true"))
 }
 
 async fn get(client: &Client, target: &str) -> (u16, Vec<u8>, Option<String>) {
-    let answer = client.send("GET", target, &[], b"").await;
-    let version = answer.header("x-amz-version-id").map(str::to_owned);
-    (answer.status, answer.body, version)
+    let response = client.send("GET", target, &[], b"").await;
+    let version = response.header("x-amz-version-id").map(str::to_owned);
+    (response.status, response.body, version)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_write_is_a_version_that_is_read_by_its_name() {
+async fn each_write_creates_a_version_that_can_be_read_by_id() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
     let before = client.send("PUT", "/first/key", &[], b"zero").await.expect(200);
     assert_eq!(before.header("x-amz-version-id"), None);
     assert_eq!(get(&client, "/first/key").await, (200, b"zero".to_vec(), None));
-    set(&client, "Enabled").await;
+    set_versioning(&client, "Enabled").await;
     let large = vec![7; 300_000];
     let ids = [
         put(&client, "key", b"one").await,
@@ -102,22 +105,22 @@ async fn each_write_is_a_version_that_is_read_by_its_name() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn delete_markers_hide_and_give_back() {
+async fn delete_marker_hides_the_object_until_the_marker_is_deleted() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let one = put(&client, "key", b"one").await;
     let (marker, is_marker) = delete(&client, "/first/key").await;
-    let marker = marker.expect("a delete marker");
+    let marker = marker.expect("missing version ID of the delete marker");
     assert!(is_marker);
     for method in ["GET", "HEAD"] {
         let hidden = client.send(method, "/first/key", &[], b"").await.expect(404);
         assert_eq!(hidden.header("x-amz-delete-marker"), Some("true"));
         assert_eq!(version(&hidden), marker);
         let target = format!("/first/key?versionId={marker}");
-        let named = client.send(method, &target, &[], b"").await.expect(405);
-        assert_eq!(named.header("x-amz-delete-marker"), Some("true"));
-        assert_eq!(named.header("allow"), Some("DELETE"));
-        assert!(named.header("last-modified").is_some());
+        let by_id = client.send(method, &target, &[], b"").await.expect(405);
+        assert_eq!(by_id.header("x-amz-delete-marker"), Some("true"));
+        assert_eq!(by_id.header("allow"), Some("DELETE"));
+        assert!(by_id.header("last-modified").is_some());
     }
     let listed = client
         .send("GET", "/first?list-type=2", &[], b"")
@@ -128,7 +131,7 @@ async fn delete_markers_hide_and_give_back() {
         .send("DELETE", "/first", &[], b"")
         .await
         .expect_error(409, "BucketNotEmpty");
-    // A delete marker counts as absent.
+    // A key with a delete marker is treated as absent.
     let absent = [("if-none-match", "*")];
     let two = client
         .send("PUT", "/first/key", &absent, b"two")
@@ -144,11 +147,11 @@ async fn delete_markers_hide_and_give_back() {
         (Some(two.clone()), false)
     );
     assert_eq!(get(&client, "/first/key").await.0, 404);
-    for times in 0..2 {
-        // What is not there any more is no marker, and no error.
+    for attempt in 0..2 {
+        // Deleting the marker a second time succeeds, but does not report a delete marker.
         assert_eq!(
             delete(&client, &format!("/first/key?versionId={marker}")).await,
-            (Some(marker.clone()), times == 0)
+            (Some(marker.clone()), attempt == 0)
         );
         assert_eq!(
             get(&client, "/first/key").await,
@@ -164,7 +167,7 @@ async fn suspended_buckets_replace_the_null_version_and_keep_the_others() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let one = put(&client, "key", b"one").await;
-    set(&client, "Suspended").await;
+    set_versioning(&client, "Suspended").await;
     assert_eq!(put(&client, "key", b"two").await, "null");
     assert_eq!(put(&client, "key", b"three").await, "null");
     assert_eq!(
@@ -201,9 +204,9 @@ async fn versions_are_listed_in_pages_with_both_markers() {
     assert_eq!(whole.elements("Key"), keys);
     assert_eq!(whole.element("IsTruncated").as_deref(), Some("false"));
     let text = whole.text();
-    let places = ["<Version>", "<DeleteMarker>"].map(|element| text.find(element));
+    let positions = ["<Version>", "<DeleteMarker>"].map(|element| text.find(element));
     assert!(
-        places[0] < places[1] && text.rfind("<Version>") > places[1],
+        positions[0] < positions[1] && text.rfind("<Version>") > positions[1],
         "interleaved"
     );
 
@@ -217,7 +220,7 @@ async fn versions_are_listed_in_pages_with_both_markers() {
             if page.element("IsTruncated").as_deref() == Some("false") {
                 break;
             }
-            let key = page.element("NextKeyMarker").expect("a marker");
+            let key = page.element("NextKeyMarker").expect("missing pagination marker");
             marker = format!("&key-marker={}", key.replace('/', "%2F"));
             if let Some(version) = page.element("NextVersionIdMarker") {
                 marker += &format!("&version-id-marker={version}");
@@ -230,8 +233,8 @@ async fn versions_are_listed_in_pages_with_both_markers() {
         "/first?versions&key-marker=a&version-id-marker=x",
         "/first?versions&version-id-marker=null",
     ] {
-        let refused = client.send("GET", target, &[], b"").await;
-        refused.expect_error(400, "InvalidArgument");
+        let rejected = client.send("GET", target, &[], b"").await;
+        rejected.expect_error(400, "InvalidArgument");
     }
     let none = client
         .send("GET", "/first?versions&max-keys=0", &[], b"")
@@ -261,15 +264,15 @@ async fn old_versions_are_copied_tagged_and_deleted_in_bulk() {
         (200, b"one".to_vec(), Some(three.clone()))
     );
     let (marker, _) = delete(&client, "/first/key").await;
-    let marker = marker.expect("a delete marker");
+    let marker = marker.expect("missing version ID of the delete marker");
     for (source, status, code) in [
         (from(&marker), 400, "InvalidRequest"),
         ("first/key".to_owned(), 404, "NoSuchKey"),
         (from(&"0".repeat(32)), 404, "NoSuchVersion"),
     ] {
         let headers = [("x-amz-copy-source", source.as_str())];
-        let refused = client.send("PUT", "/first/copy", &headers, b"").await;
-        refused.expect_error(status, code);
+        let rejected = client.send("PUT", "/first/copy", &headers, b"").await;
+        rejected.expect_error(status, code);
     }
 
     let tagging = format!("/first/key?versionId={two}&tagging=");
@@ -299,7 +302,7 @@ async fn old_versions_are_copied_tagged_and_deleted_in_bulk() {
         object("abc"),
     );
     let md5 = STANDARD.encode(Md5::digest(&document));
-    let answer = client
+    let response = client
         .send(
             "POST",
             "/first?delete",
@@ -308,7 +311,7 @@ async fn old_versions_are_copied_tagged_and_deleted_in_bulk() {
         )
         .await
         .expect(200);
-    let deleted = answer.elements("Deleted");
+    let deleted = response.elements("Deleted");
     assert_eq!(deleted[0], format!("<Key>key</Key><VersionId>{two}</VersionId>"));
     assert_eq!(
         deleted[1],
@@ -318,12 +321,12 @@ async fn old_versions_are_copied_tagged_and_deleted_in_bulk() {
         )
     );
     assert!(deleted[2].starts_with("<Key>new</Key><DeleteMarker>true</DeleteMarker>"));
-    assert_eq!(answer.element("Code").as_deref(), Some("InvalidArgument"));
+    assert_eq!(response.element("Code").as_deref(), Some("InvalidArgument"));
     assert_eq!(get(&client, "/first/key").await.2, Some(three));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_versioning_cannot_be_is_refused() {
+async fn rejects_invalid_versioning_configurations() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     for (inner, status, code) in [
@@ -336,10 +339,10 @@ async fn what_versioning_cannot_be_is_refused() {
         ),
     ] {
         let document = format!("<VersioningConfiguration>{inner}</VersioningConfiguration>");
-        let refused = client
+        let rejected = client
             .send("PUT", "/first?versioning", &[], document.as_bytes())
             .await;
-        refused.expect_error(status, code);
+        rejected.expect_error(status, code);
     }
     client
         .send("GET", "/none?versioning", &[], b"")
@@ -348,11 +351,12 @@ async fn what_versioning_cannot_be_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_condition_is_judged_on_the_version_that_is_deleted() {
+async fn delete_precondition_is_evaluated_against_the_targeted_version() {
     let gateway = Gateway::start().await;
     let client = gateway.client();
     client.send("PUT", "/first", &[], b"").await.expect(200);
-    let etag_of = |answer: super::client::Answer| answer.header("etag").expect("an ETag").to_owned();
+    let etag_of =
+        |response: super::client::TestResponse| response.header("etag").expect("missing ETag").to_owned();
     let null = etag_of(client.send("PUT", "/first/key", &[], b"null").await.expect(200));
     let enabled = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     client

@@ -1,8 +1,8 @@
-//! Buckets as websites: what a configuration may say, and what visitors get.
+//! Tests for static website hosting: which configurations are valid, and what visitors receive.
 
 use super::Gateway;
 use super::access::root;
-use super::client::Answer;
+use super::client::TestResponse;
 use serde_json::json;
 use ullage_gateway::config::GatewayConfig;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
@@ -11,12 +11,13 @@ pub(super) const INDEX: &str = "<IndexDocument><Suffix>index.html</Suffix></Inde
 const ERRORS: &str = "<ErrorDocument><Key>oops.html</Key></ErrorDocument>";
 const REDIRECT: &str = "x-amz-website-redirect-location";
 
-pub(super) async fn configure(gateway: &Gateway, bucket: &str, content: &str) -> Answer {
+pub(super) async fn configure(gateway: &Gateway, bucket: &str, content: &str) -> TestResponse {
     let document = format!("<WebsiteConfiguration>{content}</WebsiteConfiguration>");
     root(gateway, "PUT", &format!("/{bucket}?website"), &[], &document).await
 }
 
-/// The website `site`, whose objects hold their keys. Everybody reads them, but for `secret/`, and nobody may list them.
+/// Creates the website `site`, in which each object's body is its key. Objects outside `secret/` are publicly
+/// readable, and listing is not allowed.
 async fn site(content: &str) -> Gateway {
     let gateway = Gateway::start_upgraded().await;
     root(&gateway, "PUT", "/site", &[], "").await.expect(200);
@@ -43,8 +44,8 @@ async fn site(content: &str) -> Gateway {
     gateway
 }
 
-/// `request` is a method and a target; `headers` are whole lines.
-pub(super) async fn visit(gateway: &Gateway, bucket: &str, request: &str, headers: &str) -> Answer {
+/// `request` is a method and a target. `headers` consists of complete header lines.
+pub(super) async fn visit(gateway: &Gateway, bucket: &str, request: &str, headers: &str) -> TestResponse {
     let head = format!("{request} HTTP/1.1\r\nhost: {bucket}.web.test:81\r\n{headers}\r\n");
     gateway
         .client()
@@ -53,14 +54,14 @@ pub(super) async fn visit(gateway: &Gateway, bucket: &str, request: &str, header
         .unwrap()
 }
 
-/// Each path gets its status and, whichever it has first, this location or this text.
+/// Checks each path's status, and its `Location` header or, if there is none, its body.
 async fn check(gateway: &Gateway, table: &[(&str, u16, &str)]) {
     for (path, status, expected) in table {
-        let answer = visit(gateway, "site", &format!("GET {path}"), "").await;
-        let got = answer
+        let response = visit(gateway, "site", &format!("GET {path}"), "").await;
+        let got = response
             .header("location")
-            .map_or_else(|| answer.text(), str::to_owned);
-        assert_eq!((answer.status, got.as_str()), (*status, *expected), "{path}");
+            .map_or_else(|| response.text(), str::to_owned);
+        assert_eq!((response.status, got.as_str()), (*status, *expected), "{path}");
         let head = visit(gateway, "site", &format!("HEAD {path}"), "").await;
         assert_eq!(head.status, *status, "HEAD {path}");
     }
@@ -79,7 +80,7 @@ fn rules(rules: &[(&str, &str)]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn visitors_get_indexes_the_way_to_folders_and_the_error_document() {
+async fn serves_index_documents_folder_redirects_and_the_error_document() {
     let gateway = site(&format!("{INDEX}{ERRORS}")).await;
     check(
         &gateway,
@@ -109,7 +110,7 @@ async fn visitors_get_indexes_the_way_to_folders_and_the_error_document() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn visitors_are_anonymous_and_only_read() {
+async fn visitors_are_anonymous_and_read_only() {
     let gateway = site(&format!("{INDEX}{ERRORS}")).await;
     visit(&gateway, "site", "GET /secret/", "referer: friend\r\n")
         .await
@@ -148,7 +149,7 @@ async fn visitors_are_anonymous_and_only_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_are_html_in_which_a_key_stays_text() {
+async fn errors_are_html_with_the_key_escaped() {
     let gateway = site(INDEX).await;
     let missing = visit(&gateway, "site", "GET /%3Cb%3E%0D%0Ax:1", "")
         .await
@@ -169,7 +170,7 @@ async fn errors_are_html_in_which_a_key_stays_text() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ranges_conditions_and_cors_count() {
+async fn supports_ranges_conditional_requests_and_cors() {
     let gateway = site(INDEX).await;
     let part = visit(&gateway, "site", "GET /", "range: bytes=0-4\r\n")
         .await
@@ -199,9 +200,9 @@ async fn ranges_conditions_and_cors_count() {
     for request in ["GET /?sale=50%", "GET /missing", "OPTIONS /"] {
         for (origin, is_allowed) in [("http://a.test", true), ("http://b.test", false)] {
             let headers = format!("origin: {origin}\r\naccess-control-request-method: GET\r\n");
-            let answer = visit(&gateway, "site", request, &headers).await;
+            let response = visit(&gateway, "site", request, &headers).await;
             assert_eq!(
-                answer.header("access-control-allow-origin"),
+                response.header("access-control-allow-origin"),
                 is_allowed.then_some(origin),
                 "{request}"
             );
@@ -210,7 +211,7 @@ async fn ranges_conditions_and_cors_count() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rules_and_objects_redirect() {
+async fn routing_rules_and_object_metadata_redirect() {
     let content = rules(&[
         (
             "<KeyPrefixEquals>old/</KeyPrefixEquals>",
@@ -270,7 +271,7 @@ async fn rules_and_objects_redirect() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_configuration_that_cannot_be_served_is_refused() {
+async fn rejects_invalid_website_configurations() {
     let gateway = site(INDEX).await;
     let (prefix, host) = (
         "<KeyPrefixEquals>a</KeyPrefixEquals>",
@@ -308,8 +309,8 @@ async fn a_configuration_that_cannot_be_served_is_refused() {
 }
 
 #[test]
-fn websites_cannot_hide_the_domain_of_s3() {
-    for (websites, is_taken) in [
+fn website_domain_cannot_shadow_the_s3_domain() {
+    for (websites, is_valid) in [
         ("web.s3.test", true),
         ("3.test", true),
         ("S3.test", false),
@@ -320,6 +321,6 @@ fn websites_cannot_hide_the_domain_of_s3() {
             website_domain: Some(websites.to_owned()),
             ..GatewayConfig::default()
         };
-        assert_eq!(config.check().is_ok(), is_taken, "{websites}");
+        assert_eq!(config.check().is_ok(), is_valid, "{websites}");
     }
 }

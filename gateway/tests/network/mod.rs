@@ -1,5 +1,5 @@
-//! The gateway's calls to the other services over real connections: the metadata service and the vendors of the data
-//! path's tests, behind real servers on loopback.
+//! Tests for the gateway's calls to the other services over real connections. The metadata service and the
+//! in-memory vendors of the data path tests run behind real servers on loopback.
 
 mod process;
 mod servers;
@@ -10,7 +10,7 @@ use crate::support::metad::{CLUSTER_SECRET, Metad, real_time};
 use crate::support::random::Random;
 use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use servers::{Node, Served};
+use servers::{NodeControl, TestServer};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -37,13 +37,13 @@ use ullage_transport::frame::{FrameReader, framed};
 
 const CHUNK: u64 = 32 * FRAME_BYTES;
 
-/// A cluster behind servers, and a gateway's connections to it.
+/// A cluster whose metadata nodes and vendors run behind real servers.
 struct Cluster {
     authority: CertificateAuthority,
     agents: Arc<Agents>,
     metad: Arc<Metad>,
-    vendors: Vec<Served>,
-    nodes: Vec<(Served, Arc<Node>)>,
+    vendors: Vec<TestServer>,
+    nodes: Vec<(TestServer, Arc<NodeControl>)>,
 }
 
 impl Cluster {
@@ -65,7 +65,7 @@ impl Cluster {
             cluster.vendors.push(served);
         }
         for number in 1..=nodes as u64 {
-            let node = Arc::new(Node::default());
+            let node = Arc::new(NodeControl::default());
             let metad = Arc::clone(&cluster.metad);
             let served = servers::metad(&cluster.authority, number, metad, Arc::clone(&node)).await;
             cluster.nodes.push((served, node));
@@ -90,7 +90,7 @@ impl Cluster {
         .unwrap()
     }
 
-    /// A gateway that knows these metadata nodes.
+    /// Starts a gateway that is configured with these metadata node addresses.
     async fn gateway(&self, addresses: &[String]) -> Harness {
         let connected = self.connect(addresses);
         let setup = Setup::default();
@@ -122,30 +122,32 @@ impl Cluster {
     }
 }
 
-/// A port that nobody listens at, of a loopback address of its own: one of 127.0.0.1 may go to any server or connection.
-async fn nobody() -> String {
+/// Returns an address that nothing listens on. Each call uses its own loopback IP, because a free port on
+/// 127.0.0.1 could be taken by any other server or connection.
+async fn unused_address() -> String {
     static NEXT: AtomicU8 = AtomicU8::new(1);
     let address = Ipv4Addr::new(127, 0, 2, NEXT.fetch_add(1, Ordering::Relaxed));
     let listener = tokio::net::TcpListener::bind((address, 0)).await.unwrap();
     listener.local_addr().unwrap().to_string()
 }
 
-/// Waits for what must become true.
-async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !is_so() {
-        assert!(began.elapsed() < Duration::from_secs(30), "{what}");
+/// Polls until `condition` holds. Panics with `what` after 30 seconds.
+async fn until(what: &str, mut condition: impl FnMut() -> bool) {
+    let started = Instant::now();
+    while !condition() {
+        assert!(started.elapsed() < Duration::from_secs(30), "{what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
+async fn objects_round_trip_and_vendor_copies_can_be_listed() {
     let cluster = Cluster::start(4, 1).await;
     let gateway = cluster.gateway(&cluster.addresses()).await;
     for bytes in [0, 1, 4097, CHUNK, 5 * CHUNK + 77] {
         let body = gateway.body(bytes);
-        // Another key for each: what is written over would be erased while it is counted below.
+        // Each size uses its own key, because overwritten data would be deleted while the copies are counted
+        // below.
         let key = format!("key of {bytes}");
         gateway.put(&key, &body).await.unwrap();
         assert_eq!(gateway.get(&key).await.unwrap().unwrap(), body, "{bytes} bytes");
@@ -154,27 +156,32 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
         assert_eq!(part, body.slice(bytes as usize / 2..end));
     }
     let connected = cluster.connect(&cluster.addresses());
-    // Who gets copies depends on how fast paths were. The vendor with most has enough for two pages.
+    // Placement depends on the measured path speeds. The vendor with the most copies has enough for two
+    // pages.
     let vendors = cluster.agents.vendors().into_iter();
     let vendor = vendors.max_by_key(|it| cluster.agents.copies(*it).len()).unwrap();
     let unknown = connected.agents.copies(vendor, None, 10).await;
-    assert!(unknown.is_err(), "no sign of life has told its address yet");
+    assert!(
+        unknown.is_err(),
+        "the client should not know the vendor's address yet"
+    );
     let view = gateway.store.view();
-    let told: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
-    connected.agents.update_vendors(&told);
-    // Copies that a write did not need are erased at any time: until nothing goes between the two pages and the count.
-    let began = Instant::now();
+    let vendor_infos: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
+    connected.agents.update_vendors(&vendor_infos);
+    // Surplus copies from a write can be deleted at any time, so retry until none is deleted between the two
+    // pages and the count.
+    let started = Instant::now();
     loop {
         let page = connected.agents.copies(vendor, None, 1).await.unwrap();
         assert_eq!((page.copies.len(), page.next.is_some()), (1, true));
         let rest = connected.agents.copies(vendor, page.next, 1000).await.unwrap();
-        let (shown, kept) = (1 + rest.copies.len(), cluster.agents.copies(vendor).len());
-        if shown == kept {
+        let (listed, stored) = (1 + rest.copies.len(), cluster.agents.copies(vendor).len());
+        if listed == stored {
             break;
         }
         assert!(
-            began.elapsed() < Duration::from_secs(30),
-            "{shown} copies are shown, {kept} are there"
+            started.elapsed() < Duration::from_secs(30),
+            "listed {listed} copies, but the vendor stores {stored}"
         );
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
@@ -183,14 +190,14 @@ async fn bodies_come_back_whole_and_vendors_tables_are_shown() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn faults_of_vendors_are_worked_around_over_the_network_too() {
+async fn vendor_faults_are_tolerated_over_the_network() {
     let cluster = Cluster::start(4, 1).await;
     let gateway = cluster.gateway(&cluster.addresses()).await;
-    let sound: Vec<Fault> = WRITE_FAULTS
+    let faults: Vec<Fault> = WRITE_FAULTS
         .into_iter()
-        .filter(|fault| !matches!(fault, Fault::Silent | Fault::Slow))
+        .filter(|fault| !matches!(fault, Fault::Unresponsive | Fault::Slow))
         .collect();
-    cluster.agents.set_write_faults(15, &sound);
+    cluster.agents.set_write_faults(15, &faults);
     for round in 0..12 {
         let body = gateway.body(2 * CHUNK + round);
         gateway.put("key", &body).await.unwrap();
@@ -199,17 +206,17 @@ async fn faults_of_vendors_are_worked_around_over_the_network_too() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_that_stops_in_the_middle_of_an_upload_is_left_within_seconds() {
-    // Each in a cluster of its own, so that they are waited for at the same time.
+async fn upload_fails_over_within_seconds_when_a_vendor_hangs() {
+    // Each case has its own cluster, so that the timeouts run concurrently.
     let stop = async |vendor: VendorId| {
         let cluster = Cluster::start(4, 1).await;
         let gateway = cluster.gateway(&cluster.addresses()).await;
         let body = gateway.body(8 * CHUNK);
         gateway.put("warm", &body).await.unwrap();
         cluster.agents.set_stopped(vendor, true);
-        let began = Instant::now();
+        let started = Instant::now();
         gateway.put("key", &body).await.unwrap();
-        let took = began.elapsed();
+        let took = started.elapsed();
         assert!(took < Duration::from_secs(30), "{vendor} took {took:?}");
         assert_eq!(gateway.get("key").await.unwrap().unwrap(), body);
     };
@@ -217,24 +224,32 @@ async fn a_vendor_that_stops_in_the_middle_of_an_upload_is_left_within_seconds()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn dead_and_hung_metadata_nodes_are_passed_over_and_the_one_that_answers_is_kept() {
+async fn skips_dead_and_hung_metadata_nodes_and_stays_with_the_responsive_one() {
     let cluster = Cluster::start(3, 2).await;
     let hung = &cluster.nodes[0].1;
     hung.hangs.store(true, Ordering::SeqCst);
     let addresses = [
-        nobody().await,
+        unused_address().await,
         cluster.nodes[0].0.address.clone(),
         cluster.nodes[1].0.address.clone(),
     ];
-    let began = Instant::now();
+    let started = Instant::now();
     let gateway = cluster.gateway(&addresses).await;
-    assert!(began.elapsed() < Duration::from_secs(15), "{:?}", began.elapsed());
-    let asked = hung.calls.lock().unwrap().len();
+    assert!(
+        started.elapsed() < Duration::from_secs(15),
+        "{:?}",
+        started.elapsed()
+    );
+    let calls_before = hung.calls.lock().unwrap().len();
     let body = gateway.body(2 * CHUNK);
     for round in 0..5 {
         gateway.put(&format!("key-{round}"), &body).await.unwrap();
     }
-    assert_eq!(hung.calls.lock().unwrap().len(), asked, "it is not asked again");
+    assert_eq!(
+        hung.calls.lock().unwrap().len(),
+        calls_before,
+        "the hung node must not be called again"
+    );
     hung.hangs.store(false, Ordering::SeqCst);
     cluster.nodes[1].1.hangs.store(true, Ordering::SeqCst);
     gateway.put("after", &body).await.unwrap();
@@ -242,20 +257,20 @@ async fn dead_and_hung_metadata_nodes_are_passed_over_and_the_one_that_answers_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_that_names_its_leader_is_followed_there() {
+async fn follows_redirect_from_follower_to_leader() {
     let cluster = Cluster::start(3, 2).await;
     let leader = cluster.nodes[1].0.address.clone();
-    *cluster.nodes[0].1.led_by.lock().unwrap() = Some(leader);
+    *cluster.nodes[0].1.redirect_to.lock().unwrap() = Some(leader);
     let gateway = cluster.gateway(&cluster.addresses()[..1]).await;
     gateway.put("key", &gateway.body(10)).await.unwrap();
-    assert!(cluster.nodes[1].1.calls_of(routes::SUBMIT_MANY) > 0);
+    assert!(cluster.nodes[1].1.call_count(routes::SUBMIT_MANY) > 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_passed_a_submit_on_is_left_for_its_leader_at_once() {
+async fn switches_to_the_leader_immediately_after_a_forwarded_submit() {
     let cluster = Cluster::start(3, 2).await;
     let leader = cluster.nodes[1].0.address.clone();
-    *cluster.nodes[0].1.passes_on_to.lock().unwrap() = Some(leader);
+    *cluster.nodes[0].1.forwarded_to.lock().unwrap() = Some(leader);
     let gateway = cluster.gateway(&cluster.addresses()[..1]).await;
     for round in 0..5 {
         gateway
@@ -263,12 +278,12 @@ async fn a_node_that_passed_a_submit_on_is_left_for_its_leader_at_once() {
             .await
             .unwrap();
     }
-    assert_eq!(cluster.nodes[0].1.calls_of(routes::SUBMIT_MANY), 1);
-    assert!(cluster.nodes[1].1.calls_of(routes::SUBMIT_MANY) >= 4);
+    assert_eq!(cluster.nodes[0].1.call_count(routes::SUBMIT_MANY), 1);
+    assert!(cluster.nodes[1].1.call_count(routes::SUBMIT_MANY) >= 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_submit_whose_answer_is_lost_is_resolved_at_whatever_node_answers_and_never_repeated() {
+async fn submit_with_lost_response_is_resolved_at_any_node_and_never_repeated() {
     let cluster = Cluster::start(3, 2).await;
     let gateway = cluster.gateway(&cluster.addresses()).await;
     let absent = Conditions {
@@ -276,7 +291,7 @@ async fn a_submit_whose_answer_is_lost_is_resolved_at_whatever_node_answers_and_
         ..Conditions::default()
     };
     for (_, node) in &cluster.nodes {
-        node.cut_submits.store(4, Ordering::SeqCst);
+        node.submits_to_disconnect.store(4, Ordering::SeqCst);
     }
     for round in 0..12 {
         let body = gateway.body(100);
@@ -284,14 +299,16 @@ async fn a_submit_whose_answer_is_lost_is_resolved_at_whatever_node_answers_and_
         gateway
             .put_as(&key, &body, "STANDARD", absent.clone())
             .await
-            .unwrap_or_else(|error| panic!("its own win must not stand in its way: {error}"));
+            .unwrap_or_else(|error| {
+                panic!("a conditional PUT must not conflict with its own successful write: {error}")
+            });
     }
     let resolved: usize = cluster
         .nodes
         .iter()
-        .map(|(_, node)| node.calls_of(routes::RESOLVE))
+        .map(|(_, node)| node.call_count(routes::RESOLVE))
         .sum();
-    assert!(resolved >= 4, "only {resolved} outcomes were asked for");
+    assert!(resolved >= 4, "only {resolved} outcomes were resolved");
     let mut submits: Vec<_> = cluster
         .nodes
         .iter()
@@ -300,12 +317,12 @@ async fn a_submit_whose_answer_is_lost_is_resolved_at_whatever_node_answers_and_
     let all = submits.len();
     submits.sort_unstable();
     submits.dedup();
-    assert_eq!(submits.len(), all, "a sequence was submitted twice");
+    assert_eq!(submits.len(), all, "a sequence number was submitted twice");
 }
 
-/// Nothing is known of the other end of a new connection, which is written to as to the oldest release.
+/// On a new connection the peer's format level is unknown, so messages are encoded for the oldest release.
 #[tokio::test(flavor = "multi_thread")]
-async fn whose_room_is_asked_for_is_told_in_the_first_words_of_a_connection() {
+async fn first_request_on_a_connection_carries_the_reservation() {
     let cluster = Cluster::start(3, 1).await;
     let reservation = ReservationId(999);
     let request = || AllocateReservedRequest {
@@ -326,7 +343,7 @@ async fn whose_room_is_asked_for_is_told_in_the_first_words_of_a_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_and_invitations_come_through() {
+async fn membership_and_invitation_calls_work_over_the_network() {
     let cluster = Cluster::start(1, 1).await;
     let metad = cluster.connect(&cluster.addresses()).metad;
     let members = metad.members(MembersRequest::List).await.unwrap();
@@ -360,23 +377,23 @@ fn header(vendor: VendorId, bytes: u64) -> ChunkHeader {
     }
 }
 
-/// Connections that know where `vendor` is said to be.
-async fn knowing(cluster: &Cluster, vendor: VendorId, address: &str) -> ClusterConnections {
+/// Returns clients that have `address` as the address of `vendor`.
+async fn connect_with_vendor_at(cluster: &Cluster, vendor: VendorId, address: &str) -> ClusterConnections {
     cluster.metad.set_address(vendor, address).await;
     let gateway = cluster.gateway(&cluster.addresses()).await;
     let connected = cluster.connect(&cluster.addresses());
     let view = gateway.store.view();
-    let told: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
-    connected.agents.update_vendors(&told);
+    let vendor_infos: Vec<_> = view.vendors.values().map(|info| (**info).clone()).collect();
+    connected.agents.update_vendors(&vendor_infos);
     connected
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn reports_come_while_the_chunk_is_still_going_out() {
+async fn reports_arrive_while_the_chunk_is_still_being_sent() {
     let cluster = Cluster::start(1, 1).await;
     let vendor = VendorId(1);
-    // Answers every piece of the body with a report, as it comes.
-    let echoing = servers::putting(&cluster.authority, vendor, move |request| {
+    // This server responds to each piece of the body with a report as soon as it arrives.
+    let echoing = servers::with_put_handler(&cluster.authority, vendor, move |request| {
         async move {
             let mut reader = FrameReader::new(request.into_body());
             reader.message(1 << 20).await.unwrap().unwrap();
@@ -394,7 +411,7 @@ async fn reports_come_while_the_chunk_is_still_going_out() {
         .boxed()
     })
     .await;
-    let connected = knowing(&cluster, vendor, &echoing.address).await;
+    let connected = connect_with_vendor_at(&cluster, vendor, &echoing.address).await;
     let (sender, receiver) = tokio::sync::mpsc::unbounded_channel();
     let parts = stream::unfold(receiver, |mut receiver| async move {
         Some((receiver.recv().await?, receiver))
@@ -411,40 +428,43 @@ async fn reports_come_while_the_chunk_is_still_going_out() {
         assert!(matches!(report, Ok(Some(_))), "round {round}: {report:?}");
     }
     drop(reports);
-    // Dropping the reports gives the stream up: nobody takes parts any more.
-    until("the parts are dropped", || sender.is_closed()).await;
+    // Dropping the reports aborts the stream, which drops the receiver of the parts.
+    until("timed out waiting for the parts stream to be dropped", || {
+        sender.is_closed()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refusals_keep_their_meaning_and_everything_else_is_a_failed_link() {
+async fn rejections_are_preserved_and_other_failures_become_link_errors() {
     let cluster = Cluster::start(2, 1).await;
     let vendor = VendorId(1);
     let send = |connected: ClusterConnections| async move {
         let parts = stream::iter([Ok(ChunkPart::Data(Bytes::from_static(b"x")))]).boxed();
-        let answer = connected.agents.put_chunk(vendor, header(vendor, 1), parts).await;
-        answer.map(|_| ()).unwrap_err()
+        let response = connected.agents.put_chunk(vendor, header(vendor, 1), parts).await;
+        response.map(|_| ()).unwrap_err()
     };
-    let full = servers::putting(&cluster.authority, vendor, |_| {
+    let full = servers::with_put_handler(&cluster.authority, vendor, |_| {
         async { api::error_response(&ChunkRejection::Full { needed: 7 }, codec::FORMAT_LEVEL) }.boxed()
     })
     .await;
-    let refusal = send(knowing(&cluster, vendor, &full.address).await).await;
+    let refusal = send(connect_with_vendor_at(&cluster, vendor, &full.address).await).await;
     assert_eq!(refusal, ChunkRejection::Full { needed: 7 });
     let broken = servers::broken(&cluster.authority, vendor).await;
-    let refusal = send(knowing(&cluster, vendor, &broken.address).await).await;
+    let refusal = send(connect_with_vendor_at(&cluster, vendor, &broken.address).await).await;
     assert!(
         matches!(&refusal, ChunkRejection::Link(reason) if reason.contains("500")),
         "{refusal}"
     );
-    let refusal = send(knowing(&cluster, vendor, &nobody().await).await).await;
+    let refusal = send(connect_with_vendor_at(&cluster, vendor, &unused_address().await).await).await;
     assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
-    // Another vendor sits where it should be: its certificate does not do.
+    // A different vendor listens at the address, so its certificate is rejected.
     let other = cluster.vendors[1].address.clone();
-    let refusal = send(knowing(&cluster, vendor, &other).await).await;
+    let refusal = send(connect_with_vendor_at(&cluster, vendor, &other).await).await;
     assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
     let foreign = CertificateAuthority::derive(&ClusterSecret::new([6; 32])).unwrap();
-    let stranger = servers::broken(&foreign, vendor).await;
-    let refusal = send(knowing(&cluster, vendor, &stranger.address).await).await;
+    let foreign_server = servers::broken(&foreign, vendor).await;
+    let refusal = send(connect_with_vendor_at(&cluster, vendor, &foreign_server.address).await).await;
     assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
 }
 
@@ -454,21 +474,27 @@ fn path(paths: &[PathView], vendor: u64) -> PathView {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paths_are_measured_by_datagrams_and_by_calls_where_those_do_not_come_through() {
+async fn paths_are_probed_by_datagram_and_fall_back_to_rpc() {
     let mut cluster = Cluster::start(3, 1).await;
-    // The second answers no datagrams, the third is not there.
-    let silent = servers::agent(
+    // The second vendor does not respond to datagrams, and the third is offline.
+    let without_datagrams = servers::agent(
         &cluster.authority,
         Arc::clone(&cluster.agents),
         VendorId(2),
         false,
     )
     .await;
-    cluster.metad.set_address(VendorId(2), &silent.address).await;
-    cluster.metad.set_address(VendorId(3), &nobody().await).await;
-    cluster.vendors[1] = silent;
+    cluster
+        .metad
+        .set_address(VendorId(2), &without_datagrams.address)
+        .await;
+    cluster
+        .metad
+        .set_address(VendorId(3), &unused_address().await)
+        .await;
+    cluster.vendors[1] = without_datagrams;
     let gateway = cluster.gateway(&cluster.addresses()).await;
-    until("all paths were probed", || {
+    until("timed out waiting for all paths to be probed", || {
         let paths = gateway.store.paths();
         paths[0].round_trip_ms.is_some() && paths[1].round_trip_ms.is_some() && paths[2].loss > 0.0
     })
@@ -477,6 +503,10 @@ async fn paths_are_measured_by_datagrams_and_by_calls_where_those_do_not_come_th
     assert_eq!(path(&paths, 1).hops, Some(0), "loopback has no routers");
     assert!(path(&paths, 1).round_trip_ms.unwrap() < 1000.0);
     assert_eq!(path(&paths, 2).hops, None);
-    assert_eq!(path(&paths, 2).loss, 0.0, "a filter for datagrams is no failure");
+    assert_eq!(
+        path(&paths, 2).loss,
+        0.0,
+        "filtered datagrams must not count as loss"
+    );
     assert!(path(&paths, 3).avoided.is_some(), "{paths:?}");
 }

@@ -1,6 +1,6 @@
-//! The whole gateway as a process runs it.
+//! Tests that run the whole gateway as the real process does.
 
-use super::{Cluster, nobody, until};
+use super::{Cluster, until, unused_address};
 use crate::support::metad::CLUSTER_SECRET;
 use std::net::SocketAddr;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -29,7 +29,7 @@ fn secret_file(directory: &Path, name: &str, bytes: [u8; 32]) -> PathBuf {
 }
 
 async fn free_port() -> SocketAddr {
-    nobody().await.parse().unwrap()
+    unused_address().await.parse().unwrap()
 }
 
 async fn config(directory: &Path, metad: Vec<String>) -> GatewayConfig {
@@ -46,31 +46,34 @@ async fn config(directory: &Path, metad: Vec<String>) -> GatewayConfig {
     }
 }
 
-/// The status and head of an answer to a GET, or nothing when nobody listens.
+/// Returns the response to a GET in lower case, or `None` if nothing is listening.
 async fn get(address: SocketAddr, target: &str) -> Option<String> {
     let mut stream = tokio::net::TcpStream::connect(address).await.ok()?;
     let request = format!("GET {target} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.ok()?;
-    Some(answer.to_lowercase())
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.ok()?;
+    Some(response.to_lowercase())
 }
 
 async fn until_ready(address: SocketAddr, status: &str) -> String {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
-        if let Some(answer) = get(address, "/health/ready").await
-            && answer.starts_with(&format!("http/1.1 {status}"))
+        if let Some(response) = get(address, "/health/ready").await
+            && response.starts_with(&format!("http/1.1 {status}"))
         {
-            return answer;
+            return response;
         }
-        assert!(began.elapsed() < Duration::from_secs(30), "never {status}");
+        assert!(
+            started.elapsed() < Duration::from_secs(30),
+            "timed out waiting for readiness status {status}"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_listens_before_the_metadata_service_answers_and_ends_its_session_when_told_to_stop() {
+async fn gateway_listens_before_metad_responds_and_ends_its_session_on_shutdown() {
     let cluster = Cluster::start(3, 1).await;
     let directory = tempfile::tempdir().unwrap();
     let node = &cluster.nodes[0];
@@ -108,15 +111,18 @@ async fn a_gateway_listens_before_the_metadata_service_answers_and_ends_its_sess
     assert!(live() > 0);
     stop.cancel();
     running.await.unwrap().unwrap();
-    // Others may have been opened by calls that hung; they end by their silence.
-    until("its session has ended", || live() <= 1).await;
+    // Calls that hung may have opened other sessions. Those end only by timing out.
+    until("timed out waiting for the gateway's session to end", || {
+        live() <= 1
+    })
+    .await;
     assert!(get(s3, "/").await.is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_waits_for_the_metadata_service_can_be_stopped() {
+async fn gateway_can_be_stopped_while_waiting_for_the_metadata_service() {
     let directory = tempfile::tempdir().unwrap();
-    let config = config(directory.path(), vec![nobody().await]).await;
+    let config = config(directory.path(), vec![unused_address().await]).await;
     let admin = config.admin_listen;
     let stop = CancellationToken::new();
     let running = tokio::spawn(run(config, Environment::real(), stop.clone()));
@@ -126,7 +132,7 @@ async fn a_gateway_that_waits_for_the_metadata_service_can_be_stopped() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_cannot_be_is_told_at_the_start() {
+async fn invalid_configuration_is_reported_at_startup() {
     let cluster = Cluster::start(2, 1).await;
     cluster.gateway(&cluster.addresses()).await;
     let directory = tempfile::tempdir().unwrap();
@@ -137,7 +143,7 @@ async fn what_cannot_be_is_told_at_the_start() {
         change(&mut config);
         config
     };
-    for (config, named) in [
+    for (config, setting) in [
         (without(|it| it.kek_file = None), "kek_file"),
         (without(|it| it.cluster_secret_file = None), "cluster_secret_file"),
         (without(|it| it.metad.clear()), "metad"),
@@ -150,7 +156,7 @@ async fn what_cannot_be_is_told_at_the_start() {
         ),
     ] {
         let error = run(config).await.unwrap_err().to_string();
-        assert!(error.contains(named), "{named}: {error}");
+        assert!(error.contains(setting), "{setting}: {error}");
     }
     let other = secret_file(directory.path(), "other-kek", [8; 32]);
     let mut config = good.clone();

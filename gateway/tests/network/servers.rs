@@ -1,6 +1,7 @@
-//! The metadata service and the vendors of the data path's tests behind real servers: mutual TLS, HTTP/2, datagrams.
+//! Runs the metadata service and the in-memory vendors of the data path tests behind real servers, with
+//! mutual TLS, HTTP/2 and datagrams.
 
-use crate::support::agents::{Agents, Reached};
+use crate::support::agents::{Agents, MockAgentClient};
 use crate::support::metad::Metad;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
@@ -40,14 +41,14 @@ fn route(path: &'static str) -> Route {
     }
 }
 
-/// Serves `router` as `identity`; stops when dropped.
+/// A server that serves a router under a given identity. It stops when dropped.
 #[derive(Debug)]
-pub struct Served {
+pub struct TestServer {
     pub address: String,
     _stop: DropGuard,
 }
 
-impl Served {
+impl TestServer {
     async fn start(authority: &CertificateAuthority, identity: Identity, router: axum::Router) -> Self {
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
         Self::on(listener, authority, identity, router)
@@ -74,25 +75,25 @@ impl Served {
     }
 }
 
-/// A node's ways to misbehave, and what it saw.
+/// The faults injected into a metadata node, and the calls that it has received.
 #[derive(Debug, Default)]
-pub struct Node {
-    /// So many submits are decided and their connections cut.
-    pub cut_submits: AtomicU32,
-    /// It hangs: takes calls and answers none.
+pub struct NodeControl {
+    /// The number of upcoming submits whose connection is closed after the command is decided.
+    pub submits_to_disconnect: AtomicU32,
+    /// If set, the node accepts calls but does not respond.
     pub hangs: AtomicBool,
-    /// It answers that it does not lead, with this address.
-    pub led_by: Mutex<Option<String>>,
-    /// It says that it has passed submits on to the leader, which is there.
-    pub passes_on_to: Mutex<Option<String>>,
-    /// Calls that came, by path.
+    /// If set, the node responds that it is not the leader, and redirects to this address.
+    pub redirect_to: Mutex<Option<String>>,
+    /// If set, the node reports that it has forwarded submits to the leader at this address.
+    pub forwarded_to: Mutex<Option<String>>,
+    /// The path of each call received.
     pub calls: Mutex<Vec<&'static str>>,
-    /// (session, sequence) of the submits that came.
+    /// The session and sequence number of each submit received.
     pub submits: Mutex<Vec<(u64, u64)>>,
 }
 
-impl Node {
-    pub fn calls_of(&self, path: &str) -> usize {
+impl NodeControl {
+    pub fn call_count(&self, path: &str) -> usize {
         self.calls
             .lock()
             .unwrap()
@@ -106,7 +107,7 @@ impl Node {
         while self.hangs.load(Ordering::SeqCst) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        match self.led_by.lock().unwrap().clone() {
+        match self.redirect_to.lock().unwrap().clone() {
             Some(leader) => Err(MetadError::NotLeader { leader: Some(leader) }),
             None => Ok(()),
         }
@@ -124,15 +125,15 @@ macro_rules! calls {
     };
 }
 
-type MetadState = (Arc<Metad>, Arc<Node>);
+type MetadState = (Arc<Metad>, Arc<NodeControl>);
 
-/// One node of the metadata service. All nodes share one state.
+/// Starts one node of the metadata service. All nodes share the same state.
 pub async fn metad(
     authority: &CertificateAuthority,
     number: u64,
     metad: Arc<Metad>,
-    node: Arc<Node>,
-) -> Served {
+    node: Arc<NodeControl>,
+) -> TestServer {
     let api = calls!(
         Api::new((metad, node)),
         SESSION_OPEN => open_session,
@@ -180,10 +181,10 @@ pub async fn metad(
         .stream(route(routes::SUBMIT_MANY), |(metad, node), _, request| {
             Box::pin(submit(metad, node, request))
         });
-    Served::start(authority, Identity::Metad(number), api.into_router()).await
+    TestServer::start(authority, Identity::Metad(number), api.into_router()).await
 }
 
-async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> StreamResponse {
+async fn submit(metad: Arc<Metad>, node: Arc<NodeControl>, request: StreamRequest) -> StreamResponse {
     if let Err(error) = node.arrive(routes::SUBMIT_MANY).await {
         return api::error_response(&error, codec::FORMAT_LEVEL);
     }
@@ -191,7 +192,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> S
         Ok(request) => request,
         Err(refused) => return *refused,
     };
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for command in request.commands {
         let Command::InSession {
             session,
@@ -199,7 +200,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> S
             command,
         } = codec::decode(&command).unwrap()
         else {
-            panic!("a command of no session");
+            panic!("expected a session command");
         };
         node.submits.lock().unwrap().push((session.0, sequence));
         let request = SubmitRequest {
@@ -207,54 +208,59 @@ async fn submit(metad: Arc<Metad>, node: Arc<Node>, request: StreamRequest) -> S
             sequence,
             command,
         };
-        answers.push(metad.submit(request).await.map(|reply| SubmitResult {
+        responses.push(metad.submit(request).await.map(|reply| SubmitResult {
             index: reply.index,
             reply: codec::encode(&reply.reply),
         }));
     }
     let cut = |left: u32| left.checked_sub(1);
     if node
-        .cut_submits
+        .submits_to_disconnect
         .fetch_update(Ordering::SeqCst, Ordering::SeqCst, cut)
         .is_ok()
     {
         return api::streaming_response(stream::once(async { Err(io::Error::other("cut")) }));
     }
     let reply = SubmitManyReply {
-        answers,
-        leader: node.passes_on_to.lock().unwrap().clone(),
+        answers: responses,
+        leader: node.forwarded_to.lock().unwrap().clone(),
     };
     api::unary_response(Ok::<_, MetadError>(reply), codec::FORMAT_LEVEL)
 }
 
-/// Questions that came together.
+/// Handles a batch of queries.
 async fn query(
     metad: Arc<Metad>,
-    node: Arc<Node>,
+    node: Arc<NodeControl>,
     request: QueryManyRequest,
 ) -> Result<QueryManyReply, MetadError> {
     node.arrive(routes::QUERY_MANY).await?;
-    let (mut index, mut answers) = (u64::MAX, Vec::new());
+    let (mut index, mut responses) = (u64::MAX, Vec::new());
     for query in request.queries {
-        let answer = metad.query(query).await;
-        index = answer.as_ref().map_or(index, |answer| index.min(answer.index));
-        answers.push(answer.map(|answer| answer.answer));
+        let response = metad.query(query).await;
+        index = response
+            .as_ref()
+            .map_or(index, |response| index.min(response.index));
+        responses.push(response.map(|response| response.answer));
     }
-    Ok(QueryManyReply { index, answers })
+    Ok(QueryManyReply {
+        index,
+        answers: responses,
+    })
 }
 
 type AgentState = (Arc<Agents>, VendorId);
 
-/// One vendor: its server and, if `datagrams`, its answers to probes on the same port.
+/// Starts the server of one vendor. If `datagrams` is set, it also responds to UDP probes on the same port.
 pub async fn agent(
     authority: &CertificateAuthority,
     agents: Arc<Agents>,
     vendor: VendorId,
     datagrams: bool,
-) -> Served {
-    let (listener, socket) = port().await;
+) -> TestServer {
+    let (listener, socket) = bind_tcp_and_udp().await;
     if datagrams {
-        tokio::spawn(answer_probes(socket, vendor));
+        tokio::spawn(respond_to_probes(socket, vendor));
     }
     let api = Api::new((agents, vendor))
         .stream(route(routes::CHUNK_PUT), |(agents, vendor), _, request| {
@@ -275,11 +281,11 @@ pub async fn agent(
                 Box::pin(async move { Ok::<_, ChunkRejection>(cookie(vendor)) })
             },
         );
-    Served::on(listener, authority, Identity::Vendor(vendor), api.into_router())
+    TestServer::on(listener, authority, Identity::Vendor(vendor), api.into_router())
 }
 
-/// A port that is free for both.
-async fn port() -> (Box<dyn Listener>, Box<dyn Datagrams>) {
+/// Binds a port that is free for both TCP and UDP.
+async fn bind_tcp_and_udp() -> (Box<dyn Listener>, Box<dyn Datagrams>) {
     for _ in 0..20 {
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_address().unwrap().to_string();
@@ -294,7 +300,7 @@ fn cookie(vendor: VendorId) -> ProbeCookie {
     ProbeCookie([u8::try_from(vendor.0).unwrap(); 16])
 }
 
-async fn answer_probes(socket: Box<dyn Datagrams>, vendor: VendorId) {
+async fn respond_to_probes(socket: Box<dyn Datagrams>, vendor: VendorId) {
     let mut bytes = [0; 2 * PROBE_BYTES];
     while let Ok(received) = socket.receive(&mut bytes).await {
         let Some(probe) = Probe::decode(&bytes[..received.bytes]) else {
@@ -330,8 +336,8 @@ async fn put(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> S
             });
             return Some((end, None));
         }
-        let most = usize::try_from(left.min(32 * 1024)).unwrap();
-        match reader.read_exact(most).await {
+        let max_bytes = usize::try_from(left.min(32 * 1024)).unwrap();
+        match reader.read_exact(max_bytes).await {
             Ok(bytes) => {
                 let left = left - bytes.len() as u64;
                 Some((Ok(ChunkPart::Data(bytes)), Some((reader, left))))
@@ -340,7 +346,7 @@ async fn put(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> S
         }
     });
     let parts: ChunkStream = parts.boxed();
-    match Reached(agents).put_chunk(vendor, header, parts).await {
+    match MockAgentClient(agents).put_chunk(vendor, header, parts).await {
         Ok(reports) => api::streaming_response(reports.map(|report| Ok(framed(&codec::encode(&report))))),
         Err(refusal) => api::error_response(&refusal, codec::FORMAT_LEVEL),
     }
@@ -351,7 +357,7 @@ async fn read(agents: Arc<Agents>, vendor: VendorId, request: StreamRequest) -> 
         Ok(request) => request,
         Err(refused) => return *refused,
     };
-    match Reached(agents).read(vendor, request).await {
+    match MockAgentClient(agents).read(vendor, request).await {
         Ok(stored) => api::streaming_response(stored.map(|bytes| bytes.map_err(io::Error::other))),
         Err(refusal) => api::error_response(&refusal, codec::FORMAT_LEVEL),
     }
@@ -366,29 +372,29 @@ fn list(
     copies.retain(|copy| request.after.is_none_or(|after| *copy > after));
     let more = copies.len() > request.limit;
     copies.truncate(request.limit);
-    let held = copies.iter().map(|&copy| LocalFatCopy {
+    let entries = copies.iter().map(|&copy| LocalFatCopy {
         copy,
         plaintext_bytes: 7,
         devices: vec![DeviceId(1)],
         complete: true,
     });
     Ok(ListCopiesReply {
-        copies: held.collect(),
+        copies: entries.collect(),
         next: copies.last().copied().filter(|_| more),
         devices: vec![(DeviceId(1), format!("/dev/vendor-{}", vendor.0))],
     })
 }
 
-/// Speaks for nobody: answers every chunk with a 500.
-pub async fn broken(authority: &CertificateAuthority, vendor: VendorId) -> Served {
+/// Starts a server that responds to every chunk upload with a 500.
+pub async fn broken(authority: &CertificateAuthority, vendor: VendorId) -> TestServer {
     let api = Api::new(()).stream(route(routes::CHUNK_PUT), |(), _, _| {
         Box::pin(async { api::text_response(StatusCode::INTERNAL_SERVER_ERROR, "broken") })
     });
-    Served::start(authority, Identity::Vendor(vendor), api.into_router()).await
+    TestServer::start(authority, Identity::Vendor(vendor), api.into_router()).await
 }
 
-/// Serves `put` only, with `handler`.
-pub async fn putting<F>(authority: &CertificateAuthority, vendor: VendorId, handler: F) -> Served
+/// Starts a server that handles only chunk uploads, with `handler`.
+pub async fn with_put_handler<F>(authority: &CertificateAuthority, vendor: VendorId, handler: F) -> TestServer
 where
     F: Fn(StreamRequest) -> futures::future::BoxFuture<'static, StreamResponse>
         + Clone
@@ -397,5 +403,5 @@ where
         + 'static,
 {
     let api = Api::new(()).stream(route(routes::CHUNK_PUT), move |(), _, request| handler(request));
-    Served::start(authority, Identity::Vendor(vendor), api.into_router()).await
+    TestServer::start(authority, Identity::Vendor(vendor), api.into_router()).await
 }

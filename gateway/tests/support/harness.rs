@@ -1,6 +1,6 @@
-//! One gateway over the metadata service and vendors in memory.
+//! A test harness with one gateway, the metadata service and in-memory vendors.
 
-use super::agents::{Agents, Reached};
+use super::agents::{Agents, MockAgentClient};
 use super::metad::{Metad, copies_in_fat};
 use super::random::Random;
 use bytes::Bytes;
@@ -67,7 +67,7 @@ pub fn parts(metad: &Arc<Metad>, agents: &Arc<Agents>, setup: &Setup) -> StorePa
     StoreParts {
         name: "gateway".to_owned(),
         metad: Arc::<Metad>::clone(metad),
-        agents: Arc::new(Reached(Arc::clone(agents))),
+        agents: Arc::new(MockAgentClient(Arc::clone(agents))),
         clock: Arc::new(SystemClock::default()),
         random: Arc::new(Random::new(setup.seed)),
         kek: Kek::new(&[7; 32]),
@@ -88,16 +88,16 @@ impl Harness {
             config.first_inline_budget_bytes = budget
         })
         .await;
-        Self::over(agents, metad, setup).await
+        Self::on_cluster(agents, metad, setup).await
     }
 
-    /// A gateway of its own over what is there.
-    pub async fn over(agents: Arc<Agents>, metad: Arc<Metad>, setup: Setup) -> Self {
+    /// Starts another gateway on an existing cluster.
+    pub async fn on_cluster(agents: Arc<Agents>, metad: Arc<Metad>, setup: Setup) -> Self {
         let parts = parts(&metad, &agents, &setup);
         let metrics = parts.metrics.clone();
         let store = Store::start(parts).await.unwrap();
-        let made = store.create_bucket(ROOT, "bucket", "us-east-1", BucketAccess::default());
-        match made.await {
+        let created = store.create_bucket(ROOT, "bucket", "us-east-1", BucketAccess::default());
+        match created.await {
             Ok(_) | Err(Error::Rejected(Rejection::BucketExists { .. })) => {}
             Err(error) => panic!("{error:?}"),
         }
@@ -112,7 +112,7 @@ impl Harness {
         }
     }
 
-    /// Bytes that depend on the seed.
+    /// Returns pseudo-random bytes that are determined by the seed.
     pub fn body(&self, bytes: u64) -> Bytes {
         let mut body = Vec::with_capacity(bytes as usize + 8);
         while (body.len() as u64) < bytes {
@@ -140,14 +140,14 @@ impl Harness {
             reserved: None,
             request_id: 1,
         };
-        self.store.put(&request, &mut upload).await.map_err(failed)
+        self.store.put(&request, &mut upload).await.map_err(into_error)
     }
 
     pub fn upload(&self, key: &str, body: &Bytes, conditions: Conditions) -> TestUpload {
         TestUpload {
-            parts: self.cut(body),
+            parts: self.split_randomly(body),
             pause: Duration::ZERO,
-            asked: 0,
+            stale_retries: 0,
             finish: ObjectFinish {
                 actor: ROOT,
                 bucket: bucket_ref(&self.bucket),
@@ -168,9 +168,9 @@ impl Harness {
         body: &Bytes,
     ) -> Result<StoredPart, Error> {
         let mut upload = TestUpload {
-            parts: self.cut(body),
+            parts: self.split_randomly(body),
             pause: Duration::ZERO,
-            asked: 0,
+            stale_retries: 0,
             finish: PartFinish {
                 actor: ROOT,
                 bucket: bucket_ref(&self.bucket),
@@ -187,16 +187,16 @@ impl Harness {
             reserved: None,
             request_id: 1,
         };
-        self.store.put(&request, &mut upload).await.map_err(failed)
+        self.store.put(&request, &mut upload).await.map_err(into_error)
     }
 
-    /// A body in pieces of random sizes.
-    fn cut(&self, body: &Bytes) -> VecDeque<Bytes> {
+    /// Splits `body` into pieces of random size.
+    fn split_randomly(&self, body: &Bytes) -> VecDeque<Bytes> {
         let mut body = body.clone();
         let mut parts = VecDeque::new();
         while !body.is_empty() {
-            let most = 1 + self.random.below(300_000);
-            parts.push_back(body.split_to(body.len().min(most as usize)));
+            let max_bytes = 1 + self.random.below(300_000);
+            parts.push_back(body.split_to(body.len().min(max_bytes as usize)));
         }
         parts
     }
@@ -210,8 +210,8 @@ impl Harness {
         }
     }
 
-    /// The bytes of an object, of which the last is located already.
-    pub async fn reading(&self, key: &str) -> ObjectStream {
+    /// Opens a stream over a whole object whose last byte has already been located.
+    pub async fn open_stream(&self, key: &str) -> ObjectStream {
         let opened = self.store.open(&self.bucket, self.name(key), ByteRange::Last(1));
         opened.await.unwrap().found().unwrap().read(0, u64::MAX)
     }
@@ -245,17 +245,17 @@ impl Harness {
         Ok(self.store.delete(delete).await?.existed)
     }
 
-    /// Waits until FAT and vendors agree copy by copy: nothing leaks, nothing is missing.
-    pub async fn settle(&self) {
+    /// Waits until the FAT and the vendors agree on every copy, so that none is leaked or missing.
+    pub async fn wait_until_consistent(&self) {
         let vendors = self.agents.vendors();
         for _ in 0..600 {
             tokio::time::sleep(Duration::from_millis(500)).await;
             let in_fat = copies_in_fat(&self.metad, &vendors);
-            let waits = self
+            let pending = self
                 .metad
                 .read(|rows| ullage_model::fat::query::counts(rows, 10).unwrap());
-            if waits.deletion_orders == 0
-                && waits.garbage_entries == 0
+            if pending.deletion_orders == 0
+                && pending.garbage_entries == 0
                 && vendors
                     .iter()
                     .all(|vendor| in_fat[vendor] == self.agents.copies(*vendor))
@@ -269,7 +269,7 @@ impl Harness {
             assert_eq!(
                 in_fat[&vendor],
                 self.agents.copies(vendor),
-                "{vendor}: FAT and vendor differ"
+                "{vendor}: the stored copies differ from the FAT"
             );
         }
     }
@@ -283,9 +283,8 @@ impl Harness {
     }
 }
 
-/// What stands in for the MD5.
-/// Of a body whose length is not told beforehand.
-pub fn unannounced() -> PutRequest {
+/// Returns a request for a body whose length is not known in advance.
+pub fn unknown_length_request() -> PutRequest {
     PutRequest {
         class: "STANDARD".to_owned(),
         bytes: None,
@@ -300,7 +299,7 @@ pub fn etag(body: &Bytes) -> Etag {
     Etag::Md5(md5)
 }
 
-pub fn failed(error: PutError<Infallible>) -> Error {
+pub fn into_error(error: PutError<Infallible>) -> Error {
     match error {
         PutError::Failed(error) => error,
         PutError::Rejected(never) => match never {},
@@ -310,10 +309,10 @@ pub fn failed(error: PutError<Infallible>) -> Error {
 #[derive(Clone)]
 pub struct TestUpload<F = ObjectFinish> {
     pub parts: VecDeque<Bytes>,
-    /// Before each part.
+    /// The delay before each part.
     pub pause: Duration,
-    /// Times it was asked what to become, with `stale`.
-    pub asked: u32,
+    /// The number of times that `finish` was called with `stale` set.
+    pub stale_retries: u32,
     pub finish: F,
 }
 
@@ -332,7 +331,7 @@ where
     }
 
     async fn finish(&mut self, stale: bool) -> Result<F, Infallible> {
-        self.asked += u32::from(stale);
+        self.stale_retries += u32::from(stale);
         Ok(self.finish.clone())
     }
 }

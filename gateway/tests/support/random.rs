@@ -1,9 +1,9 @@
-//! Seeded randomness for the tests and, as the gateway's randomness, for keys and choices.
+//! A seeded random number generator for the tests. The gateway also uses it for keys and random choices.
 
 use std::sync::Mutex;
 use ullage_gateway::environment::Randomness;
 
-/// SplitMix64 (Steele, Lea, Flood 2014): a few lines, the same on every platform.
+/// SplitMix64 (Steele, Lea, Flood 2014). It is short and gives the same results on every platform.
 #[derive(Debug)]
 pub struct Random(Mutex<u64>);
 

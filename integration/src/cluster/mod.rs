@@ -1,21 +1,21 @@
 //! A cluster of separate processes of the real binary: metadata nodes, vendor agents with their devices, and
-//! gateways, each with a settings file, a directory and an address of its own. It comes up the way
-//! docs/examples/cluster tells people to bring one up: `ullage keygen`, metadata nodes, gateways, an
-//! invitation for each vendor, agents.
+//! gateways. Each has its own settings file, directory and address. The cluster is started in the order that
+//! docs/examples/cluster describes: `ullage keygen`, metadata nodes, gateways, an invitation for each vendor,
+//! and agents.
 
-mod distance;
-mod line;
+mod delay_proxy;
+mod link;
 mod nat;
 mod network;
 mod node;
 pub mod plain_tcp;
 mod plan;
 
-pub use line::{Line, LineBytes, MAX_QUEUE_DELAY};
+pub use link::{EmulatedLink, LinkBytes, MAX_QUEUE_DELAY};
 pub use nat::Nat;
-pub use network::{Direction, Host, Limit, Network, Placement};
+pub use network::{BandwidthLimit, Direction, Host, Network, Placement};
 pub use node::{Node, Service};
-pub use plan::{AgentPlan, IMPATIENT, Plan};
+pub use plan::{AgentPlan, Plan, SHORT_VENDOR_TIMEOUTS};
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -31,60 +31,52 @@ use crate::daemon::{Daemon, binary, output_within, ready_deadline, ullage};
 use crate::process::disk_bytes;
 use crate::s3::S3;
 use crate::settle;
-use distance::Distance;
+use delay_proxy::DelayProxy;
 use node::settings_path;
 use plan::{
     AGENT_ADMIN_PORT, AGENT_PORT, GATEWAY_ADMIN_PORT, JOIN_TOKEN, METAD_ADMIN_PORT, METAD_PORT, S3_PORT,
     Secrets, agent_toml, device_path, gateway_toml, metad_toml,
 };
 
-/// A cluster, running or not. Processes end and files go when it is dropped.
+/// A running or stopped cluster. Dropping it kills the processes and deletes their files.
 pub struct Cluster {
-    /// Metadata nodes. The first [`Plan::metads`] of them made the cluster.
+    /// The first [`Plan::metads`] of these nodes bootstrapped the cluster.
     pub metads: Vec<Node>,
-    /// Vendor agents.
     pub agents: Vec<Node>,
-    /// Gateways.
     pub gateways: Vec<Node>,
     plan: Plan,
     root: Credentials,
-    /// Ways to vendors that are far away: where they begin, which vendor they lead to, and how long one takes.
-    ways: Vec<(SocketAddr, SocketAddr, Duration)>,
-    distances: Vec<Distance>,
-    // After the nodes: their processes end before their network and their files go.
+    /// The delay proxies to start for distant vendors: listen address, vendor address and one-way delay.
+    pending_proxies: Vec<(SocketAddr, SocketAddr, Duration)>,
+    delay_proxies: Vec<DelayProxy>,
+    // Declared after the nodes, so that the processes are killed before their network and files are removed.
     network: Network,
     directory: TempDir,
 }
 
 impl Cluster {
-    /// Brings a cluster up and waits until all of it is ready.
+    /// Starts a cluster and waits until every service is ready.
     ///
     /// # Errors
-    /// If a service exits or does not become ready in time; its log is part of the error.
+    /// If a service exits or does not become ready in time. The error includes its log.
     pub async fn start(plan: Plan) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(plan)?;
         cluster.start_all().await?;
         Ok(cluster)
     }
 
-    /// The default cluster: 3 metadata nodes, 4 vendors of 2 devices, 2 gateways.
-    ///
-    /// # Errors
-    /// As [`Cluster::start`].
+    /// Starts the default cluster: 3 metadata nodes, 4 vendors with 2 devices each, and 2 gateways.
     pub async fn start_default() -> anyhow::Result<Self> {
         Self::start(Plan::default()).await
     }
 
-    /// Makes directories, secrets and settings, and starts nothing: for tests that change a node's wrapper or
-    /// environment first.
-    ///
-    /// # Errors
-    /// If a file cannot be made or the network cannot be had.
+    /// Creates the network, directories, secrets and settings without starting any process, so that a test
+    /// can first change a node's wrapper or environment.
     pub fn prepare(plan: Plan) -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix("ullage-cluster-")
             .tempdir()
-            .context("make a directory")?;
+            .context("create a temporary directory")?;
         let network = Network::new(plan.placement)?;
         let key = || hex::encode(rand::random::<[u8; 16]>());
         let root = Credentials {
@@ -97,8 +89,8 @@ impl Cluster {
             gateways: Vec::new(),
             plan,
             root,
-            ways: Vec::new(),
-            distances: Vec::new(),
+            pending_proxies: Vec::new(),
+            delay_proxies: Vec::new(),
             network,
             directory,
         };
@@ -120,10 +112,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts everything in the order in which an operator does, and waits until all of it is ready.
+    /// Starts all services in the order that an operator would, and waits until they are ready.
     ///
     /// # Errors
-    /// As [`Cluster::start`].
+    /// As for [`Cluster::start`].
     pub async fn start_all(&mut self) -> anyhow::Result<()> {
         let limit = ready_deadline();
         for metad in &mut self.metads {
@@ -138,15 +130,16 @@ impl Cluster {
         for gateway in &mut self.gateways {
             gateway.wait_ready(limit).await?;
         }
-        // A new cluster is ready a moment before its format level has risen, and refuses newer commands until then.
-        // It counts chunks from that moment on; older releases may never do so.
+        // A new cluster becomes ready shortly before its format level is raised, and rejects newer commands
+        // until then. It starts counting chunks at that point, so wait for the counts. Older releases may
+        // never report them.
         let under_test = binary()?;
         if self.metads.iter().all(|node| node.binary == under_test) {
-            self.admin(0).wait_until_well(limit).await?;
+            self.admin(0).wait_until_replicated(limit).await?;
         }
-        for (entrance, vendor, later) in std::mem::take(&mut self.ways) {
-            self.distances
-                .push(Distance::open(entrance, vendor, later).await?);
+        for (advertised, vendor, delay) in std::mem::take(&mut self.pending_proxies) {
+            self.delay_proxies
+                .push(DelayProxy::open(advertised, vendor, delay).await?);
         }
         for index in 0..self.agents.len() {
             self.invite(index)?;
@@ -161,10 +154,10 @@ impl Cluster {
         self.wait_for_vendors(self.agents.len()).await
     }
 
-    /// Starts every process that does not run, all at once, and waits until all are ready.
+    /// Starts all stopped processes at once, and waits until every service is ready.
     ///
     /// # Errors
-    /// As [`Cluster::start`].
+    /// As for [`Cluster::start`].
     pub async fn restart_all(&mut self) -> anyhow::Result<()> {
         for node in self.nodes_mut() {
             if !node.daemon.is_started() {
@@ -177,10 +170,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// kill -9 of every process that runs.
-    ///
-    /// # Errors
-    /// If one cannot be killed.
+    /// Sends SIGKILL to every running process.
     pub fn kill_all(&mut self) -> anyhow::Result<()> {
         for node in self.nodes_mut() {
             if node.daemon.is_started() {
@@ -190,11 +180,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Prepares a further metadata node, which is to join; `ullage admin metad add` makes it a member. Answers
-    /// its index.
-    ///
-    /// # Errors
-    /// If its files cannot be made.
+    /// Prepares an additional metadata node and returns its index. `ullage admin metad add` makes it a
+    /// member.
     pub fn add_metad(&mut self) -> anyhow::Result<usize> {
         let peers: Vec<Host> = self.metads.iter().map(|node| node.host.clone()).collect();
         let host = self.network.add(0)?;
@@ -202,10 +189,7 @@ impl Cluster {
         Ok(self.metads.len() - 1)
     }
 
-    /// Prepares and invites a further vendor. Answers its index.
-    ///
-    /// # Errors
-    /// If its files cannot be made or no invitation can be had.
+    /// Prepares and invites an additional vendor, and returns its index.
     pub fn add_agent(&mut self, agent: &AgentPlan) -> anyhow::Result<usize> {
         self.prepare_agent(agent)?;
         let index = self.agents.len() - 1;
@@ -213,12 +197,12 @@ impl Cluster {
         Ok(index)
     }
 
-    /// Adds a host behind a home router on which nothing runs yet: see [`Host::command`].
+    /// Adds a host behind a home router without starting anything on it. See [`Host::command`].
     ///
     /// # Errors
-    /// As [`Network::add_behind_router`].
-    pub fn add_host(&mut self, line: Option<Line>, nat: bool) -> anyhow::Result<Host> {
-        self.network.add_behind_router(line, nat)
+    /// As for [`Network::add_behind_router`].
+    pub fn add_host(&mut self, link: Option<EmulatedLink>, nat: bool) -> anyhow::Result<Host> {
+        self.network.add_behind_router(link, nat)
     }
 
     /// Reserves an address for [`Nat::change_public_address`].
@@ -229,7 +213,6 @@ impl Cluster {
         self.network.unused_address()
     }
 
-    /// All services.
     pub fn nodes_mut(&mut self) -> impl Iterator<Item = &mut Node> {
         self.metads
             .iter_mut()
@@ -237,97 +220,86 @@ impl Cluster {
             .chain(&mut self.gateways)
     }
 
-    /// Root credentials.
+    /// Returns the root credentials.
     #[must_use]
     pub fn credentials(&self) -> &Credentials {
         &self.root
     }
 
-    /// A client of one gateway with root credentials and connections of its own.
+    /// Returns an S3 client for one gateway, with root credentials and its own connections.
     #[must_use]
     pub fn s3(&self, gateway: usize) -> S3 {
         S3::new(self.gateways[gateway].address, self.root.clone())
     }
 
-    /// `ullage admin` by one gateway.
+    /// Returns a runner for `ullage admin` that uses one gateway.
     #[must_use]
     pub fn admin(&self, gateway: usize) -> Admin {
         Admin::new(self.admin_address(gateway), self.root.clone())
     }
 
-    /// A tool for one gateway if it is there; otherwise the test is skipped.
+    /// Returns a third-party tool, configured for one gateway. If it is not installed, reports the test as
+    /// skipped and returns `None`.
     ///
     /// # Panics
-    /// If it is missing where `CI=true`.
+    /// If the tool is missing and `CI=true`.
     #[must_use]
     pub fn client(&self, test: &str, program: &str, gateway: usize) -> Option<Client> {
-        Client::at(test, program, self.gateways[gateway].address, &self.root)
+        Client::for_address(test, program, self.gateways[gateway].address, &self.root)
     }
 
-    /// The address of a gateway's admin API.
+    /// Returns the address of a gateway's admin API.
     #[must_use]
     pub fn admin_address(&self, gateway: usize) -> SocketAddr {
         self.gateways[gateway].host.at(GATEWAY_ADMIN_PORT)
     }
 
-    /// The index of the metadata node that leads, as a gateway knows it.
+    /// Returns the index of the metadata leader, as reported by a gateway.
     ///
     /// # Errors
-    /// If none does at the moment.
+    /// If there is currently no leader.
     pub fn leader(&self, gateway: usize) -> anyhow::Result<usize> {
         let members = self.admin(gateway).members()?;
         let leader = members.members.iter().find(|member| member.leads);
-        let leader = leader.with_context(|| format!("nobody leads: {members:?}"))?;
-        self.metad_of(leader)
+        let leader = leader.with_context(|| format!("there is no leader: {members:?}"))?;
+        self.metad_index(leader)
     }
 
-    /// The index of the metadata node that is `member`.
-    ///
-    /// # Errors
-    /// If it is none of these.
-    pub fn metad_of(&self, member: &Member) -> anyhow::Result<usize> {
+    /// Returns the index of `member` in `metads`.
+    pub fn metad_index(&self, member: &Member) -> anyhow::Result<usize> {
         let found = self
             .metads
             .iter()
             .position(|node| node.address.to_string() == member.address);
-        found.with_context(|| format!("{member:?} is none of the test's nodes"))
+        found.with_context(|| format!("{member:?} is not one of the test's metadata nodes"))
     }
 
-    /// The index of the vendor of this name.
-    ///
-    /// # Errors
-    /// If it is none of these.
+    /// Returns the index in `agents` of the vendor with this name.
     pub fn agent_named(&self, name: &str) -> anyhow::Result<usize> {
         let found = self.agents.iter().position(|node| node.name == name);
-        found.with_context(|| format!("{name} is none of the test's vendors"))
+        found.with_context(|| format!("{name} is not one of the test's vendors"))
     }
 
-    /// Waits until every metadata node that runs leads or follows: `metad list` names a leader.
-    ///
-    /// # Errors
-    /// If none does in time.
+    /// Waits until `metad list` shows a leader, and returns its index.
     pub async fn wait_for_leader(&self, gateway: usize) -> anyhow::Result<usize> {
         settle::until(ready_deadline(), async || self.leader(gateway)).await
     }
 
-    /// Waits until so many vendors are alive.
-    ///
-    /// # Errors
-    /// If they are not in time.
+    /// Waits until exactly `count` vendors are alive.
     pub async fn wait_for_vendors(&self, count: usize) -> anyhow::Result<()> {
         settle::until(ready_deadline(), async || {
             let vendors = self.admin(0).vendors()?;
             let alive = vendors.iter().filter(|vendor| vendor.state == "alive").count();
             ensure!(
                 alive == count,
-                "{alive} vendors are alive, not {count}: {vendors:?}"
+                "{alive} vendors are alive, expected {count}: {vendors:?}"
             );
             Ok(())
         })
         .await
     }
 
-    /// The directories of a vendor's devices.
+    /// Returns the directories of a vendor's devices.
     #[must_use]
     pub fn devices(&self, agent: usize) -> Vec<PathBuf> {
         let directory = &self.agents[agent].directory;
@@ -337,36 +309,39 @@ impl Cluster {
             .collect()
     }
 
-    /// Bytes that all vendors' devices occupy on disk.
+    /// Returns the total disk usage of all vendors' devices, in bytes.
     #[must_use]
     pub fn device_bytes(&self) -> u64 {
         let devices = (0..self.agents.len()).flat_map(|agent| self.devices(agent));
         devices.map(|device| disk_bytes(&device)).sum()
     }
 
-    /// Waits until no room is held that no object needs: nothing is being erased or released, and the FAT and
-    /// the vendors' own tables agree copy by copy.
+    /// Waits until all unreferenced space has been freed: no deletion or garbage collection is pending, and
+    /// every local FAT lists the same copies as the FAT.
     ///
     /// # Errors
-    /// What was still amiss when the time was over.
+    /// On timeout. The error describes the condition that was still not met.
     pub async fn settle(&self, gateway: usize) -> anyhow::Result<()> {
         let admin = self.admin(gateway);
         settle::until(settle::deadline(), async || {
             let status = admin.status()?;
             let quiet = status.room.erasing == 0 && status.release_queue == 0;
-            ensure!(quiet, "not settled: {status:?}");
+            ensure!(
+                quiet,
+                "deletion or garbage collection is still pending: {status:?}"
+            );
             admin.compare_local_fats()
         })
         .await
     }
 
-    /// The file of the cluster secret.
+    /// Returns the path of the cluster secret.
     #[must_use]
     pub fn cluster_secret(&self) -> PathBuf {
         self.directory.path().join("cluster.secret")
     }
 
-    /// The file of the key-encryption key.
+    /// Returns the path of the key-encryption key.
     #[must_use]
     pub fn kek(&self) -> PathBuf {
         self.directory.path().join("kek")
@@ -374,7 +349,7 @@ impl Cluster {
 
     fn prepare_metad(&mut self, host: Host, peers: &[Host]) -> anyhow::Result<()> {
         let name = format!("metad-{}", self.metads.len() + 1);
-        let directory = self.make_directory(&name)?;
+        let directory = self.create_directory(&name)?;
         let text = metad_toml(
             &self.plan,
             &directory.join("data"),
@@ -389,7 +364,7 @@ impl Cluster {
 
     fn prepare_gateway(&mut self) -> anyhow::Result<()> {
         let name = format!("gateway-{}", self.gateways.len() + 1);
-        let directory = self.make_directory(&name)?;
+        let directory = self.create_directory(&name)?;
         let host = self.network.add(0)?;
         let (cluster_secret, kek) = (self.cluster_secret(), self.kek());
         let secrets = Secrets {
@@ -411,28 +386,29 @@ impl Cluster {
 
     fn prepare_agent(&mut self, agent: &AgentPlan) -> anyhow::Result<()> {
         let name = format!("vendor-{}", self.agents.len() + 1);
-        let directory = self.make_directory(&name)?;
-        let host = if agent.line.is_some() || agent.nat {
+        let directory = self.create_directory(&name)?;
+        let host = if agent.link.is_some() || agent.nat {
             ensure!(
                 agent.routers == 0,
-                "a vendor with a line or NAT has no further routers"
+                "a vendor with an emulated link or NAT cannot have additional routers"
             );
-            self.add_host(agent.line, agent.nat)?
+            self.add_host(agent.link, agent.nat)?
         } else {
             self.network.add(agent.routers)?
         };
         for device in 1..=agent.devices {
-            make_directory(&device_path(&directory, device))?;
+            create_directory(&device_path(&directory, device))?;
         }
-        let entrance = match agent.round_trip {
+        let advertised = match agent.round_trip {
             Duration::ZERO => host.at(AGENT_PORT),
             round_trip => {
-                let entrance = self.network.add(0)?.at(AGENT_PORT);
-                self.ways.push((entrance, host.at(AGENT_PORT), round_trip / 2));
-                entrance
+                let advertised = self.network.add(0)?.at(AGENT_PORT);
+                self.pending_proxies
+                    .push((advertised, host.at(AGENT_PORT), round_trip / 2));
+                advertised
             }
         };
-        let text = agent_toml(agent, &name, &directory, (&host, entrance), &self.metad_hosts());
+        let text = agent_toml(agent, &name, &directory, (&host, advertised), &self.metad_hosts());
         let node = self.node(Service::Agent, name, directory, host, &text)?;
         self.agents.push(node);
         Ok(())
@@ -467,7 +443,7 @@ impl Cluster {
         })
     }
 
-    /// Gets a token for a vendor and puts it where its settings say.
+    /// Requests a join token for a vendor and writes it to the file that its settings specify.
     fn invite(&self, agent: usize) -> anyhow::Result<()> {
         let token = self.admin(0).invite_vendor()?;
         let path = self.agents[agent].directory.join(JOIN_TOKEN);
@@ -478,18 +454,18 @@ impl Cluster {
         self.metads.iter().map(|node| node.host.clone()).collect()
     }
 
-    fn make_directory(&self, name: &str) -> anyhow::Result<PathBuf> {
+    fn create_directory(&self, name: &str) -> anyhow::Result<PathBuf> {
         let path = self.directory.path().join(name);
-        make_directory(&path)?;
+        create_directory(&path)?;
         Ok(path)
     }
 }
 
-fn make_directory(path: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir(path).with_context(|| format!("make {}", path.display()))
+fn create_directory(path: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir(path).with_context(|| format!("create {}", path.display()))
 }
 
-/// `ullage keygen`.
+/// Runs `ullage keygen`.
 fn keygen(path: &Path) -> anyhow::Result<()> {
     let mut command = ullage(&[])?;
     command.arg("keygen").arg(path);

@@ -46,7 +46,7 @@ impl Nat {
         Ok(nat)
     }
 
-    /// The address from which the host's connections appear to come.
+    /// Returns the address from which the host's connections appear to come.
     #[must_use]
     pub fn public_address(&self) -> Ipv4Addr {
         *self.public.lock().unwrap_or_else(PoisonError::into_inner)
@@ -93,18 +93,18 @@ impl Nat {
     /// # Errors
     /// If `nft` fails.
     pub fn expire_mappings(&self) -> anyhow::Result<()> {
-        // Switching to an empty zone is atomic, and unlike a flush it needs no further tool.
+        // Switching to an empty zone is atomic, and unlike a flush it needs no additional tool.
         let zone = self.zone.fetch_add(1, Ordering::Relaxed) + 1;
         self.nft(&format!(
             "flush chain ip home zones\nadd rule ip home zones ct zone set {zone}\n"
         ))
     }
 
-    /// Makes the mapping of a TCP connection expire when it is idle for `timeout`, in whole seconds. An open connection gets
-    /// the new timeout with its next packet.
+    /// Makes the mapping of a TCP connection expire when it is idle for `timeout`, in whole seconds. An open
+    /// connection gets the new timeout with its next packet.
     ///
     /// # Errors
-    /// If the kernel refuses the setting.
+    /// If the kernel rejects the setting.
     pub fn set_idle_timeout(&self, timeout: Duration) -> anyhow::Result<()> {
         self.set("nf_conntrack_tcp_timeout_established", timeout.as_secs())
     }

@@ -1,6 +1,6 @@
-//! Where the services of a cluster live: each at an address of its own, on loopback or in a network namespace
-//! behind a bridge, so that all of them use the ports that operators use, and none waits for one that an
-//! outgoing connection happens to hold.
+//! The network of a test cluster. Each service has its own IP address, either on loopback or in a network
+//! namespace behind a bridge. All services can therefore use their standard ports, and none has to wait for a
+//! port that an outgoing connection happens to occupy.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::process::Command;
@@ -8,23 +8,25 @@ use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
 
-use super::line::{self, Counters, Line, LineBytes};
+use super::link::{self, Counters, EmulatedLink, LinkBytes};
 use super::nat::Nat;
 use crate::clients::find;
 
 /// Where services run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Placement {
-    /// All in the test's own network, each at a loopback address of its own. Needs no privileges.
+    /// All services share the test's network namespace, each with its own loopback address. Needs no
+    /// privileges.
     #[default]
     Loopback,
-    /// Each in a network namespace of its own, tied to a bridge: packets between them can be dropped, slowed
-    /// down and routed. Needs root.
+    /// Each service has its own network namespace, attached to a bridge, so that packets between services can
+    /// be dropped, throttled and routed. Needs root.
     Namespaces,
 }
 
 impl Placement {
-    /// Why it cannot be used here, if so: for [`crate::clients::skip`].
+    /// Returns the reason why this placement cannot be used on this machine, if any, for
+    /// [`crate::clients::skip`].
     #[must_use]
     pub fn unavailable(self) -> Option<String> {
         if self == Self::Loopback {
@@ -43,40 +45,40 @@ impl Placement {
                 missing.join(", ")
             ));
         }
-        // A container may be root and yet not be allowed to. Tried once: tests of one process run side by side.
-        static TRIED: OnceLock<Option<String>> = OnceLock::new();
-        let try_it = || {
+        // Root in a container may still be unable to create namespaces. Probe only once, because the tests in
+        // one process run concurrently.
+        static PROBE_RESULT: OnceLock<Option<String>> = OnceLock::new();
+        let probe = || {
             let name = format!("ullage-try-{}", std::process::id());
-            let tried = ip(&["netns", "add", &name]).and_then(|()| ip(&["netns", "del", &name]));
-            tried.err().map(|error| format!("{error:#}"))
+            let result = ip(&["netns", "add", &name]).and_then(|()| ip(&["netns", "del", &name]));
+            result.err().map(|error| format!("{error:#}"))
         };
-        TRIED.get_or_init(try_it).clone()
+        PROBE_RESULT.get_or_init(probe).clone()
     }
 }
 
-/// One service's place.
+/// The network location of one service.
 #[derive(Clone, Debug)]
 pub struct Host {
-    /// Its address.
     pub ip: Ipv4Addr,
-    /// Its namespace, if it has one.
+    /// `None` on loopback.
     namespace: Option<String>,
-    /// The bridge's interface towards it, if it has one.
+    /// The bridge interface that leads to this host. `None` on loopback.
     bridge_port: Option<String>,
-    /// The counters of its emulated line, if it has one.
-    line: Option<Arc<Counters>>,
-    /// Its NAT router, if it has one.
+    /// The counters of the host's emulated link, if it has one.
+    link: Option<Arc<Counters>>,
+    /// The host's NAT router, if it has one.
     nat: Option<Arc<Nat>>,
 }
 
 impl Host {
-    /// An address of it.
+    /// Returns the socket address of `port` on this host.
     #[must_use]
     pub fn at(&self, port: u16) -> SocketAddr {
         SocketAddr::new(IpAddr::V4(self.ip), port)
     }
 
-    /// What runs a program there: nothing, or `ip netns exec`.
+    /// Returns the command prefix that runs a program on this host: `ip netns exec`, or nothing on loopback.
     #[must_use]
     pub fn wrapper(&self) -> Vec<String> {
         match &self.namespace {
@@ -85,42 +87,42 @@ impl Host {
         }
     }
 
-    /// A command that runs `program` on this host.
+    /// Returns a command that runs `program` on this host.
     #[must_use]
     pub fn command(&self, program: &std::path::Path) -> Command {
-        crate::daemon::apart(&self.wrapper(), program)
+        crate::daemon::isolated_command(&self.wrapper(), program)
     }
 
-    /// The bytes that its emulated line has carried so far.
+    /// Returns the bytes that the host's emulated link has carried so far.
     ///
     /// # Errors
-    /// If the host has no such line.
-    pub fn line_bytes(&self) -> anyhow::Result<LineBytes> {
+    /// If the host has no emulated link.
+    pub fn link_bytes(&self) -> anyhow::Result<LinkBytes> {
         Ok(self
-            .line
+            .link
             .as_ref()
-            .context("the host has no emulated line")?
+            .context("the host has no emulated link")?
             .read())
     }
 
-    /// Its NAT router.
+    /// Returns the host's NAT router.
     ///
     /// # Errors
-    /// If the host is not behind one.
+    /// If the host is not behind NAT.
     pub fn nat(&self) -> anyhow::Result<&Nat> {
         self.nat.as_deref().context("the host is not behind NAT")
     }
 
     fn namespace(&self) -> anyhow::Result<&str> {
         let name = self.namespace.as_deref();
-        name.context("packets can be touched in Placement::Namespaces only")
+        name.context("this operation needs Placement::Namespaces")
     }
 
-    /// Drops packets between this host and `other`: those that it sends, those that it gets, or both. What was
-    /// dropped before stays dropped, until [`Host::heal`].
+    /// Drops outgoing packets to `other`, incoming packets from `other`, or both. Rules accumulate until
+    /// [`Host::heal`] is called.
     ///
     /// # Errors
-    /// Outside namespaces, or if nftables refuses.
+    /// If the host has no namespace, or `nft` fails.
     pub fn cut(&self, other: &Self, direction: Direction) -> anyhow::Result<()> {
         let other = other.ip;
         let mut rules = String::from(
@@ -137,23 +139,26 @@ impl Host {
         self.run_with("nft", &["-f", "-"], &rules)
     }
 
-    /// Ends all that [`Host::cut`] did here.
+    /// Removes all rules that [`Host::cut`] added on this host.
     ///
     /// # Errors
-    /// Outside namespaces, or if nftables refuses.
+    /// If the host has no namespace, or `nft` fails.
     pub fn heal(&self) -> anyhow::Result<()> {
         self.run_with("nft", &["-f", "-"], "add table ip cut\ndelete table ip cut\n")
     }
 
-    /// Holds what it sends, and what it is sent, to a rate each (a token bucket: kernels without netem have
-    /// it too); `None` takes the limit away.
+    /// Limits the host's bandwidth in each direction, or removes the limit if `limit` is `None`. It uses a
+    /// token bucket, which kernels without netem also support.
     ///
     /// # Errors
-    /// Outside namespaces, or if `tc` refuses.
-    pub fn limit(&self, limit: Option<Limit>) -> anyhow::Result<()> {
+    /// If the host has no namespace, or `tc` fails.
+    pub fn limit(&self, limit: Option<BandwidthLimit>) -> anyhow::Result<()> {
         let namespace = Some(self.namespace()?);
-        let line = self.bridge_port.as_deref().context("it has no line")?;
-        for (namespace, device) in [(namespace, "eth0"), (None, line)] {
+        let bridge_port = self
+            .bridge_port
+            .as_deref()
+            .context("the host has no bridge port")?;
+        for (namespace, device) in [(namespace, "eth0"), (None, bridge_port)] {
             let rate = limit.map(|limit| format!("{}bit", limit.bytes_per_second * 8));
             let arguments = match &rate {
                 None => vec!["qdisc", "del", "dev", device, "root"],
@@ -167,10 +172,10 @@ impl Host {
         Ok(())
     }
 
-    /// Bytes that it has sent to others so far, packet headers included.
+    /// Returns the bytes that the host has sent to other hosts so far, including packet headers.
     ///
     /// # Errors
-    /// Outside namespaces, or if the kernel does not tell.
+    /// If the host has no namespace, or the counter cannot be read.
     pub fn sent_bytes(&self) -> anyhow::Result<u64> {
         let mut command = Command::new(tool_path("ip").context("ip is not installed")?);
         command.args([
@@ -180,9 +185,10 @@ impl Host {
             "cat",
             "/sys/class/net/eth0/statistics/tx_bytes",
         ]);
-        let output = command.output().context("read a counter")?;
+        let output = command.output().context("read the tx_bytes counter")?;
         let text = String::from_utf8_lossy(&output.stdout).trim().to_owned();
-        text.parse().with_context(|| format!("a counter says {text:?}"))
+        text.parse()
+            .with_context(|| format!("invalid tx_bytes counter: {text:?}"))
     }
 
     /// Runs a network tool in the namespace.
@@ -191,50 +197,47 @@ impl Host {
     }
 }
 
-/// Which packets are dropped, seen from the host at which they are.
+/// The direction of the packets to drop, relative to the host that drops them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// Those that it sends.
     Out,
-    /// Those that it gets.
     In,
-    /// All.
     Both,
 }
 
-/// What a slow line does.
+/// A bandwidth limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limit {
-    /// Bytes per second.
+pub struct BandwidthLimit {
     pub bytes_per_second: u64,
 }
 
-/// The network of one cluster: up to 200 hosts. Its namespaces and its bridge go when it is dropped.
+/// The network of one cluster, with up to 200 hosts. Dropping it deletes its namespaces and its bridge.
 pub struct Network {
     placement: Placement,
     /// The first three bytes of all addresses.
     prefix: [u8; 3],
     hosts: u8,
     namespaces: Vec<String>,
-    // Bound while the prefix is in use: tests side by side, in other processes too, get others.
+    // Stays bound while the prefix is in use, so that concurrent tests, including those in other processes,
+    // pick another prefix.
     _guard: TcpListener,
 }
 
-/// The second bytes of prefixes: 198.18.0.0/15 is set aside for tests of networks (RFC 2544), and 127/8 has
-/// the same second bytes.
+/// The possible second bytes of a prefix. 198.18.0.0/15 is reserved for network testing (RFC 2544), and
+/// loopback prefixes in 127/8 use the same second bytes.
 const SECOND_BYTES: [u8; 2] = [18, 19];
-/// Port of the listener that shows that a prefix is in use.
+/// The port of the listener that marks a prefix as in use.
 const GUARD_PORT: u16 = 9309;
-/// The test's own address at the bridge, and that of the guard.
+/// The last address byte of the test process on the bridge, and of the guard listener.
 const OWN_HOST: u8 = 254;
-/// Routers are numbered from here.
+/// The last address byte of the first router.
 const FIRST_ROUTER: u8 = 201;
 
 impl Network {
-    /// A network that nobody else uses.
+    /// Creates a network with a prefix that no other test is using.
     ///
     /// # Errors
-    /// If none is left, or namespaces cannot be had.
+    /// If no prefix is free, or the bridge cannot be created.
     pub fn new(placement: Placement) -> anyhow::Result<Self> {
         let start: u16 = rand::random();
         for step in 0..512 {
@@ -258,26 +261,23 @@ impl Network {
                 _guard: guard,
             };
             if placement == Placement::Namespaces {
-                network.make_bridge()?;
+                network.create_bridge()?;
             }
             return Ok(network);
         }
-        bail!("all of 512 test networks are in use")
+        bail!("all 512 test networks are in use")
     }
 
-    /// A further host, `routers` hops behind the bridge (0 on loopback).
-    ///
-    /// # Errors
-    /// If it cannot be set up.
+    /// Adds a host that is `routers` hops behind the bridge. On loopback, `routers` must be 0.
     pub fn add(&mut self, routers: u8) -> anyhow::Result<Host> {
         let ip = self.unused_address()?;
         let (namespace, bridge_port) = match self.placement {
             Placement::Loopback => {
-                ensure!(routers == 0, "there are no routers on loopback");
+                ensure!(routers == 0, "routers need Placement::Namespaces");
                 (None, None)
             }
             Placement::Namespaces => (
-                Some(self.make_host(ip, routers)?),
+                Some(self.create_host(ip, routers)?),
                 Some(self.name("v", self.hosts)),
             ),
         };
@@ -285,38 +285,38 @@ impl Network {
             ip,
             namespace,
             bridge_port,
-            line: None,
+            link: None,
             nat: None,
         })
     }
 
-    /// Adds a host behind a home router, with an emulated line between the two, NAT on the router, or both.
+    /// Adds a host behind a home router, with an emulated link between the two, NAT on the router, or both.
     ///
     /// # Errors
-    /// Outside namespaces, or if the host cannot be set up.
-    pub fn add_behind_router(&mut self, line: Option<Line>, nat: bool) -> anyhow::Result<Host> {
+    /// If the network does not use namespaces, or the host cannot be set up.
+    pub fn add_behind_router(&mut self, link: Option<EmulatedLink>, nat: bool) -> anyhow::Result<Host> {
         ensure!(
             self.placement == Placement::Namespaces,
-            "emulated lines and NAT need Placement::Namespaces"
+            "emulated links and NAT need Placement::Namespaces"
         );
         let address = self.unused_address()?;
         let number = self.hosts;
-        let host = self.make_namespace("h", number)?;
-        let router = self.make_namespace("r", number)?;
-        let line = if let Some(line) = line {
+        let host = self.create_namespace("h", number)?;
+        let router = self.create_namespace("r", number)?;
+        let link = if let Some(link) = link {
             let host_end = tun(&self.name("t", number), &host, "eth0")?;
             let router_end = tun(&self.name("u", number), &router, "in0")?;
-            Some(Arc::new(line::connect(line, host_end, router_end)?))
+            Some(Arc::new(link::connect(link, host_end, router_end)?))
         } else {
             veth(&host, "eth0", &router, "in0")?;
             None
         };
         self.forward_to(&router, FIRST_ROUTER, address)?;
-        self.up(&host, address, true)?;
+        self.bring_up(&host, address, true)?;
         let bridge_port = self.name("v", number);
-        ip_add_outer(&bridge_port, &router)?;
+        veth_to_test_namespace(&bridge_port, &router)?;
         ip(&["link", "set", &bridge_port, "master", &self.name("b", 0), "up"])?;
-        self.up(&router, address, false)?;
+        self.bring_up(&router, address, false)?;
         let nat = if nat {
             let public = self.unused_address()?;
             Some(Arc::new(Nat::install(&router, public, self.own_address())?))
@@ -327,7 +327,7 @@ impl Network {
             ip: address,
             namespace: Some(host),
             bridge_port: Some(bridge_port),
-            line,
+            link,
             nat,
         })
     }
@@ -337,12 +337,15 @@ impl Network {
     /// # Errors
     /// If none is left.
     pub fn unused_address(&mut self) -> anyhow::Result<Ipv4Addr> {
-        ensure!(self.hosts < FIRST_ROUTER - 1, "a test network has 200 hosts");
+        ensure!(
+            self.hosts < FIRST_ROUTER - 1,
+            "a test network is limited to 200 hosts"
+        );
         self.hosts += 1;
         Ok(self.address(self.hosts))
     }
 
-    /// The address at which hosts reach the test process.
+    /// Returns the address at which hosts reach the test process.
     #[must_use]
     pub fn own_address(&self) -> Ipv4Addr {
         self.address(OWN_HOST)
@@ -353,15 +356,15 @@ impl Network {
         Ipv4Addr::new(a, b, c, host)
     }
 
-    /// Names are short: Linux allows 15 bytes for those of interfaces.
+    /// Names are short because Linux limits interface names to 15 bytes.
     fn name(&self, kind: &str, number: u8) -> String {
         let [_, second, third] = self.prefix;
         format!("ul{second}-{third}{kind}{number}")
     }
 
-    fn make_bridge(&self) -> anyhow::Result<()> {
+    fn create_bridge(&self) -> anyhow::Result<()> {
         let bridge = self.name("b", 0);
-        // One that a killed test left behind.
+        // Delete any bridge that a killed test left behind.
         let _ = ip(&["link", "del", &bridge]);
         ip(&["link", "add", &bridge, "type", "bridge", "forward_delay", "0"])?;
         let own = format!("{}/24", self.address(OWN_HOST));
@@ -369,9 +372,9 @@ impl Network {
         ip(&["link", "set", &bridge, "up"])
     }
 
-    fn make_namespace(&mut self, kind: &str, number: u8) -> anyhow::Result<String> {
+    fn create_namespace(&mut self, kind: &str, number: u8) -> anyhow::Result<String> {
         let name = self.name(kind, number);
-        // One that a killed test left behind.
+        // Delete any namespace that a killed test left behind.
         let _ = ip(&["netns", "del", &name]);
         ip(&["netns", "add", &name])?;
         self.namespaces.push(name.clone());
@@ -379,37 +382,40 @@ impl Network {
         Ok(name)
     }
 
-    /// A namespace for `ip` on `eth0`, tied to the bridge directly or through `routers` more namespaces that
-    /// forward. Routers answer for the addresses behind them (proxy ARP), so nobody needs routes.
-    fn make_host(&mut self, ip: Ipv4Addr, routers: u8) -> anyhow::Result<String> {
+    /// Creates a namespace with `ip` on `eth0`, attached to the bridge either directly or through `routers`
+    /// forwarding namespaces. The routers use proxy ARP for the addresses behind them, so the hosts need no
+    /// routes.
+    fn create_host(&mut self, ip: Ipv4Addr, routers: u8) -> anyhow::Result<String> {
         let number = ip.octets()[3];
-        let host = self.make_namespace("h", number)?;
+        let host = self.create_namespace("h", number)?;
         let bridge = self.name("b", 0);
         let outer = self.name("v", number);
         let mut inner = host.clone();
         for router in 0..routers {
-            // The router next to the host first; each further one stands between it and the bridge.
+            // The first router is next to the host. Each subsequent one is inserted between the previous
+            // router and the bridge.
             let index = FIRST_ROUTER
                 .checked_add(router)
                 .filter(|index| *index < OWN_HOST)
                 .context("too many routers in a row")?;
-            let name = self.make_namespace(&format!("r{number}-"), index)?;
+            let name = self.create_namespace(&format!("r{number}-"), index)?;
             veth(&inner, "eth0", &name, "in0")?;
             self.forward_to(&name, index, ip)?;
-            self.up(&inner, ip, inner == host)?;
+            self.bring_up(&inner, ip, inner == host)?;
             inner = name;
         }
-        ip_add_outer(&outer, &inner)?;
+        veth_to_test_namespace(&outer, &inner)?;
         self::ip(&["link", "set", &outer, "master", &bridge, "up"])?;
-        self.up(&inner, ip, inner == host)?;
+        self.bring_up(&inner, ip, inner == host)?;
         Ok(host)
     }
 
-    /// Makes a namespace a router with the address number `index`, which reaches `host` through its `in0`.
+    /// Configures a namespace as a router that reaches `host` through `in0`. `index` is the last byte of the
+    /// router's address.
     fn forward_to(&self, router: &str, index: u8, host: Ipv4Addr) -> anyhow::Result<()> {
-        set(router, "ip_forward", "1")?;
-        set(router, "conf/all/rp_filter", "0")?;
-        answer_for_others(router, "in0")?;
+        set_sysctl(router, "ip_forward", "1")?;
+        set_sysctl(router, "conf/all/rp_filter", "0")?;
+        enable_proxy_arp(router, "in0")?;
         let own = format!("{}/32", self.address(index));
         run(Some(router), "ip", &["addr", "add", &own, "dev", "in0"], "")?;
         run(Some(router), "ip", &["link", "set", "in0", "up"], "")?;
@@ -421,8 +427,9 @@ impl Network {
         )
     }
 
-    /// Brings `eth0` of a namespace up: with the host's address, or as a router's side towards the bridge.
-    fn up(&self, namespace: &str, address: Ipv4Addr, is_host: bool) -> anyhow::Result<()> {
+    /// Brings up `eth0` in a namespace, either with the host's address or as a router's interface towards the
+    /// bridge.
+    fn bring_up(&self, namespace: &str, address: Ipv4Addr, is_host: bool) -> anyhow::Result<()> {
         let network = format!("{}/24", self.address(0));
         if is_host {
             let address = format!("{address}/24");
@@ -434,7 +441,7 @@ impl Network {
             )?;
             return run(Some(namespace), "ip", &["link", "set", "eth0", "up"], "");
         }
-        answer_for_others(namespace, "eth0")?;
+        enable_proxy_arp(namespace, "eth0")?;
         run(Some(namespace), "ip", &["link", "set", "eth0", "up"], "")?;
         run(
             Some(namespace),
@@ -448,7 +455,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for name in &self.namespaces {
-            // With a namespace its side of each pair goes, and so the other.
+            // Deleting a namespace deletes its end of each veth pair, which also deletes the other end.
             if let Err(error) = ip(&["netns", "del", name]) {
                 println!("{error:#}");
             }
@@ -461,7 +468,7 @@ impl Drop for Network {
     }
 }
 
-/// A pair of interfaces between two namespaces, both down.
+/// Creates a veth pair between two namespaces, with both ends down.
 fn veth(one: &str, one_name: &str, other: &str, other_name: &str) -> anyhow::Result<()> {
     ip(&[
         "link", "add", one_name, "netns", one, "type", "veth", "peer", "name", other_name, "netns", other,
@@ -470,8 +477,8 @@ fn veth(one: &str, one_name: &str, other: &str, other_name: &str) -> anyhow::Res
 
 /// Creates a TUN device under a temporary name and moves it into a namespace, where it is called `name`.
 fn tun(temporary: &str, namespace: &str, name: &str) -> anyhow::Result<std::fs::File> {
-    let device = line::open_tun(temporary)?;
-    // The kernel's queue is long so that only the line's own queue drops packets.
+    let device = link::open_tun(temporary)?;
+    // The kernel's queue is long so that only the link's own queue drops packets.
     ip(&[
         "link",
         "set",
@@ -486,16 +493,16 @@ fn tun(temporary: &str, namespace: &str, name: &str) -> anyhow::Result<std::fs::
     Ok(device)
 }
 
-/// A pair between the test's own namespace (`outer`) and `eth0` of another.
-fn ip_add_outer(outer: &str, namespace: &str) -> anyhow::Result<()> {
+/// Creates a veth pair between `outer` in the test's namespace and `eth0` in another namespace.
+fn veth_to_test_namespace(outer: &str, namespace: &str) -> anyhow::Result<()> {
     let _ = ip(&["link", "del", outer]);
     ip(&[
         "link", "add", outer, "type", "veth", "peer", "name", "eth0", "netns", namespace,
     ])
 }
 
-/// Changes a setting of the kernel for IPv4 in a namespace.
-fn set(namespace: &str, name: &str, value: &str) -> anyhow::Result<()> {
+/// Sets an IPv4 sysctl in a namespace.
+fn set_sysctl(namespace: &str, name: &str, value: &str) -> anyhow::Result<()> {
     run(
         Some(namespace),
         "tee",
@@ -504,16 +511,16 @@ fn set(namespace: &str, name: &str, value: &str) -> anyhow::Result<()> {
     )
 }
 
-/// Proxy ARP at once, whatever way the packets' senders are.
-fn answer_for_others(namespace: &str, interface: &str) -> anyhow::Result<()> {
-    set(namespace, &format!("conf/{interface}/proxy_arp"), "1")?;
-    set(namespace, &format!("conf/{interface}/rp_filter"), "0")?;
-    set(namespace, &format!("neigh/{interface}/proxy_delay"), "0")
+/// Enables proxy ARP without delay on an interface, and disables reverse path filtering.
+fn enable_proxy_arp(namespace: &str, interface: &str) -> anyhow::Result<()> {
+    set_sysctl(namespace, &format!("conf/{interface}/proxy_arp"), "1")?;
+    set_sysctl(namespace, &format!("conf/{interface}/rp_filter"), "0")?;
+    set_sysctl(namespace, &format!("neigh/{interface}/proxy_delay"), "0")
 }
 
 fn tool_path(tool: &str) -> Option<std::path::PathBuf> {
-    let administrators = ["/usr/sbin", "/sbin"].map(|directory| std::path::Path::new(directory).join(tool));
-    find(tool).or_else(|| administrators.into_iter().find(|path| path.is_file()))
+    let sbin_paths = ["/usr/sbin", "/sbin"].map(|directory| std::path::Path::new(directory).join(tool));
+    find(tool).or_else(|| sbin_paths.into_iter().find(|path| path.is_file()))
 }
 
 fn ip(arguments: &[&str]) -> anyhow::Result<()> {

@@ -1,4 +1,5 @@
-//! Transfers between a host and the test process over plain TCP, which measure an emulated line without Ullage.
+//! Transfers between a host and the test process over plain TCP, which measure an emulated link without
+//! Ullage.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -21,7 +22,7 @@ pub async fn send_from(host: &Host, listener: &TcpListener, bytes: u64) -> anyho
     let (_sender, stream) = connect(host, listener, &format!("head -c {bytes} /dev/zero >")).await?;
     let started = Instant::now();
     let received = drain(stream).await?;
-    ensure!(received == bytes, "received {received} bytes instead of {bytes}");
+    ensure!(received == bytes, "received {received} bytes, expected {bytes}");
     Ok(started.elapsed())
 }
 
@@ -44,7 +45,8 @@ pub async fn send_to(host: &Host, listener: &TcpListener, bytes: u64) -> anyhow:
     Ok(started.elapsed())
 }
 
-/// Runs a shell command on `host` that ends in a redirection, to which a connection to `listener` is attached.
+/// Runs a shell command on `host`. The command must end in a redirection operator, which is attached to a
+/// connection to `listener`.
 async fn connect(host: &Host, listener: &TcpListener, command: &str) -> anyhow::Result<(Child, TcpStream)> {
     let address = listener.local_addr()?;
     let script = format!("exec {command}/dev/tcp/{}/{}", address.ip(), address.port());

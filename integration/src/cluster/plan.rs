@@ -1,54 +1,52 @@
-//! What a cluster under test is made of, and the settings files of its services: what operators write, see
-//! docs/examples/cluster.
+//! The topology of a test cluster, and the settings files of its services. The files have the form that
+//! operators write; see docs/examples/cluster.
 
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use super::line::Line;
+use super::link::EmulatedLink;
 use super::network::{Host, Placement};
 
-/// Ports, as operators have them.
+/// The metadata service's main port. All ports here are the standard ones.
 pub(super) const METAD_PORT: u16 = 9310;
-/// The metadata service's health and metrics.
+/// The metadata service's port for health and metrics.
 pub(super) const METAD_ADMIN_PORT: u16 = 9311;
-/// The vendor agent's services.
+/// The vendor agent's main port.
 pub(super) const AGENT_PORT: u16 = 9320;
-/// The vendor agent's health and metrics.
+/// The vendor agent's port for health and metrics.
 pub(super) const AGENT_ADMIN_PORT: u16 = 9321;
 /// The port at which a gateway accepts outbound-only vendors.
 pub(super) const VENDOR_PORT: u16 = 9330;
-/// S3.
 pub(super) const S3_PORT: u16 = 9000;
-/// The gateway's admin API, health and metrics.
+/// The gateway's port for the admin API, health and metrics.
 pub(super) const GATEWAY_ADMIN_PORT: u16 = 9001;
 
-/// For [`Plan::metad_settings`]: a vendor is given up after seconds instead of ten minutes, but is not missed when a busy
-/// disk holds it up for a second or two.
-pub const IMPATIENT: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000\n\
+/// For [`Plan::metad_settings`]: declares a vendor lost after a few seconds instead of ten minutes, but still
+/// tolerates a busy disk that stalls it for a second or two.
+pub const SHORT_VENDOR_TIMEOUTS: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000\n\
                              vendors.give_up_ms = 5000";
 
-/// What a cluster is made of. The defaults are 3 metadata nodes, 4 vendors of 2 devices each, and 2 gateways.
+/// The topology of a cluster. The default is 3 metadata nodes, 4 vendors with 2 devices each, and 2 gateways.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// Metadata nodes that make the cluster.
+    /// Number of metadata nodes that bootstrap the cluster.
     pub metads: usize,
-    /// Vendors.
+    /// One entry for each vendor.
     pub agents: Vec<AgentPlan>,
-    /// Gateways.
     pub gateways: usize,
-    /// Copies in the class STANDARD.
+    /// Number of copies in the STANDARD class.
     pub copies: u32,
-    /// Where they run.
     pub placement: Placement,
-    /// Further lines at the top of every metadata node's settings.
+    /// Extra lines at the top of every metadata node's settings file.
     pub metad_settings: String,
-    /// Further lines of every gateway's settings.
+    /// Extra lines in every gateway's settings file.
     pub gateway_settings: String,
-    /// Gives gateways a vendor port even if none of [`Plan::agents`] is outbound-only: for vendors that join later.
+    /// Opens the gateways' vendor port even if none of [`Plan::agents`] is outbound-only, for vendors that
+    /// join later.
     pub vendor_port: bool,
-    /// Environment variables of every service.
+    /// Environment variables for every service.
     pub environment: Vec<(String, String)>,
 }
 
@@ -68,32 +66,29 @@ impl Default for Plan {
     }
 }
 
-/// One vendor.
+/// The configuration of one vendor.
 #[derive(Clone, Debug)]
 pub struct AgentPlan {
-    /// Its devices.
+    /// Number of devices.
     pub devices: u32,
-    /// Bytes that each of them offers.
+    /// Capacity of each device, in bytes.
     pub device_capacity: u64,
-    /// Class of its devices.
     pub device_class: String,
-    /// Its region.
     pub region: String,
-    /// Its zone; one of its own if `None`.
+    /// If `None`, the vendor gets its own zone.
     pub zone: Option<String>,
-    /// Its price.
     pub price: u64,
-    /// Routers between it and everybody else, in namespaces.
+    /// Number of routers between the vendor and all other hosts. Needs [`Placement::Namespaces`].
     pub routers: u8,
-    /// How much longer than on loopback it takes to it and back; of vendors that are there from the beginning.
+    /// Round-trip time to add to that of loopback. Works only for vendors that are part of the initial plan.
     pub round_trip: Duration,
-    /// An emulated line that carries all its packets. Needs [`Placement::Namespaces`].
-    pub line: Option<Line>,
-    /// Puts it behind a NAT router, which implies `outbound_only`. Needs [`Placement::Namespaces`].
+    /// An emulated link that carries all of the vendor's packets. Needs [`Placement::Namespaces`].
+    pub link: Option<EmulatedLink>,
+    /// Puts the vendor behind a NAT router, which implies `outbound_only`. Needs [`Placement::Namespaces`].
     pub nat: bool,
-    /// Makes it dial the gateways instead of listening.
+    /// Makes the vendor connect to the gateways instead of listening.
     pub outbound_only: bool,
-    /// Further lines at the top of its settings.
+    /// Extra lines at the top of the vendor's settings file.
     pub settings: String,
 }
 
@@ -114,7 +109,7 @@ impl Default for AgentPlan {
             price: 0,
             routers: 0,
             round_trip: Duration::ZERO,
-            line: None,
+            link: None,
             nat: false,
             outbound_only: false,
             settings: String::new(),
@@ -122,7 +117,7 @@ impl Default for AgentPlan {
     }
 }
 
-/// A metadata node's settings.
+/// Renders a metadata node's settings file.
 pub(super) fn metad_toml(plan: &Plan, data: &Path, host: &Host, secret: &Path, peers: &[Host]) -> String {
     format!(
         "{}\ndata = {data:?}\nlisten = \"{}\"\nadvertise = \"{}\"\nadmin_listen = \"{}\"\n\
@@ -135,19 +130,22 @@ pub(super) fn metad_toml(plan: &Plan, data: &Path, host: &Host, secret: &Path, p
     )
 }
 
-/// A vendor's settings. It is reached at `entrance`.
+/// Renders the settings file of a vendor that is reached at `advertised`.
 pub(super) fn agent_toml(
     agent: &AgentPlan,
     name: &str,
     directory: &Path,
-    (host, entrance): (&Host, SocketAddr),
+    (host, advertised): (&Host, SocketAddr),
     metads: &[Host],
 ) -> String {
     let zone = agent.zone.clone().unwrap_or_else(|| format!("zone-{name}"));
     let reachability = if agent.is_outbound_only() {
         "outbound_only = true".to_owned()
     } else {
-        format!("listen = \"{}\"\nadvertise = \"{entrance}\"", host.at(AGENT_PORT))
+        format!(
+            "listen = \"{}\"\nadvertise = \"{advertised}\"",
+            host.at(AGENT_PORT)
+        )
     };
     let mut text = format!(
         "{}\ndata = {:?}\nname = {name:?}\n{reachability}\nadmin_listen = \"{}\"\n\
@@ -162,7 +160,7 @@ pub(super) fn agent_toml(
         agent.price,
     );
     for device in 1..=agent.devices {
-        // Writing to a string does not fail.
+        // Writing to a string cannot fail.
         let _ = write!(
             text,
             "\n[[device]]\npath = {:?}\ncapacity = {}\nclass = {:?}\n",
@@ -174,7 +172,7 @@ pub(super) fn agent_toml(
     text
 }
 
-/// A gateway's settings.
+/// Renders a gateway's settings file.
 pub(super) fn gateway_toml(
     plan: &Plan,
     data: &Path,
@@ -207,20 +205,17 @@ pub(super) fn gateway_toml(
     )
 }
 
-/// What gateways are given.
+/// The secret files and root credentials that a gateway is configured with.
 pub(super) struct Secrets<'a> {
-    /// File of the cluster secret.
     pub(super) cluster_secret: &'a Path,
-    /// File of the key-encryption key.
     pub(super) kek: &'a Path,
-    /// Root keys.
     pub(super) root: &'a crate::credentials::Credentials,
 }
 
-/// Name of the file with a vendor's join token in its directory.
+/// The name of the join token file in a vendor's directory.
 pub(super) const JOIN_TOKEN: &str = "join-token";
 
-/// Device `number`, from 1, of a vendor.
+/// Returns the path of a vendor's device. Devices are numbered from 1.
 pub(super) fn device_path(directory: &Path, number: u32) -> std::path::PathBuf {
     directory.join(format!("d{number}"))
 }

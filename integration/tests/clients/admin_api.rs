@@ -10,7 +10,10 @@ async fn documented_curl_example_works_and_openapi_requires_a_signature() -> any
     let name = "documented_curl_example_works_and_openapi_requires_a_signature";
     // The test changes cluster-wide settings, so it cannot use the shared store.
     let store = Standalone::start_default().await?;
-    let (Some(sh), Some(curl)) = (Client::of(name, "sh", &store)?, Client::of(name, "curl", &store)?) else {
+    let (Some(sh), Some(curl)) = (
+        Client::for_standalone(name, "sh", &store)?,
+        Client::for_standalone(name, "curl", &store)?,
+    ) else {
         return Ok(());
     };
     let address = store.admin_address().to_string();

@@ -1,4 +1,5 @@
-//! The AWS CLI 2 (version 1 is in `main_job.rs`): trees, moves, streams, presigned addresses, s3api.
+//! Version 2 of the AWS CLI: directory trees, moves, streams, presigned URLs and s3api. Version 1 is tested
+//! in `main_job.rs`.
 
 use std::process::Stdio;
 
@@ -6,27 +7,27 @@ use anyhow::ensure;
 use ullage_integration::clients::{Client, find};
 use ullage_integration::trees::large;
 
-use crate::{Work, store};
+use crate::{WorkDir, store};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
-    let name = "the_aws_cli_2_copies_syncs_moves_and_removes";
+async fn aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
+    let name = "aws_cli_2_copies_syncs_moves_and_removes";
     let store = store().await?;
     let Some(aws) = Client::version(name, "aws", ("--version", "aws-cli/2."), &store)? else {
         return Ok(());
     };
-    let work = Work::new()?;
-    // Releases before 2.13 do not know AWS_ENDPOINT_URL.
+    let work = WorkDir::new()?;
+    // Releases before 2.13 do not support AWS_ENDPOINT_URL.
     let endpoint = format!("--endpoint-url=http://{}", store.s3_address());
     let run = |arguments: &[&str]| work.run(&aws, &[&[endpoint.as_str()], arguments].concat());
     run(&["s3", "mb", "s3://aws-two"])?;
     run(&["s3", "cp", "--recursive", "--quiet", "tree", "s3://aws-two/tree"])?;
     run(&["s3", "sync", "--quiet", "s3://aws-two/tree", "back"])?;
-    work.is_tree("back")?;
+    work.check_matches_tree("back")?;
     assert_eq!(
         run(&["s3", "sync", "--no-progress", "tree", "s3://aws-two/tree"])?,
         "",
-        "nothing changed"
+        "a sync without changes should transfer nothing"
     );
 
     let (source, target) = ("s3://aws-two/tree/with space/a  b.txt", "s3://aws-two/moved");
@@ -35,7 +36,7 @@ async fn the_aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     let head: serde_json::Value = serde_json::from_str(&head)?;
     assert_eq!(head["ContentLength"], "with space/a  b.txt".len(), "{head}");
 
-    // From a pipe and into one.
+    // Upload from a pipe and download into one.
     let mut upload = aws.command(
         work.directory.path(),
         &[&endpoint, "s3", "cp", "-", "s3://aws-two/from pipe"],
@@ -43,7 +44,7 @@ async fn the_aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     let file = std::fs::File::open(work.path("tree/large"))?;
     let status = upload.stdin(Stdio::from(file)).status()?;
     ensure!(status.success(), "cp from a pipe: {status}");
-    // What is larger than a part is copied by parts, on the server.
+    // An object larger than one part is copied on the server with a multipart copy.
     run(&[
         "s3",
         "mv",
@@ -60,12 +61,13 @@ async fn the_aws_cli_2_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
 
     let address = run(&["s3", "presign", "s3://aws-two/piped", "--expires-in", "60"])?;
     if find("curl").is_some() {
-        let curl = Client::of(name, "curl", &store)?.ok_or_else(|| anyhow::anyhow!("curl went"))?;
+        let curl = Client::for_standalone(name, "curl", &store)?
+            .ok_or_else(|| anyhow::anyhow!("curl is no longer available"))?;
         work.run(
             &curl,
             &["--silent", "--fail", "--output", "presigned", address.trim()],
         )?;
-        work.is_large("presigned")?;
+        work.check_matches_large("presigned")?;
     }
     run(&["s3", "rm", "--recursive", "--quiet", "s3://aws-two/tree"])?;
     let listed = run(&["s3api", "list-objects-v2", "--bucket", "aws-two"])?;

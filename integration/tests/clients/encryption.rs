@@ -1,7 +1,7 @@
-//! Encryption and forms with boto3, and keys with `ullage admin`.
+//! Encryption and POST forms with boto3, and key management with `ullage admin`.
 
 use crate::sdks::run_program;
-use crate::{Work, script};
+use crate::{WorkDir, script};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
 use ullage_integration::daemon::ready_deadline;
@@ -9,9 +9,9 @@ use ullage_integration::standalone::Standalone;
 use ullage_integration::{layout, settle};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forms_take_every_field_and_condition() -> anyhow::Result<()> {
+async fn post_forms_accept_every_field_and_condition() -> anyhow::Result<()> {
     run_program(
-        "forms_take_every_field_and_condition",
+        "post_forms_accept_every_field_and_condition",
         "python",
         &["features/forms.py"],
     )
@@ -19,12 +19,13 @@ async fn forms_take_every_field_and_condition() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
+async fn encrypted_objects_survive_kek_rotation() -> anyhow::Result<()> {
     let mut store = Standalone::start_default().await?;
-    let Some(python) = Client::of("what_boto3_encrypted_outlives_the_kek", "python", &store)? else {
+    let Some(python) = Client::for_standalone("encrypted_objects_survive_kek_rotation", "python", &store)?
+    else {
         return Ok(());
     };
-    let (work, admin) = (Work::new()?, Admin::of(&store)?);
+    let (work, admin) = (WorkDir::new()?, Admin::for_standalone(&store)?);
     let program = script("features/encryption.py").to_string_lossy().into_owned();
     settle::until(ready_deadline(), async || admin.run(&["kms", "list"])).await?;
     admin.run(&["kms", "create", "payroll"])?;
@@ -36,7 +37,7 @@ async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
     store.stop().await?;
     std::fs::write(&file, format!("{old}{new}"))?;
     store.restart().await?;
-    // Refused until the gateway has told of its new key.
+    // This is rejected until the gateway has reported its new key.
     settle::until(ready_deadline(), async || admin.run(&["kek", "rotate"])).await?;
 
     store.stop().await?;
@@ -44,7 +45,7 @@ async fn what_boto3_encrypted_outlives_the_kek() -> anyhow::Result<()> {
     store.spawn()?;
     assert!(
         !store.wait_exit(ready_deadline()).await?.success(),
-        "the old key is refused"
+        "the store should refuse to start with only the old key"
     );
     assert!(
         store.log()?.contains("add that key as a line"),

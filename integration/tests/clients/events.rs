@@ -1,6 +1,6 @@
 //! Notifications and replication from the real binary to servers that the tests start on this machine.
 
-use crate::{Work, script};
+use crate::{WorkDir, script};
 use anyhow::{Context as _, ensure};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -18,20 +18,20 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{daemon, patient, settle};
+use ullage_integration::{daemon, retry, settle};
 
 const BUCKET: &str = "events";
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CONFIGURATION: &[u8] =
     b"<NotificationConfiguration><QueueConfiguration><Event>s3:ObjectCreated:*</Event>\
     <Queue>arn:aws:sqs:us-east-1:000000000000:hook</Queue></QueueConfiguration></NotificationConfiguration>";
 
-/// A webhook for the events of one key, whose versions are told apart by their sizes.
+/// A webhook that receives the events of one key, whose versions are distinguished by their sizes.
 #[derive(Default)]
 struct Webhook {
-    /// It answers 503 to events of greater sizes.
-    takes: AtomicUsize,
-    /// Those that it took; one that is repeated at once counts once.
+    /// Events for larger objects get a 503 response.
+    max_accepted_size: AtomicUsize,
+    /// The sizes in the accepted events. Consecutive duplicates count once.
     sizes: Mutex<Vec<usize>>,
 }
 
@@ -47,7 +47,7 @@ impl Webhook {
         ])?;
         let hook = Arc::new(Self::default());
         let shared = Arc::clone(&hook);
-        let service = service_fn(move |request| Arc::clone(&shared).answer(request));
+        let service = service_fn(move |request| Arc::clone(&shared).respond(request));
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service.clone()));
@@ -55,14 +55,14 @@ impl Webhook {
         });
         s3.create_bucket(BUCKET).await?;
         let request = Request::object("PUT", BUCKET, "").query(&[("notification", "")]);
-        patient::send(s3, &request, Body::Bytes(CONFIGURATION))
+        retry::send(s3, &request, Body::Bytes(CONFIGURATION))
             .await?
             .0
             .expect(200)?;
         Ok(hook)
     }
 
-    async fn answer(
+    async fn respond(
         self: Arc<Self>,
         request: http::Request<Incoming>,
     ) -> anyhow::Result<http::Response<String>> {
@@ -71,21 +71,24 @@ impl Webhook {
             .as_u64()
             .map(usize::try_from)
             .transpose()?;
-        let is_taken = size <= Some(self.takes.load(Ordering::Relaxed));
-        let mut sizes = self.sizes.lock().expect("no panic");
-        sizes.extend(size.filter(|_| is_taken));
+        let is_accepted = size <= Some(self.max_accepted_size.load(Ordering::Relaxed));
+        let mut sizes = self.sizes.lock().expect("the mutex is not poisoned");
+        sizes.extend(size.filter(|_| is_accepted));
         sizes.dedup();
         Ok(http::Response::builder()
-            .status(if is_taken { 200 } else { 503 })
+            .status(if is_accepted { 200 } else { 503 })
             .body(String::new())?)
     }
 
-    /// Takes the events up to this size, which must all come, and in order.
-    async fn take(&self, last: usize) -> anyhow::Result<()> {
-        self.takes.store(last, Ordering::Relaxed);
-        settle::until(PATIENCE, async || {
-            let sizes = self.sizes.lock().expect("no panic");
-            ensure!(sizes.iter().copied().eq(1..=last), "events of {sizes:?}");
+    /// Accepts events up to size `last`, and waits until all of them have arrived in order.
+    async fn accept_up_to(&self, last: usize) -> anyhow::Result<()> {
+        self.max_accepted_size.store(last, Ordering::Relaxed);
+        settle::until(TIMEOUT, async || {
+            let sizes = self.sizes.lock().expect("the mutex is not poisoned");
+            ensure!(
+                sizes.iter().copied().eq(1..=last),
+                "received events for sizes {sizes:?}"
+            );
             Ok(())
         })
         .await
@@ -94,26 +97,26 @@ impl Webhook {
 
 async fn write(s3: &S3, sizes: impl Iterator<Item = usize>) -> anyhow::Result<()> {
     for size in sizes {
-        patient::put(s3, BUCKET, "key", Body::Bytes(&vec![0; size])).await?;
+        retry::put(s3, BUCKET, "key", Body::Bytes(&vec![0; size])).await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_delivered_in_order_through_a_kill() -> anyhow::Result<()> {
+async fn events_are_delivered_in_order_across_a_crash() -> anyhow::Result<()> {
     let mut store = Standalone::start(Options::single()).await?;
     let s3 = store.s3()?;
-    let hook = Webhook::start(&Admin::of(&store)?, &s3).await?;
+    let hook = Webhook::start(&Admin::for_standalone(&store)?, &s3).await?;
     write(&s3, 1..=6).await?;
-    hook.take(3).await?;
+    hook.accept_up_to(3).await?;
     write(&s3, 7..=9).await?;
     store.kill()?;
     store.restart().await?;
-    hook.take(9).await
+    hook.accept_up_to(9).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn events_are_delivered_in_order_when_the_leader_and_their_gateway_go() -> anyhow::Result<()> {
+async fn events_are_delivered_in_order_across_leader_and_gateway_failover() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         agents: vec![AgentPlan::default(); 2],
         ..Plan::default()
@@ -122,29 +125,33 @@ async fn events_are_delivered_in_order_when_the_leader_and_their_gateway_go() ->
     cluster.gateways[1].stop().await?;
     let hook = Webhook::start(&cluster.admin(0), &cluster.s3(0)).await?;
     write(&cluster.s3(0), 1..=9).await?;
-    hook.take(3).await?;
+    hook.accept_up_to(3).await?;
     let leader = cluster.wait_for_leader(0).await?;
     cluster.metads[leader].kill()?;
-    hook.take(6).await?;
+    hook.accept_up_to(6).await?;
     cluster.gateways[1].restart().await?;
     cluster.gateways[0].stop().await?;
     write(&cluster.s3(1), 10..=12).await?;
-    hook.take(12).await
+    hook.accept_up_to(12).await
 }
 
-/// Runs a program that has a store of its own, and `ullage admin` for it.
+/// Runs a Python script against its own store, with `ullage admin` configured for that store.
 async fn run(test: &str, program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     let store = Standalone::start(Options::single()).await?;
-    let Some(python) = Client::of(test, "python", &store)? else {
+    let Some(python) = Client::for_standalone(test, "python", &store)? else {
         return Ok(());
     };
     let python = python
-        .with("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
-        .with("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
+        .with_env("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
+        .with_env("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
     let program = script(program);
-    let printed = Work::new()?.run(
+    let printed = WorkDir::new()?.run(
         &python,
-        &[&[program.to_str().context("a path")?], arguments].concat(),
+        &[
+            &[program.to_str().context("the path is not valid UTF-8")?],
+            arguments,
+        ]
+        .concat(),
     )?;
     assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
     Ok(())
@@ -153,7 +160,7 @@ async fn run(test: &str, program: &str, arguments: &[&str]) -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn events_reach_nats_and_jetstream() -> anyhow::Result<()> {
     let test = "events_reach_nats_and_jetstream";
-    // Where Debian puts it, which is not in every user's PATH.
+    // Debian installs it in /usr/sbin, which is not in every user's PATH.
     let Some(server) = clients::find("nats-server").or_else(|| clients::find("/usr/sbin/nats-server")) else {
         clients::skip(
             test,
@@ -165,11 +172,14 @@ async fn events_reach_nats_and_jetstream() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_is_replicated_into_a_second_store() -> anyhow::Result<()> {
-    let far = Standalone::start(Options::single()).await?;
-    let (url, keys) = (format!("http://{}", far.s3_address()), far.credentials()?);
+async fn bucket_is_replicated_to_second_store() -> anyhow::Result<()> {
+    let destination = Standalone::start(Options::single()).await?;
+    let (url, keys) = (
+        format!("http://{}", destination.s3_address()),
+        destination.credentials()?,
+    );
     run(
-        "a_bucket_is_replicated_into_a_second_store",
+        "bucket_is_replicated_to_second_store",
         "features/replication.py",
         &[&url, &keys.access_key, &keys.secret_key],
     )

@@ -1,36 +1,36 @@
-//! Accounts by `ullage admin`; IAM and STS by boto3 and the AWS CLI.
+//! Account management with `ullage admin`, and IAM and STS with boto3 and the AWS CLI.
 
 use anyhow::Context as _;
 use serde_json::Value;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::Client;
 
-use crate::{Work, script, store};
+use crate::{WorkDir, script, store};
 
-/// The client with the keys that a command of `ullage admin` printed.
+/// Configures the client with the keys that an `ullage admin` command printed.
 fn with_keys(client: Client, printed: &str) -> anyhow::Result<Client> {
-    let made: Value = serde_json::from_str(printed)?;
+    let created: Value = serde_json::from_str(printed)?;
     let key = |name: &str| {
-        made[name]
+        created[name]
             .as_str()
-            .with_context(|| format!("{name} in {printed}"))
+            .with_context(|| format!("{name} is missing from {printed}"))
     };
     Ok(client
-        .with("AWS_ACCESS_KEY_ID", key("access_key")?)
-        .with("AWS_SECRET_ACCESS_KEY", key("secret_key")?))
+        .with_env("AWS_ACCESS_KEY_ID", key("access_key")?)
+        .with_env("AWS_SECRET_ACCESS_KEY", key("secret_key")?))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
-    let test = "an_account_manages_its_users_roles_and_sessions";
+async fn account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
+    let test = "account_manages_its_users_roles_and_sessions";
     let store = store().await?;
     let (Some(python), Some(aws)) = (
-        Client::of(test, "python", &store)?,
-        Client::of(test, "aws", &store)?,
+        Client::for_standalone(test, "python", &store)?,
+        Client::for_standalone(test, "aws", &store)?,
     ) else {
         return Ok(());
     };
-    let (admin, work) = (Admin::of(&store)?, Work::new()?);
+    let (admin, work) = (Admin::for_standalone(&store)?, WorkDir::new()?);
     admin.run(&["account", "create", "winery", "--email", "it@winery.example"])?;
     assert!(admin.run(&["account", "list"])?.contains("it@winery.example"));
     let python = with_keys(
@@ -50,19 +50,19 @@ async fn an_account_manages_its_users_roles_and_sessions() -> anyhow::Result<()>
     );
     admin.run(&["account", "delete", "winery"])?;
     assert!(
-        work.fails(&aws, &["iam", "list-users"])?
+        work.run_failing(&aws, &["iam", "list-users"])?
             .contains("InvalidClientTokenId")
     );
 
     let log = store.log()?;
-    for words in [
+    for terms in [
         ["CreateAccessKey", "UserName=bob", "AKIA"],
         ["AssumeRole", ":user/bob", "ASIA"],
     ] {
         assert!(
             log.lines()
-                .any(|line| words.iter().all(|word| line.contains(word))),
-            "no audit line with {words:?}"
+                .any(|line| terms.iter().all(|term| line.contains(term))),
+            "no audit line with {terms:?}"
         );
     }
     Ok(())

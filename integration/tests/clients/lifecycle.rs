@@ -1,4 +1,5 @@
-//! Lifecycle rules by boto3, in a store of its own whose days are short and which is killed before they are over.
+//! Lifecycle rules set with boto3. The test has its own store with shortened days, which is killed before the
+//! rules are due.
 
 use anyhow::ensure;
 use std::collections::BTreeSet;
@@ -7,11 +8,11 @@ use ullage_integration::clients::Client;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{metrics, settle};
 
-use crate::{Work, script};
+use crate::{WorkDir, script};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow::Result<()> {
-    let test = "objects_expire_and_copies_follow_transitions_through_a_kill";
+async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> {
+    let test = "lifecycle_expiry_and_transitions_survive_crash";
     let options = Options {
         vendors: 3,
         copies: 2,
@@ -19,20 +20,24 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
         ..Options::default()
     };
     let mut store = Standalone::start(options).await?;
-    let Some(python) = Client::of(test, "python", &store)? else {
+    let Some(python) = Client::for_standalone(test, "python", &store)? else {
         return Ok(());
     };
-    let (admin, work, script) = (Admin::of(&store)?, Work::new()?, script("features/lifecycle.py"));
+    let (admin, work, script) = (
+        Admin::for_standalone(&store)?,
+        WorkDir::new()?,
+        script("features/lifecycle.py"),
+    );
     admin.run(&["class", "set", "STANDARD_IA", "--copies", "3"])?;
     admin.run(&["class", "set", "GLACIER", "--copies", "1"])?;
     work.run(&python, &[&script.to_string_lossy(), "prepare"])?;
     store.kill()?;
     store.restart().await?;
 
-    // Each chunk has as many copies as its class wants, and their vendors hold them. The others are erased only when the killed
-    // gateway's session is over, which is not waited for.
+    // Each chunk must have as many copies as its class requires, and the vendors must hold them. Surplus
+    // copies are deleted only when the killed gateway's session expires, which the test does not wait for.
     settle::until(settle::deadline(), async || {
-        let mut wanted = BTreeSet::new();
+        let mut expected = BTreeSet::new();
         for (key, copies) in [
             ("more/parts", 3),
             ("fewer/own", 1),
@@ -42,7 +47,7 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
             for mut chunk in admin.fat_show("aging", key)?.chunks {
                 chunk.copies.retain(|copy| copy.state == "good");
                 ensure!(chunk.copies.len() == copies, "{key}: {chunk:?}");
-                wanted.extend(
+                expected.extend(
                     chunk
                         .copies
                         .into_iter()
@@ -50,9 +55,9 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
                 );
             }
         }
-        let mut held = BTreeSet::new();
+        let mut stored = BTreeSet::new();
         for vendor in admin.vendors()? {
-            held.extend(
+            stored.extend(
                 admin
                     .local_fat(&vendor.vendor)?
                     .into_iter()
@@ -60,8 +65,8 @@ async fn objects_expire_and_copies_follow_transitions_through_a_kill() -> anyhow
             );
         }
         ensure!(
-            !wanted.is_empty() && held.is_superset(&wanted),
-            "{held:?} are held, {wanted:?} wanted"
+            !expected.is_empty() && stored.is_superset(&expected),
+            "the vendors hold {stored:?}, expected at least {expected:?}"
         );
         Ok(())
     })

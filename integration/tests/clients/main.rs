@@ -1,8 +1,8 @@
-//! The clients that people use, each doing its everyday job whole against the real binary: what it stored is compared byte
-//! for byte, what it lists by name. docs/using-s3/clients.md has the settings that are used here.
+//! Runs popular S3 clients through their everyday workflows against the real binary. Stored data is compared
+//! byte for byte, and listings are compared by name. docs/using-s3/clients.md has the settings that are used here.
 //!
-//! The tests share one store as long as they overlap, and have a bucket each. A client that is missing skips its test
-//! loudly; where `CI=true` it fails.
+//! Tests that run concurrently share one store, and each has its own bucket. If a client is not installed,
+//! its test is skipped with a visible message, or fails if `CI=true`.
 
 mod accounts;
 mod admin_api;
@@ -36,7 +36,7 @@ use ullage_integration::clients::{Client, repository};
 use ullage_integration::standalone::Standalone;
 use ullage_integration::trees;
 
-/// The store that tests which run at the same time share; it ends with the last of them.
+/// Returns the store that concurrent tests share. It stops when the last of them finishes.
 async fn store() -> anyhow::Result<Arc<Standalone>> {
     static SHARED: Mutex<Weak<Standalone>> = Mutex::const_new(Weak::new());
     let mut shared = SHARED.lock().await;
@@ -48,12 +48,12 @@ async fn store() -> anyhow::Result<Arc<Standalone>> {
     Ok(started)
 }
 
-/// A directory to work in, with a tree of odd names in `tree`.
-struct Work {
+/// A temporary working directory. Its subdirectory `tree` holds files with unusual names.
+struct WorkDir {
     directory: TempDir,
 }
 
-impl Work {
+impl WorkDir {
     fn new() -> anyhow::Result<Self> {
         let directory = tempfile::Builder::new().prefix("ullage-client-").tempdir()?;
         trees::make_odd_tree(&directory.path().join("tree"))?;
@@ -68,37 +68,39 @@ impl Work {
         client.run(self.directory.path(), arguments)
     }
 
-    /// What a client complains of when it fails.
-    fn fails(&self, client: &Client, arguments: &[&str]) -> anyhow::Result<String> {
+    /// Runs a command that must fail, and returns its stderr.
+    fn run_failing(&self, client: &Client, arguments: &[&str]) -> anyhow::Result<String> {
         let output = client.output(self.directory.path(), arguments)?;
-        anyhow::ensure!(!output.status.success(), "{arguments:?} succeeded");
+        anyhow::ensure!(
+            !output.status.success(),
+            "{arguments:?} succeeded, but should have failed"
+        );
         Ok(String::from_utf8_lossy(&output.stderr).into_owned())
     }
 
-    /// Checks that a directory holds what `tree` holds.
-    fn is_tree(&self, name: &str) -> anyhow::Result<()> {
+    /// Checks that a directory has the same contents as `tree`.
+    fn check_matches_tree(&self, name: &str) -> anyhow::Result<()> {
         trees::assert_same_trees(&self.path("tree"), &self.path(name))
     }
 
-    /// Checks that a file holds the bytes of `tree/large`.
-    fn is_large(&self, name: &str) -> anyhow::Result<()> {
+    /// Checks that a file has the same contents as `tree/large`.
+    fn check_matches_large(&self, name: &str) -> anyhow::Result<()> {
         trees::large().check_file(&self.path(name))
     }
 }
 
-/// A file beside these.
+/// Returns the path of a script in this test directory.
 fn script(name: &str) -> PathBuf {
     repository().join("integration/tests/clients").join(name)
 }
 
-/// The lines that were printed, sorted.
 fn sorted_lines(printed: &str) -> Vec<&str> {
     let mut lines: Vec<_> = printed.lines().collect();
     lines.sort_unstable();
     lines
 }
 
-/// The names in `tree`, sorted as they are listed.
+/// Returns the file names in `tree`, in listing order.
 fn tree_names() -> Vec<&'static str> {
     let mut names: Vec<_> = trees::ODD_NAMES.into_iter().chain(["large"]).collect();
     names.sort_unstable();

@@ -1,9 +1,9 @@
-//! MinIO's SDKs and its client `mc`, none of which is told that the store is in `eu-west-1`.
+//! MinIO's SDKs and its client `mc`. None of them is configured with the store's region, `eu-west-1`.
 
 use ullage_integration::clients::Client;
 use ullage_integration::standalone::{Options, Standalone};
 
-use crate::{Work, script};
+use crate::{WorkDir, script};
 
 async fn store_in_another_region() -> anyhow::Result<Standalone> {
     Standalone::start(Options {
@@ -15,10 +15,10 @@ async fn store_in_another_region() -> anyhow::Result<Standalone> {
 
 async fn run_sdk(test: &str, program: &str, name: &str) -> anyhow::Result<()> {
     let store = store_in_another_region().await?;
-    let Some(program) = Client::of(test, program, &store)? else {
+    let Some(program) = Client::for_standalone(test, program, &store)? else {
         return Ok(());
     };
-    let printed = Work::new()?.run(&program, &[&script(name).to_string_lossy()])?;
+    let printed = WorkDir::new()?.run(&program, &[&script(name).to_string_lossy()])?;
     assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
     Ok(())
 }
@@ -36,18 +36,18 @@ async fn minio_for_javascript_puts_pages_copies_and_presigns() -> anyhow::Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn mc_mirrors_checks_health_and_explains_what_is_missing() -> anyhow::Result<()> {
-    let test = "mc_mirrors_checks_health_and_explains_what_is_missing";
+async fn mc_mirrors_checks_health_and_reports_unsupported_commands() -> anyhow::Result<()> {
+    let test = "mc_mirrors_checks_health_and_reports_unsupported_commands";
     let store = store_in_another_region().await?;
     // Midnight Commander has the same name.
     let Some(mc) = Client::version(test, "mc", ("--version", "MinIO"), &store)? else {
         return Ok(());
     };
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     let mc = mc
-        .with("MC_CONFIG_DIR", &work.path("config").to_string_lossy())
-        .with("MC_UPDATE", "off")
-        .with("AWS_REGION", "");
+        .with_env("MC_CONFIG_DIR", &work.path("config").to_string_lossy())
+        .with_env("MC_UPDATE", "off")
+        .with_env("AWS_REGION", "");
     let run = |arguments: &[&str]| work.run(&mc, arguments);
     let (endpoint, keys) = (format!("http://{}", store.s3_address()), store.credentials()?);
     run(&[
@@ -63,7 +63,7 @@ async fn mc_mirrors_checks_health_and_explains_what_is_missing() -> anyhow::Resu
     assert!(run(&["ls", "ullage"])?.contains("cellar/"));
     run(&["mirror", "tree", "ullage/cellar/tree"])?;
     run(&["mirror", "ullage/cellar/tree", "back"])?;
-    work.is_tree("back")?;
+    work.check_matches_tree("back")?;
     run(&[
         "mv",
         "--storage-class",
@@ -72,9 +72,9 @@ async fn mc_mirrors_checks_health_and_explains_what_is_missing() -> anyhow::Resu
         "ullage/cellar/moved",
     ])?;
     run(&["cp", "ullage/cellar/moved", "moved"])?;
-    work.is_large("moved")?;
+    work.check_matches_large("moved")?;
 
-    // `mc ready` retries for ever, so a failure must show before it runs.
+    // `mc ready` retries forever, so any failure must be detected before it runs.
     assert!(run(&["ping", "--count", "1", "ullage"])?.contains("status=ok"));
     assert!(run(&["ready", "ullage"])?.contains("is ready"));
 

@@ -1,4 +1,5 @@
-//! The Rust crate `object_store`: whole and in parts, listings, ranges, conditional puts, copies and renames.
+//! The Rust crate `object_store`: single and multipart uploads, listings, ranges, conditional puts, copies
+//! and renames.
 
 use std::ops::Range;
 
@@ -30,7 +31,7 @@ fn client(store: &Standalone, copies: S3CopyIfNotExists) -> anyhow::Result<Amazo
         .with_checksum_algorithm(Checksum::SHA256)
         .with_copy_if_not_exists(copies)
         .build()
-        .context("make a client")
+        .context("build the client")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -38,16 +39,16 @@ async fn object_store_puts_lists_reads_and_copies() -> anyhow::Result<()> {
     let store = store().await?;
     store.s3()?.create_bucket(BUCKET).await?;
     let by_header = S3CopyIfNotExists::Header("if-none-match".into(), "*".into());
-    let by_parts = client(&store, S3CopyIfNotExists::Multipart)?;
+    let multipart_client = client(&store, S3CopyIfNotExists::Multipart)?;
     let client = client(&store, by_header)?;
     whole_objects(&client).await?;
     conditional_puts(&client).await?;
-    objects_in_parts(&client).await?;
+    multipart_objects(&client).await?;
     listings(&client).await?;
-    copies(&client, &by_parts).await?;
+    copies(&client, &multipart_client).await?;
     let all = client.list(None).map_ok(|meta| meta.location).boxed();
-    let gone: Vec<_> = client.delete_stream(all).try_collect().await?;
-    assert!(gone.len() > 25, "{gone:?}");
+    let deleted: Vec<_> = client.delete_stream(all).try_collect().await?;
+    assert!(deleted.len() > 25, "{deleted:?}");
     assert!(client.list(None).next().await.is_none());
     store.s3()?.delete(BUCKET, "").await?;
     Ok(())
@@ -96,7 +97,7 @@ async fn whole_objects(client: &AmazonS3) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What table formats build their commits on.
+/// Table formats build their commits on conditional puts.
 async fn conditional_puts(client: &AmazonS3) -> anyhow::Result<()> {
     let path = Path::from("log/00000.json");
     let put = async |body: &'static str, mode: PutMode| {
@@ -116,13 +117,13 @@ async fn conditional_puts(client: &AmazonS3) -> anyhow::Result<()> {
     assert!(matches!(late, Err(Error::Precondition { .. })), "{late:?}");
     assert_eq!(client.get(&path).await?.bytes().await?, "second");
     client.delete(&path).await?;
-    let gone: UpdateVersion = second.into();
-    assert!(put("gone", PutMode::Update(gone)).await.is_err());
+    let deleted_version: UpdateVersion = second.into();
+    assert!(put("gone", PutMode::Update(deleted_version)).await.is_err());
     assert!(matches!(client.head(&path).await, Err(Error::NotFound { .. })));
     Ok(())
 }
 
-async fn objects_in_parts(client: &AmazonS3) -> anyhow::Result<()> {
+async fn multipart_objects(client: &AmazonS3) -> anyhow::Result<()> {
     let path = Path::from("parts/large");
     let mut upload = WriteMultipart::new_with_chunk_size(client.put_multipart(&path).await?, 5 << 20);
     let mut sent = 0;
@@ -174,18 +175,18 @@ async fn listings(client: &AmazonS3) -> anyhow::Result<()> {
         folders.common_prefixes,
         ["many/0", "many/1", "many/2"].map(Path::from)
     );
-    // The last of a name is no prefix of it here.
+    // This client matches prefixes by whole path segments, so `man` does not match `many`.
     assert!(client.list(Some(&Path::from("man"))).next().await.is_none());
     Ok(())
 }
 
-async fn copies(client: &AmazonS3, by_parts: &AmazonS3) -> anyhow::Result<()> {
+async fn copies(client: &AmazonS3, multipart_client: &AmazonS3) -> anyhow::Result<()> {
     let (source, target) = (Path::from("parts/large"), Path::from("copies/a + b%"));
     client.copy(&source, &target).await?;
     assert_eq!(client.head(&target).await?.size, large().length);
     let fresh = Path::from("copies/fresh");
     let parts = Path::from("copies/parts");
-    for (client, fresh) in [(client, &fresh), (by_parts, &parts)] {
+    for (client, fresh) in [(client, &fresh), (multipart_client, &parts)] {
         let onto = client.copy_if_not_exists(&source, &target).await;
         assert!(matches!(onto, Err(Error::AlreadyExists { .. })), "{onto:?}");
         client.copy_if_not_exists(&source, fresh).await?;

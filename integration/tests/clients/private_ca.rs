@@ -1,5 +1,5 @@
-//! Outside services whose certificates come from a private CA: an OpenID Connect issuer that behaves like the API server of
-//! Kubernetes, and a NATS server that requires TLS.
+//! External services whose certificates come from a private CA: an OpenID Connect issuer that behaves like
+//! the Kubernetes API server, and a NATS server that requires TLS.
 
 use anyhow::Context as _;
 use base64::Engine as _;
@@ -9,22 +9,22 @@ use ullage_integration::clients::{Client, find, skip};
 use ullage_integration::daemon;
 use ullage_integration::standalone::{Options, Standalone};
 
-use crate::tls::Authority;
-use crate::{Work, script};
+use crate::tls::TestCa;
+use crate::{WorkDir, script};
 
-fn run(test: &str, store: &Standalone, work: &Work, program: &str, argument: &str) -> anyhow::Result<()> {
-    let Some(python) = Client::of(test, "python", store)? else {
+fn run(test: &str, store: &Standalone, work: &WorkDir, program: &str, argument: &str) -> anyhow::Result<()> {
+    let Some(python) = Client::for_standalone(test, "python", store)? else {
         return Ok(());
     };
     let python = python
-        .with("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
-        .with("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
+        .with_env("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
+        .with_env("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
     let printed = work.run(&python, &[&script(program).to_string_lossy(), argument])?;
     assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
     Ok(())
 }
 
-fn oidc_options(work: &Work, issuers: &str) -> Options {
+fn oidc_options(work: &WorkDir, issuers: &str) -> Options {
     let path = |name: &str| work.path(name).to_string_lossy().into_owned();
     let arguments = [
         "--oidc-issuers",
@@ -40,7 +40,7 @@ fn oidc_options(work: &Work, issuers: &str) -> Options {
     }
 }
 
-fn write_token(work: &Work, issuer: &str) -> std::io::Result<()> {
+fn write_token(work: &WorkDir, issuer: &str) -> std::io::Result<()> {
     let parts = [
         json!({"alg": "RS256"}),
         json!({"iss": issuer}),
@@ -55,13 +55,13 @@ fn write_token(work: &Work, issuer: &str) -> std::io::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token() -> anyhow::Result<()> {
     let test = "keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token";
-    let work = Work::new()?;
-    let Some(authority) = Authority::new(test, work.directory.path())? else {
+    let work = WorkDir::new()?;
+    let Some(ca) = TestCa::new(test, work.directory.path())? else {
         return Ok(());
     };
-    // An address of its own lets the issuer use a port that is known before it starts.
+    // The issuer gets its own address, so that it can use a port that is known before it starts.
     let host = format!("127.22.{}.{}", rand::random::<u8>(), rand::random_range(1..=254));
-    authority.serve_at("issuer", &format!("IP:{host}"))?;
+    ca.issue_server_certificate_for("issuer", &format!("IP:{host}"))?;
     write_token(&work, &format!("https://{host}:16443/cluster"))?;
     let issuers = format!("https://{host}:16443/cluster,https://{host}:16443/other");
     let store = Standalone::start(oidc_options(&work, &issuers)).await?;
@@ -70,13 +70,18 @@ async fn keys_are_fetched_from_an_issuer_with_a_private_ca_and_a_bearer_token() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unusable_oidc_files_are_rejected_at_start() -> anyhow::Result<()> {
-    let work = Work::new()?;
-    if Authority::new("unusable_oidc_files_are_rejected_at_start", work.directory.path())?.is_none() {
+    let work = WorkDir::new()?;
+    if TestCa::new("unusable_oidc_files_are_rejected_at_start", work.directory.path())?.is_none() {
         return Ok(());
     }
     let rejected = async |expected: &str| {
         let started = Standalone::start(oidc_options(&work, "https://127.0.0.1/listed")).await;
-        let message = format!("{:#}", started.err().context("the store started")?);
+        let message = format!(
+            "{:#}",
+            started
+                .err()
+                .context("the store started, but should have failed")?
+        );
         assert!(
             message.contains(expected) && !message.contains("hush"),
             "{message}"
@@ -94,8 +99,8 @@ async fn unusable_oidc_files_are_rejected_at_start() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_nats_server_that_requires_tls_is_verified_by_its_name() -> anyhow::Result<()> {
-    let test = "a_nats_server_that_requires_tls_is_verified_by_its_name";
+async fn nats_server_certificate_is_verified_by_host_name() -> anyhow::Result<()> {
+    let test = "nats_server_certificate_is_verified_by_host_name";
     let Some(server) = find("nats-server").or_else(|| find("/usr/sbin/nats-server")) else {
         skip(
             test,
@@ -103,11 +108,11 @@ async fn a_nats_server_that_requires_tls_is_verified_by_its_name() -> anyhow::Re
         );
         return Ok(());
     };
-    let work = Work::new()?;
-    let Some(authority) = Authority::new(test, work.directory.path())? else {
+    let work = WorkDir::new()?;
+    let Some(ca) = TestCa::new(test, work.directory.path())? else {
         return Ok(());
     };
-    authority.serve_at("nats", "DNS:localhost")?;
+    ca.issue_server_certificate_for("nats", "DNS:localhost")?;
     let roots = work.path("root.pem").to_string_lossy().into_owned();
     let store = Standalone::start(Options {
         environment: vec![("SSL_CERT_FILE".to_owned(), roots)],

@@ -1,16 +1,17 @@
-//! rclone, today's and the one of Debian 12: sync, check, changes, copies on the server, streams, deletes.
+//! rclone, in a current release and in Debian 12's: sync, check, incremental changes, server-side copies,
+//! streams and deletes.
 
 use ullage_integration::clients::Client;
 
-use crate::{Work, sorted_lines, store, tree_names};
+use crate::{WorkDir, sorted_lines, store, tree_names};
 
-/// Parts from this size on, so that a file of a few MB shows them.
-const PARTS: [&str; 4] = ["--s3-chunk-size", "5M", "--s3-upload-cutoff", "5M"];
+/// Lowers the multipart threshold, so that a file of a few MB is uploaded in parts.
+const MULTIPART_FLAGS: [&str; 4] = ["--s3-chunk-size", "5M", "--s3-upload-cutoff", "5M"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rclone_of_today_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
+async fn current_rclone_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
     check(
-        "rclone_of_today_syncs_checks_copies_and_deletes",
+        "current_rclone_syncs_checks_copies_and_deletes",
         "v1.75",
         "rclone-today",
     )
@@ -18,9 +19,9 @@ async fn rclone_of_today_syncs_checks_copies_and_deletes() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rclone_of_debian_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
+async fn debian_rclone_syncs_checks_copies_and_deletes() -> anyhow::Result<()> {
     check(
-        "rclone_of_debian_syncs_checks_copies_and_deletes",
+        "debian_rclone_syncs_checks_copies_and_deletes",
         "v1.60",
         "rclone-debian",
     )
@@ -32,8 +33,8 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     let Some(rclone) = Client::version(test, "rclone", ("version", version), &store)? else {
         return Ok(());
     };
-    let work = Work::new()?;
-    let run = |arguments: &[&str]| work.run(&rclone, &[arguments, &PARTS].concat());
+    let work = WorkDir::new()?;
+    let run = |arguments: &[&str]| work.run(&rclone, &[arguments, &MULTIPART_FLAGS].concat());
     let remote = |path: &str| format!("ullage:{bucket}/{path}");
     run(&["mkdir", &remote("")])?;
 
@@ -43,13 +44,13 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     let listed = run(&["lsf", "-R", "--files-only", &remote("tree")])?;
     assert_eq!(sorted_lines(&listed), tree_names());
     run(&["sync", &remote("tree"), "back"])?;
-    work.is_tree("back")?;
+    work.check_matches_tree("back")?;
 
-    // Only what changed is sent, by the times and checksums that rclone keeps.
+    // rclone uploads only what changed, based on the timestamps and checksums that it keeps.
     let sync = |log: &str| -> anyhow::Result<(usize, usize)> {
         run(&["sync", "-v", "--log-file", log, "tree", &remote("tree")])?;
         let log = std::fs::read_to_string(work.path(log))?;
-        let count = |what: &str| log.lines().filter(|line| line.contains(what)).count();
+        let count = |pattern: &str| log.lines().filter(|line| line.contains(pattern)).count();
         Ok((count(": Copied ("), count(": Deleted")))
     };
     assert_eq!(sync("unchanged.log")?, (0, 0));
@@ -58,7 +59,7 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     assert_eq!(sync("changed.log")?, (1, 1));
     run(&["check", "--download", "tree", &remote("tree")])?;
 
-    // Copies stay on the server.
+    // Copies are made on the server.
     let large = remote("tree/large");
     run(&[
         "copyto",
@@ -70,7 +71,7 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     ])?;
     run(&["copyto", &large, &remote("copies/whole")])?;
     run(&["moveto", &remote("copies/whole"), &remote("copies/moved")])?;
-    // By parts too.
+    // Multipart copies are too.
     run(&[
         "copyto",
         "--s3-copy-cutoff",
@@ -85,9 +86,9 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
     );
     for name in ["kept", "moved", "parts"] {
         run(&["copyto", &remote(&format!("copies/{name}")), name])?;
-        work.is_large(name)?;
+        work.check_matches_large(name)?;
     }
-    let seen = run(&[
+    let range = run(&[
         "cat",
         "--offset",
         "5",
@@ -95,7 +96,7 @@ async fn check(test: &str, version: &str, bucket: &str) -> anyhow::Result<()> {
         "5",
         &remote("tree/dot./trailing."),
     ])?;
-    assert_eq!(seen, "trail");
+    assert_eq!(range, "trail");
 
     for name in ["moved", "parts"] {
         run(&["deletefile", &remote(&format!("copies/{name}"))])?;

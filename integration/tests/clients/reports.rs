@@ -1,11 +1,11 @@
-//! Access logs and inventories, set with boto3 and read with pyarrow.
+//! Access logs and inventories, configured with boto3 and read with pyarrow.
 
 use ullage_integration::clients::Client;
 use ullage_integration::standalone::{Options, Standalone};
 
 use crate::script;
 
-/// Runs a Python program against a store of its own, which is started with these flags.
+/// Runs a Python program against its own store, which is started with these flags.
 pub async fn run_with_settings(
     test: &str,
     flags: &[&str],
@@ -17,7 +17,7 @@ pub async fn run_with_settings(
         ..Options::single()
     };
     let store = Standalone::start(options).await?;
-    let Some(python) = Client::of(test, "python", &store)? else {
+    let Some(python) = Client::for_standalone(test, "python", &store)? else {
         return Ok(());
     };
     let (work, program) = (tempfile::tempdir()?, script(program));

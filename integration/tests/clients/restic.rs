@@ -1,27 +1,29 @@
-//! restic: a repository on the store through its whole life.
+//! restic: the whole lifecycle of a repository on the store.
 
 use ullage_integration::clients::Client;
 use ullage_integration::trees::{assert_same_trees, make_odd_tree};
 
-use crate::{Work, store};
+use crate::{WorkDir, store};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restic_backs_up_checks_restores_and_prunes() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(restic) = Client::of("restic_backs_up_checks_restores_and_prunes", "restic", &store)? else {
+    let Some(restic) =
+        Client::for_standalone("restic_backs_up_checks_restores_and_prunes", "restic", &store)?
+    else {
         return Ok(());
     };
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     let restic = restic
-        .with(
+        .with_env(
             "RESTIC_REPOSITORY",
             &format!("s3:http://{}/restic/deep/inside", store.s3_address()),
         )
-        .with("RESTIC_PASSWORD", "cellar")
-        .with("RESTIC_CACHE_DIR", &work.path("cache").to_string_lossy());
+        .with_env("RESTIC_PASSWORD", "cellar")
+        .with_env("RESTIC_CACHE_DIR", &work.path("cache").to_string_lossy());
     let run = |arguments: &[&str]| work.run(&restic, arguments);
     run(&["init"])?;
-    assert!(work.fails(&restic, &["init"])?.contains("already"));
+    assert!(work.run_failing(&restic, &["init"])?.contains("already"));
 
     run(&["backup", "--tag", "first", "tree"])?;
     std::fs::rename(work.path("tree"), work.path("first"))?;
@@ -35,7 +37,7 @@ async fn restic_backs_up_checks_restores_and_prunes() -> anyhow::Result<()> {
         summary["data_added"]
             .as_u64()
             .is_some_and(|bytes| bytes < 6_000_000),
-        "the second backup holds what is new: {summary}"
+        "the second backup should add only the new data: {summary}"
     );
     run(&["check", "--read-data"])?;
     let snapshots: serde_json::Value = serde_json::from_str(&run(&["snapshots", "--json"])?)?;
@@ -51,10 +53,10 @@ async fn restic_backs_up_checks_restores_and_prunes() -> anyhow::Result<()> {
     ])?;
     assert_same_trees(&work.path("first"), &work.path("restored-first/tree"))?;
     run(&["restore", "--target", "restored", "latest"])?;
-    work.is_tree("restored/tree")?;
+    work.check_matches_tree("restored/tree")?;
 
     run(&["forget", "--keep-tag", "second", "--prune"])?;
     run(&["check", "--read-data"])?;
     run(&["restore", "--target", "pruned", "latest"])?;
-    work.is_tree("pruned/tree")
+    work.check_matches_tree("pruned/tree")
 }

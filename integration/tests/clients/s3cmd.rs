@@ -1,19 +1,20 @@
-//! s3cmd: puts in parts, synchronizes, continues a download, changes metadata.
+//! s3cmd: multipart uploads, sync, resuming a download and changing metadata.
 
 use ullage_integration::clients::Client;
 
-use crate::{Work, sorted_lines, store, tree_names};
+use crate::{WorkDir, sorted_lines, store, tree_names};
 
-/// s3cmd asks whether it is there; the first try must tell.
+/// Limits s3cmd's retries, because the first attempt of a request must give the result.
 const NO_RETRY: &str = "--max-retries=1";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(s3cmd) = Client::of("s3cmd_puts_syncs_continues_and_modifies", "s3cmd", &store)? else {
+    let Some(s3cmd) = Client::for_standalone("s3cmd_puts_syncs_continues_and_modifies", "s3cmd", &store)?
+    else {
         return Ok(());
     };
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     std::fs::write(work.path("s3cfg"), configuration(&store)?)?;
     let run = |arguments: &[&str]| work.run(&s3cmd, &[&["--config=s3cfg", NO_RETRY], arguments].concat());
     run(&["mb", "s3://s3cmd"])?;
@@ -30,7 +31,7 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
         "{info}"
     );
     assert!(run(&["info", "s3://s3cmd"])?.contains("Location:  us-east-1"));
-    let part = trees_part(3_000_000);
+    let part = partial_download(3_000_000);
     std::fs::write(work.path("continued"), part)?;
     run(&[
         "get",
@@ -38,7 +39,7 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
         "s3://s3cmd/dir \u{e9}/large +.bin",
         "continued",
     ])?;
-    work.is_large("continued")?;
+    work.check_matches_large("continued")?;
 
     run(&["sync", "tree/", "s3://s3cmd/tree/"])?;
     let listed = run(&["ls", "-r", "s3://s3cmd/tree/"])?;
@@ -49,14 +50,14 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
     assert_eq!(
         run(&["sync", "tree/", "s3://s3cmd/tree/"])?,
         "",
-        "nothing changed"
+        "a sync without changes should transfer nothing"
     );
     std::fs::write(work.path("tree/.hidden"), "changed")?;
     std::fs::remove_file(work.path("tree/empty"))?;
     run(&["sync", "--delete-removed", "tree/", "s3://s3cmd/tree/"])?;
     std::fs::create_dir(work.path("back"))?;
     run(&["sync", "s3://s3cmd/tree/", "back/"])?;
-    work.is_tree("back")?;
+    work.check_matches_tree("back")?;
 
     run(&["cp", "s3://s3cmd/tree/large", "s3://s3cmd/copy"])?;
     run(&["mv", "s3://s3cmd/copy", "s3://s3cmd/moved"])?;
@@ -67,7 +68,7 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
     ])?;
     assert!(run(&["info", "s3://s3cmd/moved"])?.contains("x-amz-meta-vintage: 1961"));
     run(&["get", "s3://s3cmd/moved", "moved"])?;
-    work.is_large("moved")?;
+    work.check_matches_large("moved")?;
     let used = run(&["du", "s3://s3cmd"])?;
     assert!(used.contains("objects"), "{used}");
 
@@ -83,8 +84,8 @@ async fn s3cmd_puts_syncs_continues_and_modifies() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The first bytes of `tree/large`, as a broken download leaves them.
-fn trees_part(length: usize) -> Vec<u8> {
+/// Returns the first bytes of `tree/large`, as an interrupted download would leave them.
+fn partial_download(length: usize) -> Vec<u8> {
     let large = ullage_integration::trees::large();
     let mut bytes = Vec::with_capacity(length);
     while bytes.len() < length {

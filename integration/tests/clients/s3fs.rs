@@ -1,4 +1,4 @@
-//! s3fs: a bucket mounted as a file system, and what programs do with files.
+//! s3fs: ordinary file operations on a bucket that is mounted as a file system.
 
 use std::fs::{self, OpenOptions};
 use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
@@ -11,18 +11,18 @@ use ullage_integration::clients::{Client, find, skip};
 use ullage_integration::standalone::Standalone;
 use ullage_integration::trees::large;
 
-use crate::{Work, store};
+use crate::{WorkDir, store};
 
 /// A mounted bucket, unmounted when dropped.
 struct Mount {
-    at: PathBuf,
+    mount_point: PathBuf,
 }
 
 impl Mount {
-    /// Mounts the bucket; returns once it answers.
-    fn new(s3fs: &Client, work: &Work, store: &Standalone) -> anyhow::Result<Self> {
-        let at = work.path("mount");
-        fs::create_dir_all(&at)?;
+    /// Mounts the bucket, and returns once the mount responds.
+    fn new(s3fs: &Client, work: &WorkDir, store: &Standalone) -> anyhow::Result<Self> {
+        let mount_point = work.path("mount");
+        fs::create_dir_all(&mount_point)?;
         let url = format!("url=http://{}", store.s3_address());
         let options = [
             "s3fs",
@@ -35,18 +35,19 @@ impl Mount {
             "use_path_request_style",
             "-o",
             "multipart_size=5",
-            // Larger files are copied by parts when they are renamed.
+            // Larger files use a multipart copy when they are renamed.
             "-o",
             "singlepart_copy_limit=5",
             "-o",
             "parallel_count=3",
         ];
         work.run(s3fs, &options)?;
-        let mount = Self { at };
-        // s3fs goes into the background before it has asked for the bucket; a failed look at it comes back as an error.
+        let mount = Self { mount_point };
+        // s3fs daemonizes before it has checked the bucket. If that check fails, the stat of the mount point
+        // returns an error.
         let device = |path: &Path| fs::metadata(path).map(|metadata| metadata.dev());
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
-        while device(&mount.at)? == device(work.directory.path())? {
+        while device(&mount.mount_point)? == device(work.directory.path())? {
             ensure!(
                 std::time::Instant::now() < deadline,
                 "s3fs did not mount the bucket"
@@ -56,12 +57,15 @@ impl Mount {
         Ok(mount)
     }
 
-    /// Unmounts it, which waits for what is still to be written. Programs that other tests are just starting may hold a
-    /// file open for a moment, until they have replaced this one.
-    fn end(self) -> anyhow::Result<()> {
+    /// Unmounts the bucket, which waits for pending writes. Retries, because a child process that another
+    /// test has just forked may hold a file open until it calls exec.
+    fn unmount(self) -> anyhow::Result<()> {
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(20);
         loop {
-            let status = Command::new("fusermount").arg("-u").arg(&self.at).status()?;
+            let status = Command::new("fusermount")
+                .arg("-u")
+                .arg(&self.mount_point)
+                .status()?;
             if status.success() {
                 return Ok(());
             }
@@ -73,16 +77,19 @@ impl Mount {
 
 impl Drop for Mount {
     fn drop(&mut self) {
-        // Fails where `end` did it already.
-        let _ = Command::new("fusermount").arg("-uzq").arg(&self.at).status();
+        // This fails if `unmount` has already been called.
+        let _ = Command::new("fusermount")
+            .arg("-uzq")
+            .arg(&self.mount_point)
+            .status();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3fs_is_a_file_system_to_programs() -> anyhow::Result<()> {
-    let name = "s3fs_is_a_file_system_to_programs";
+async fn s3fs_supports_ordinary_file_operations() -> anyhow::Result<()> {
+    let name = "s3fs_supports_ordinary_file_operations";
     let store = store().await?;
-    let Some(s3fs) = Client::of(name, "s3fs", &store)? else {
+    let Some(s3fs) = Client::for_standalone(name, "s3fs", &store)? else {
         return Ok(());
     };
     if find("fusermount").is_none()
@@ -92,11 +99,11 @@ async fn s3fs_is_a_file_system_to_programs() -> anyhow::Result<()> {
             .open("/dev/fuse")
             .is_err()
     {
-        skip(name, "it needs fusermount and the right to open /dev/fuse");
+        skip(name, "the test needs fusermount and permission to open /dev/fuse");
         return Ok(());
     }
     store.s3()?.create_bucket("s3fs").await?;
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     let credentials = store.credentials()?;
     let passwd = work.path("passwd");
     fs::write(
@@ -104,22 +111,22 @@ async fn s3fs_is_a_file_system_to_programs() -> anyhow::Result<()> {
         format!("{}:{}", credentials.access_key, credentials.secret_key),
     )?;
     fs::set_permissions(&passwd, fs::Permissions::from_mode(0o600))?;
-    // Files are read and written by blocking calls that the store in its own process answers.
+    // Blocking file I/O is safe here, because the store that serves it runs in its own process.
     let mount = Mount::new(&s3fs, &work, &store)?;
-    small_files(&mount.at)?;
-    large_files(&mount.at, &work)?;
-    mount.end()?;
+    small_files(&mount.mount_point)?;
+    large_files(&mount.mount_point, &work)?;
+    mount.unmount()?;
     let mount = Mount::new(&s3fs, &work, &store)?;
-    after_mounting_again(&mount.at, &work)?;
-    mount.end()?;
+    after_mounting_again(&mount.mount_point, &work)?;
+    mount.unmount()?;
     assert_eq!(store.s3()?.list_keys("s3fs", "").await?, Vec::<String>::new());
     Ok(())
 }
 
 fn small_files(root: &Path) -> anyhow::Result<()> {
-    let folder = root.join("folder \u{fc} +%20/deep");
-    fs::create_dir_all(&folder)?;
-    let file = folder.join("file");
+    let directory = root.join("folder \u{fc} +%20/deep");
+    fs::create_dir_all(&directory)?;
+    let file = directory.join("file");
     fs::write(&file, "first line\n")?;
     let mut appended = OpenOptions::new().append(true).open(&file)?;
     appended.write_all(b"second line\n")?;
@@ -127,15 +134,15 @@ fn small_files(root: &Path) -> anyhow::Result<()> {
     assert_eq!(fs::read_to_string(&file)?, "first line\nsecond line\n");
     OpenOptions::new().write(true).open(&file)?.set_len(5)?;
     assert_eq!(fs::read_to_string(&file)?, "first");
-    let renamed = folder.join("renamed");
+    let renamed = directory.join("renamed");
     fs::rename(&file, &renamed)?;
-    ensure!(!file.exists(), "the old name is still there");
+    ensure!(!file.exists(), "the old name still exists after the rename");
     fs::set_permissions(&renamed, fs::Permissions::from_mode(0o640))?;
     assert_eq!(fs::metadata(&renamed)?.permissions().mode() & 0o777, 0o640);
-    std::os::unix::fs::symlink("renamed", folder.join("link"))?;
-    assert_eq!(fs::read_to_string(folder.join("link"))?, "first");
-    assert_eq!(names(&folder)?, ["link", "renamed"]);
-    // A folder is moved by copying what is in it.
+    std::os::unix::fs::symlink("renamed", directory.join("link"))?;
+    assert_eq!(fs::read_to_string(directory.join("link"))?, "first");
+    assert_eq!(names(&directory)?, ["link", "renamed"]);
+    // s3fs moves a directory by copying its contents.
     fs::rename(root.join("folder \u{fc} +%20"), root.join("moved"))?;
     assert_eq!(fs::read_to_string(root.join("moved/deep/renamed"))?, "first");
     assert_eq!(names(root)?, ["moved"]);
@@ -147,12 +154,12 @@ fn small_files(root: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn large_files(root: &Path, work: &Work) -> anyhow::Result<()> {
+fn large_files(root: &Path, work: &WorkDir) -> anyhow::Result<()> {
     let file = root.join("large");
     fs::copy(work.path("tree/large"), &file)?;
-    work.is_large("mount/large")?;
+    work.check_matches_large("mount/large")?;
     fs::rename(&file, root.join("renamed"))?;
-    // A hole before the only bytes.
+    // A sparse file: a hole followed by a few bytes.
     let mut sparse = fs::File::create(root.join("sparse"))?;
     sparse.seek(SeekFrom::Start(6_000_000))?;
     sparse.write_all(b"end")?;
@@ -160,7 +167,7 @@ fn large_files(root: &Path, work: &Work) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn after_mounting_again(root: &Path, work: &Work) -> anyhow::Result<()> {
+fn after_mounting_again(root: &Path, work: &WorkDir) -> anyhow::Result<()> {
     assert_eq!(names(root)?, ["moved", "renamed", "sparse"]);
     assert_eq!(fs::read_to_string(root.join("moved/deep/link"))?, "first");
     let renamed = fs::File::open(root.join("renamed"))?;
@@ -168,14 +175,14 @@ fn after_mounting_again(root: &Path, work: &Work) -> anyhow::Result<()> {
     renamed.read_exact_at(&mut bytes, 5_999_999)?;
     assert_eq!(large().check(5_999_999, &bytes), Ok(()));
     drop(renamed);
-    work.is_large("mount/renamed")?;
-    more_at_the_end(&root.join("renamed"))?;
+    work.check_matches_large("mount/renamed")?;
+    append_to_large_file(&root.join("renamed"))?;
     let mut sparse = Vec::new();
     fs::File::open(root.join("sparse"))?.read_to_end(&mut sparse)?;
     assert_eq!(sparse.len(), 6_000_003);
     ensure!(
         sparse[..6_000_000].iter().all(|byte| *byte == 0),
-        "the hole is not zeros"
+        "the hole does not read as zeros"
     );
     assert_eq!(&sparse[6_000_000..], b"end");
     for entry in names(root)? {
@@ -190,8 +197,8 @@ fn after_mounting_again(root: &Path, work: &Work) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What was there already becomes parts of the new object without being sent again.
-fn more_at_the_end(file: &Path) -> anyhow::Result<()> {
+/// Appends to a file. The existing data becomes parts of the new object without being uploaded again.
+fn append_to_large_file(file: &Path) -> anyhow::Result<()> {
     let more = vec![b'm'; 5 << 20];
     let mut appended = OpenOptions::new().append(true).open(file)?;
     appended.write_all(&more)?;
@@ -200,7 +207,7 @@ fn more_at_the_end(file: &Path) -> anyhow::Result<()> {
     let bytes = fs::read(file)?;
     let (old, new) = bytes.split_at(usize::try_from(large().length)?);
     assert_eq!(large().check(0, old), Ok(()));
-    ensure!(new == more, "what was appended differs");
+    ensure!(new == more, "the appended data differs");
     Ok(())
 }
 

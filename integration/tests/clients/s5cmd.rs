@@ -1,16 +1,16 @@
-//! s5cmd: many files at once, wildcards, parts side by side.
+//! s5cmd: many files at once, wildcards and parallel parts.
 
 use ullage_integration::clients::Client;
 
-use crate::{Work, store, tree_names};
+use crate::{WorkDir, store, tree_names};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(s5cmd) = Client::of("s5cmd_copies_syncs_moves_and_removes", "s5cmd", &store)? else {
+    let Some(s5cmd) = Client::for_standalone("s5cmd_copies_syncs_moves_and_removes", "s5cmd", &store)? else {
         return Ok(());
     };
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     let run = |arguments: &[&str]| work.run(&s5cmd, arguments);
     run(&["mb", "s3://s5cmd"])?;
     run(&[
@@ -35,11 +35,11 @@ async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     }
     assert_eq!(names, tree_names());
     run(&["cp", "s3://s5cmd/tree/*", "back/"])?;
-    work.is_tree("back")?;
+    work.check_matches_tree("back")?;
     assert_eq!(
         run(&["sync", "--size-only", "tree/", "s3://s5cmd/tree/"])?,
         "",
-        "nothing changed"
+        "a sync without changes should transfer nothing"
     );
 
     std::fs::write(work.path("tree/.hidden"), "another length")?;
@@ -48,7 +48,7 @@ async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
     assert!(synced.contains("rm s3://s5cmd/tree/empty"), "{synced}");
     assert!(synced.contains("cp tree/.hidden"), "{synced}");
     run(&["sync", "--delete", "s3://s5cmd/tree/*", "synced/"])?;
-    work.is_tree("synced")?;
+    work.check_matches_tree("synced")?;
 
     run(&["mv", "s3://s5cmd/tree/large", "s3://s5cmd/moved"])?;
     run(&[
@@ -60,10 +60,10 @@ async fn s5cmd_copies_syncs_moves_and_removes() -> anyhow::Result<()> {
         "s3://s5cmd/moved",
         "moved",
     ])?;
-    work.is_large("moved")?;
+    work.check_matches_large("moved")?;
     let head: serde_json::Value = serde_json::from_str(&run(&["head", "s3://s5cmd/moved"])?)?;
     assert_eq!(head["size"], 12_000_000, "{head}");
-    let missing = work.fails(&s5cmd, &["head", "s3://s5cmd/tree/large"])?;
+    let missing = work.run_failing(&s5cmd, &["head", "s3://s5cmd/tree/large"])?;
     assert!(missing.contains("not found"), "{missing}");
 
     run(&["rm", "s3://s5cmd/*"])?;

@@ -1,47 +1,47 @@
-//! SDKs driven by programs beside this file, each of which ends with the words `all well`.
+//! SDKs, driven by programs in this directory. Each program prints `all well` as its last line on success.
 
 use ullage_integration::clients::Client;
 
-use crate::{Work, script, store};
+use crate::{WorkDir, script, store};
 
-/// Runs an interpreter with a script beside this file, or a program that needs none.
+/// Runs an interpreter with a script from this directory, or a program that needs no script.
 pub async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow::Result<()> {
     let store = store().await?;
-    let Some(program) = Client::of(test, program, &store)? else {
+    let Some(program) = Client::for_standalone(test, program, &store)? else {
         return Ok(());
     };
     let scripts: Vec<_> = scripts
         .iter()
         .map(|name| script(name).to_string_lossy().into_owned())
         .collect();
-    let work = Work::new()?;
+    let work = WorkDir::new()?;
     let printed = work.run(&program, &scripts.iter().map(String::as_str).collect::<Vec<_>>())?;
     assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sdk_for_javascript_streams_pages_waits_and_presigns() -> anyhow::Result<()> {
-    let test = "the_sdk_for_javascript_streams_pages_waits_and_presigns";
+async fn javascript_sdk_streams_paginates_waits_and_presigns() -> anyhow::Result<()> {
+    let test = "javascript_sdk_streams_paginates_waits_and_presigns";
     run_program(test, "node-aws-sdk", &["sdk.cjs"]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sdk_for_ruby_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
-    let test = "the_sdk_for_ruby_puts_pages_copies_and_presigns";
+async fn ruby_sdk_puts_paginates_copies_and_presigns() -> anyhow::Result<()> {
+    let test = "ruby_sdk_puts_paginates_copies_and_presigns";
     run_program(test, "ruby-aws-sdk", &["sdk.rb"]).await
 }
 
 /// `make test-tools` compiles `sdk.go`.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_sdk_for_go_puts_pages_copies_and_presigns() -> anyhow::Result<()> {
-    let test = "the_sdk_for_go_puts_pages_copies_and_presigns";
+async fn go_sdk_puts_paginates_copies_and_presigns() -> anyhow::Result<()> {
+    let test = "go_sdk_puts_paginates_copies_and_presigns";
     run_program(test, "go-aws-sdk", &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_many_gets_the_lock_of_terraform() -> anyhow::Result<()> {
-    let test = "one_of_many_gets_the_lock_of_terraform";
+async fn only_one_client_acquires_terraform_lock() -> anyhow::Result<()> {
+    let test = "only_one_client_acquires_terraform_lock";
     run_program(test, "python", &["terraform_lock.py"]).await
 }
 

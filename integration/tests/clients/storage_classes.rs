@@ -7,7 +7,7 @@ use ullage_integration::clients::Client;
 use ullage_integration::settle;
 use ullage_integration::standalone::Standalone;
 
-use crate::Work;
+use crate::WorkDir;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined() -> anyhow::Result<()> {
@@ -16,7 +16,7 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     let Some(aws) = Client::version(test, "aws", ("--version", "aws-cli/1."), &store)? else {
         return Ok(());
     };
-    let (admin, work) = (Admin::of(&store)?, Work::new()?);
+    let (admin, work) = (Admin::for_standalone(&store)?, WorkDir::new()?);
     let s3 = |command: &str| work.run(&aws, &command.split(' ').collect::<Vec<_>>());
     let has_copies = async |copies: usize| {
         settle::until(settle::deadline(), async || {
@@ -37,7 +37,7 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     s3("s3 cp --storage-class GLACIER tree/large s3://cold/large")?;
     has_copies(2).await?;
     s3("s3 cp s3://cold/large copied")?;
-    work.is_large("copied")?;
+    work.check_matches_large("copied")?;
 
     admin.run(&["fat", "what-if", "--class", "GLACIER"])?;
     let forecast: Value = serde_json::from_str(&admin.run(&["--json", "fat", "what-if", "--copies", "3"])?)?;
@@ -48,6 +48,6 @@ async fn glacier_objects_download_and_follow_standard_until_the_class_is_defined
     has_copies(1).await?;
 
     s3("s3 sync --force-glacier-transfer s3://cold synced")?;
-    work.is_large("synced/large")?;
+    work.check_matches_large("synced/large")?;
     store.stop().await
 }

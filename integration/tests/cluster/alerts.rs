@@ -1,10 +1,10 @@
-//! What the alert rules look at changes with a real fault, and back when it has ended. That the rules then fire and clear is
-//! shown in docs/monitoring/alerts.test.yaml.
+//! The metrics that the alert rules use change during a real fault, and recover when it ends.
+//! docs/monitoring/alerts.test.yaml tests that the rules then fire and clear.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
@@ -12,10 +12,10 @@ use ullage_integration::metrics::sum;
 use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "watched";
-/// How long a fault may take to show, or its end.
-const SHOWS_WITHIN: Duration = Duration::from_secs(120);
+/// How long it may take for a fault, or the recovery from it, to appear in the metrics.
+const METRIC_TIMEOUT: Duration = Duration::from_secs(120);
 
-async fn started(metads: usize) -> anyhow::Result<Cluster> {
+async fn start_cluster(metads: usize) -> anyhow::Result<Cluster> {
     let agent = AgentPlan {
         settings: "lost_after_s = 2".to_owned(),
         ..AgentPlan::default()
@@ -24,27 +24,28 @@ async fn started(metads: usize) -> anyhow::Result<Cluster> {
         metads,
         gateways: 1,
         agents: vec![agent; 2],
-        metad_settings: IMPATIENT.to_owned(),
+        metad_settings: SHORT_VENDOR_TIMEOUTS.to_owned(),
         ..Plan::default()
     });
     cluster.await
 }
 
-/// The greatest value that a metadata node shows, as the rules take it; 0 if none shows it.
-async fn greatest(cluster: &Cluster, metric: &str, labels: &str) -> anyhow::Result<f64> {
-    let mut greatest = 0.0_f64;
+/// Returns the maximum of a metric over the running metadata nodes, as the rules aggregate it, or 0 if no
+/// node exports it.
+async fn max_value(cluster: &Cluster, metric: &str, labels: &str) -> anyhow::Result<f64> {
+    let mut max_value = 0.0_f64;
     for node in cluster.metads.iter().filter(|node| node.daemon.is_started()) {
         let page = node.daemon.metrics().await?;
-        greatest = greatest.max(sum(&page, metric, labels).unwrap_or(0.0));
+        max_value = max_value.max(sum(&page, metric, labels).unwrap_or(0.0));
     }
-    Ok(greatest)
+    Ok(max_value)
 }
 
-/// Waits until each of these metrics is above 0, or until all are 0.
-async fn wait_until(cluster: &Cluster, above: bool, figures: &[(&str, &str)]) -> anyhow::Result<()> {
-    settle::until(SHOWS_WITHIN, async || {
-        for (metric, labels) in figures {
-            let value = greatest(cluster, metric, labels).await?;
+/// Waits until all of these metrics are above 0 if `above` is true, or until all are 0 if it is false.
+async fn wait_until(cluster: &Cluster, above: bool, series: &[(&str, &str)]) -> anyhow::Result<()> {
+    settle::until(METRIC_TIMEOUT, async || {
+        for (metric, labels) in series {
+            let value = max_value(cluster, metric, labels).await?;
             ensure!((value > 0.0) == above, "{metric}{{{labels}}} is {value}");
         }
         Ok(())
@@ -52,8 +53,8 @@ async fn wait_until(cluster: &Cluster, above: bool, figures: &[(&str, &str)]) ->
     .await
 }
 
-/// S3 requests of the gateway that were answered with this status.
-async fn answered(cluster: &Cluster, status: &str) -> anyhow::Result<f64> {
+/// Returns the number of S3 requests to which the gateway responded with this status.
+async fn count_responses(cluster: &Cluster, status: &str) -> anyhow::Result<f64> {
     let page = cluster.gateways[0].daemon.metrics().await?;
     Ok(sum(
         &page,
@@ -64,9 +65,9 @@ async fn answered(cluster: &Cluster, status: &str) -> anyhow::Result<f64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lost_vendors_and_full_quotas_show_and_clear() -> anyhow::Result<()> {
-    let seed = seed::announce("lost_vendors_and_full_quotas_show_and_clear");
-    let mut cluster = started(1).await?;
+async fn metrics_show_lost_vendors_and_full_quotas_until_resolved() -> anyhow::Result<()> {
+    let seed = seed::announce("metrics_show_lost_vendors_and_full_quotas_until_resolved");
+    let mut cluster = start_cluster(1).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     s3.create_bucket(BUCKET).await?;
     let content = Content::new(seed, "kept", 9 << 20);
@@ -89,39 +90,44 @@ async fn lost_vendors_and_full_quotas_show_and_clear() -> anyhow::Result<()> {
     admin.run(&["account", "quota", "000000000000", "--none"])?;
 
     // UllageVendorDead, UllageDataOnLastCopy, UllageRepairStalled
-    let of_one = [
+    let one_vendor_down = [
         ("ullage_metad_vendor_state", "state=\"dead\""),
         ("ullage_metad_chunks", "copies=\"last\""),
         ("ullage_metad_oldest_short_chunk_seconds", ""),
     ];
-    wait_until(&cluster, false, &of_one).await?;
+    wait_until(&cluster, false, &one_vendor_down).await?;
     cluster.agents[0].kill()?;
-    wait_until(&cluster, true, &of_one).await?;
+    wait_until(&cluster, true, &one_vendor_down).await?;
 
     // UllageDataLost
-    let of_both = [("ullage_metad_chunks", "copies=\"lost\"")];
-    wait_until(&cluster, false, &of_both).await?;
+    let both_vendors_down = [("ullage_metad_chunks", "copies=\"lost\"")];
+    wait_until(&cluster, false, &both_vendors_down).await?;
     cluster.agents[1].kill()?;
-    wait_until(&cluster, true, &of_both).await?;
+    wait_until(&cluster, true, &both_vendors_down).await?;
     for agent in &mut cluster.agents {
         agent.restart().await?;
     }
-    wait_until(&cluster, false, &[&of_one[..], &of_both].concat()).await?;
+    wait_until(
+        &cluster,
+        false,
+        &[&one_vendor_down[..], &both_vendors_down].concat(),
+    )
+    .await?;
     s3.check(BUCKET, "kept", content).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
-    let mut cluster = started(3).await?;
+async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<()> {
+    let mut cluster = start_cluster(3).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
 
     // UllageRaftLeaderChanges
-    let changes = greatest(&cluster, "ullage_metad_raft_leader_changes_total", "").await?;
+    let changes = max_value(&cluster, "ullage_metad_raft_leader_changes_total", "").await?;
     cluster.admin(0).run(&["metad", "transfer"])?;
-    settle::until(SHOWS_WITHIN, async || {
-        let now = greatest(&cluster, "ullage_metad_raft_leader_changes_total", "").await?;
-        ensure!(now > changes, "{now} changes of leaders, as before");
+    settle::until(METRIC_TIMEOUT, async || {
+        let now = max_value(&cluster, "ullage_metad_raft_leader_changes_total", "").await?;
+        ensure!(now > changes, "the number of leader changes is still {now}");
         Ok(())
     })
     .await?;
@@ -129,18 +135,22 @@ async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
     // UllageMetadataNoLeader, UllageS3SlowDown, UllageS3ErrorBudget
     let leads = [("ullage_metad_leads", "")];
     wait_until(&cluster, true, &leads).await?;
-    // A leader that is left alone does not notice by itself: the rule counts nodes, too.
+    // Kill the leader and one follower. A leader that is left alone does not notice on its own, which is why
+    // the rule also counts nodes.
     let leader = cluster.wait_for_leader(0).await?;
     let killed = [leader, (leader + 1) % cluster.metads.len()];
     for index in killed {
         cluster.metads[index].kill()?;
     }
     wait_until(&cluster, false, &leads).await?;
-    let before = answered(&cluster, "503").await?;
+    let before = count_responses(&cluster, "503").await?;
     ensure!(s3.put(BUCKET, "refused", Body::Bytes(b"x")).await.is_err());
-    ensure!(answered(&cluster, "503").await? > before, "no 503 was counted");
-    let told = doctor(&cluster)?;
-    ensure!(told.contains("WRONG   metadata_no_quorum: "), "{told}");
+    ensure!(
+        count_responses(&cluster, "503").await? > before,
+        "no 503 was counted"
+    );
+    let printed = doctor(&cluster)?;
+    ensure!(printed.contains("WRONG   metadata_no_quorum: "), "{printed}");
     let status = cluster.admin(0).output(&["status"])?;
     ensure!(
         status.status.code() == Some(1)
@@ -155,22 +165,22 @@ async fn metadata_without_a_leader_shows_and_clears() -> anyhow::Result<()> {
         cluster.metads[index].wait_ready(ready_deadline()).await?;
     }
     wait_until(&cluster, true, &leads).await?;
-    settle::until(SHOWS_WITHIN, async || {
+    settle::until(METRIC_TIMEOUT, async || {
         s3.put(BUCKET, "taken", Body::Bytes(b"x")).await.map(drop)
     })
     .await?;
-    // That write needed no vendor: they may not have found the new leader yet.
+    // That write was stored inline, so the vendors may not have found the new leader yet.
     cluster.wait_for_vendors(cluster.agents.len()).await?;
-    cluster.admin(0).wait_until_healthy(SHOWS_WITHIN).await?;
-    settle::until(SHOWS_WITHIN, async || {
-        let told = doctor(&cluster)?;
-        ensure!(told.ends_with("All is well.\n"), "{told}");
+    cluster.admin(0).wait_until_healthy(METRIC_TIMEOUT).await?;
+    settle::until(METRIC_TIMEOUT, async || {
+        let printed = doctor(&cluster)?;
+        ensure!(printed.ends_with("All is well.\n"), "{printed}");
         Ok(())
     })
     .await
 }
 
-/// What `ullage admin doctor` says.
+/// Returns the output of `ullage admin doctor`.
 fn doctor(cluster: &Cluster) -> anyhow::Result<String> {
     let mut command = ullage(&[])?;
     let keys = cluster.credentials();
@@ -183,6 +193,6 @@ fn doctor(cluster: &Cluster) -> anyhow::Result<String> {
             &cluster.admin_address(0).to_string(),
             "doctor",
         ]);
-    let output = output_within(&mut command, 2 * ready_deadline()).context("the doctor")?;
+    let output = output_within(&mut command, 2 * ready_deadline()).context("run ullage admin doctor")?;
     Ok(String::from_utf8(output.stdout)?)
 }

@@ -1,5 +1,5 @@
-//! Audits and proofs on real vendors: damage is found that nobody has read, who has its copies never fails, and a proof is
-//! checked after the cluster is gone.
+//! Audits and storage proofs with real vendors. Audits find damage that no client has read, a vendor that
+//! holds its copies never fails an audit, and a proof can be verified after the cluster has been shut down.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,19 +11,19 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
-use ullage_integration::faults::ruin;
+use ullage_integration::faults::corrupt_all_frames;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{layout, patient, seed, settle};
+use ullage_integration::{layout, retry, seed, settle};
 
 const BUCKET: &str = "cellar";
-/// A chunk and a bit.
+/// Slightly more than one chunk.
 const BYTES: u64 = (4 << 20) + 17;
-/// How long a vendor is worked on while it is audited all the time.
-const BUSY_FOR: Duration = Duration::from_secs(40);
+/// How long the vendors are kept under load while they are audited continuously.
+const LOAD_DURATION: Duration = Duration::from_secs(40);
 
-/// A cluster whose vendors verify nothing by themselves, and are audited as many times a second.
-async fn audited(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
+/// Starts a cluster in which scrubs are disabled and vendors are audited `per_second` times per second.
+async fn start_audited_cluster(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
     let agent = AgentPlan {
         settings: "scrub_rate = 0\nurgent_scrub_rate = 0\n".to_owned(),
         ..AgentPlan::default()
@@ -44,18 +44,19 @@ async fn audited(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-/// A vendor's row of `vendor audits`.
-fn standing(admin: &Admin, name: &str) -> anyhow::Result<Value> {
+/// Returns a vendor's row in `vendor audits`.
+fn audit_record(admin: &Admin, name: &str) -> anyhow::Result<Value> {
     let all: Value = serde_json::from_str(&admin.run(&["--json", "vendor", "audits"])?)?;
     let rows = all.as_array().context("rows")?;
     let row = rows.iter().find(|row| row["name"] == name);
-    row.cloned().with_context(|| format!("no {name} in {all}"))
+    row.cloned()
+        .with_context(|| format!("{name} is not listed in {all}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied() -> anyhow::Result<()> {
-    let seed = seed::announce("damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied");
-    let cluster = audited(4, 2).await?;
+async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
+    let seed = seed::announce("audits_detect_unread_damage_and_drain_vendor");
+    let cluster = start_audited_cluster(4, 2).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let mut stored = Vec::new();
     for number in 0..10 {
@@ -66,61 +67,65 @@ async fn damage_that_nobody_has_read_is_found_and_the_vendor_is_emptied() -> any
     }
     settle::until(ready_deadline(), async || {
         for vendor in admin.vendors()?.iter().filter(|vendor| vendor.room.used > 0) {
-            let row = standing(&admin, &vendor.name)?;
+            let row = audit_record(&admin, &vendor.name)?;
             ensure!(row["passed"].as_u64() > Some(0), "{row}");
         }
         Ok(())
     })
     .await?;
     let mut random = seed::generator(seed, 1);
-    let ruined = admin.fullest_vendor()?.name;
-    for device in cluster.devices(cluster.agent_named(&ruined)?) {
+    let damaged = admin.fullest_vendor()?.name;
+    for device in cluster.devices(cluster.agent_named(&damaged)?) {
         for segment in layout::segment_files(&device) {
-            ruin(&segment, &mut random)?;
+            corrupt_all_frames(&segment, &mut random)?;
         }
     }
     settle::until(settle::deadline(), async || {
-        let row = standing(&admin, &ruined)?;
+        let row = audit_record(&admin, &damaged)?;
         ensure!(
             row["wrong"].as_u64() >= Some(3) && row["distrusted"] == true,
             "{row}"
         );
         let vendors = admin.vendors()?;
-        let emptied = vendors
+        let drained = vendors
             .iter()
-            .find(|vendor| vendor.name == ruined)
-            .context("it is there")?;
-        ensure!(emptied.plan == "drain" && emptied.room.used == 0, "{emptied:?}");
+            .find(|vendor| vendor.name == damaged)
+            .context("the damaged vendor is not listed")?;
+        ensure!(drained.plan == "drain" && drained.room.used == 0, "{drained:?}");
         Ok(())
     })
     .await?;
-    admin.wait_until_well(settle::deadline()).await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
     let status = admin.run(&["status"])?;
-    ensure!(status.contains(&ruined), "nobody is told: {status}");
+    ensure!(
+        status.contains(&damaged),
+        "status does not mention the damaged vendor: {status}"
+    );
     for (key, content) in &stored {
         s3.check(BUCKET, key, *content).await?;
     }
-    for other in cluster.agents.iter().filter(|node| node.name != ruined) {
-        let row = standing(&admin, &other.name)?;
+    for other in cluster.agents.iter().filter(|node| node.name != damaged) {
+        let row = audit_record(&admin, &other.name)?;
         ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
-    let seed = seed::announce("who_has_its_copies_never_fails");
-    let mut cluster = audited(4, 20).await?;
+async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
+    let seed = seed::announce("vendor_with_intact_copies_never_fails_audit");
+    let mut cluster = start_audited_cluster(4, 20).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    let end = Instant::now() + BUSY_FOR;
+    let end = Instant::now() + LOAD_DURATION;
     let writer = tokio::spawn(async move {
-        // Small ones are packed, and what is left of them is compacted; large ones come and go.
+        // Small objects are packed, and the packs are compacted as they are overwritten. Large objects are
+        // written and deleted.
         let mut number = 0;
         while Instant::now() < end {
             let length = [5000, 20_000, 20_000, 60_000, BYTES][number % 5];
             let key = format!("object-{}", number * 7 % 100);
             let content = Content::new(seed, &format!("{key}#{number}"), length);
-            patient::put(&s3, BUCKET, &key, Body::Content(content)).await?;
+            retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
             number += 1;
         }
         anyhow::Ok(number)
@@ -148,8 +153,9 @@ async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
         turn += 1;
     }
     let written = writer.await??;
-    println!("{written} objects were written, {turn} vendors restarted or drained");
-    // Who holds nothing is not audited, and leases that were taken during a drain do not name the drained vendor.
+    println!("wrote {written} objects, and restarted or drained vendors {turn} times");
+    // An empty vendor is not audited, and leases taken during a drain do not include the drained vendor. So
+    // store an object on every vendor.
     admin.run(&["class", "set", "EVERYWHERE", "--copies", "4"])?;
     let (s3, content) = (cluster.s3(0), Content::new(seed, "everywhere", BYTES));
     let headers = [("x-amz-storage-class", "EVERYWHERE")];
@@ -160,7 +166,7 @@ async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
     .await?;
     for number in 1..=4 {
         let row = settle::until(ready_deadline(), async || {
-            let row = standing(&admin, &format!("vendor-{number}"))?;
+            let row = audit_record(&admin, &format!("vendor-{number}"))?;
             ensure!(row["passed"].as_u64() > Some(50), "{row}");
             Ok(row)
         })
@@ -173,36 +179,36 @@ async fn who_has_its_copies_never_fails() -> anyhow::Result<()> {
 
 fn verify(arguments: &[&Path]) -> anyhow::Result<Result<String, String>> {
     let output = output_within(ullage(&[])?.arg("verify").args(arguments), ready_deadline())?;
-    let (told, complaint) = (
+    let (stdout, stderr) = (
         String::from_utf8(output.stdout)?,
         String::from_utf8(output.stderr)?,
     );
     Ok(if output.status.success() {
-        Ok(told)
+        Ok(stdout)
     } else {
-        Err(complaint)
+        Err(stderr)
     })
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_proof_is_checked_when_the_cluster_is_gone() -> anyhow::Result<()> {
-    let seed = seed::announce("a_proof_is_checked_when_the_cluster_is_gone");
-    let cluster = audited(3, 1).await?;
+async fn storage_proof_verifies_without_cluster() -> anyhow::Result<()> {
+    let seed = seed::announce("storage_proof_verifies_without_cluster");
+    let cluster = start_audited_cluster(3, 1).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let directory = TempDir::new()?;
-    let at = |name: &str| directory.path().join(name);
-    // More chunks than vendors read at once, a small one, and one that lies in the metadata.
+    let path_of = |name: &str| directory.path().join(name);
+    // An object with more chunks than the vendors read at once, a small object, and an inline object.
     for (key, bytes) in [("large", 50 << 20), ("small", 20_000), ("inline", 100)] {
         let content = Content::new(seed, key, bytes);
         s3.put(BUCKET, key, Body::Content(content)).await?;
-        content.write_file(&at(key))?;
+        content.write_file(&path_of(key))?;
         let proof = admin.run(&["fat", "proof", &format!("{BUCKET}/{key}")])?;
-        std::fs::write(at(&format!("{key}.json")), proof)?;
+        std::fs::write(path_of(&format!("{key}.json")), proof)?;
     }
     let nonce = "5".repeat(64);
     let object = format!("{BUCKET}/large");
-    let without = admin.run(&["fat", "proof", &object, "--without-key", "--nonce", &nonce])?;
-    std::fs::write(at("without.json"), without)?;
+    let keyless_proof = admin.run(&["fat", "proof", &object, "--without-key", "--nonce", &nonce])?;
+    std::fs::write(path_of("without.json"), keyless_proof)?;
     drop(cluster);
 
     for (key, proven) in [
@@ -210,44 +216,53 @@ async fn a_proof_is_checked_when_the_cluster_is_gone() -> anyhow::Result<()> {
         ("small", "2 copies of 1 chunk,"),
         ("inline", "Not proven"),
     ] {
-        let told = verify(&[&at(&format!("{key}.json")), &at(key)])?;
-        let told = told.map_err(anyhow::Error::msg).context(key)?;
+        let printed = verify(&[&path_of(&format!("{key}.json")), &path_of(key)])?;
+        let printed = printed.map_err(anyhow::Error::msg).context(key)?;
         ensure!(
-            told.contains(proven) && told.contains("are the same"),
-            "{key}: {told}"
+            printed.contains(proven) && printed.contains("are the same"),
+            "{key}: {printed}"
         );
     }
-    // A file that differs in one bit, and one of another object.
-    let mut bytes = std::fs::read(at("large"))?;
+    // Verification must fail for a file that differs in one bit, and for the file of another object.
+    let mut bytes = std::fs::read(path_of("large"))?;
     bytes[30 << 20] ^= 4;
-    std::fs::write(at("changed"), bytes)?;
+    std::fs::write(path_of("changed"), bytes)?;
     for file in ["changed", "small"] {
-        let refused = verify(&[&at("large.json"), &at(file)])?;
-        ensure!(refused.is_err(), "{file} is taken for the object: {refused:?}");
+        let rejection = verify(&[&path_of("large.json"), &path_of(file)])?;
+        ensure!(
+            rejection.is_err(),
+            "{file} was accepted as the object: {rejection:?}"
+        );
     }
-    // A proof with a changed digit, and one that breaks off.
-    let text = std::fs::read_to_string(at("large.json"))?;
-    let digest = text.find("\"digest\":\"").context("a digest")? + 10;
+    // Verification must fail for a proof with a changed digit, and for a truncated proof.
+    let text = std::fs::read_to_string(path_of("large.json"))?;
+    let digest = text
+        .find("\"digest\":\"")
+        .context("the proof contains no digest")?
+        + 10;
     let digit = if &text[digest..=digest] == "0" { "1" } else { "0" };
     let changed = [&text[..digest], digit, &text[digest + 1..]].concat();
     for (name, text) in [
         ("changed.json", changed.as_str()),
         ("cut.json", &text[..text.len() / 2]),
     ] {
-        std::fs::write(at(name), text)?;
-        let refused = verify(&[&at(name)])?;
-        ensure!(refused.is_err(), "{name}: {refused:?}");
+        std::fs::write(path_of(name), text)?;
+        let rejection = verify(&[&path_of(name)])?;
+        ensure!(
+            rejection.is_err(),
+            "the invalid proof {name} was accepted: {rejection:?}"
+        );
     }
-    let without = at("without.json");
-    ensure!(verify(&[&without, Path::new("--nonce"), Path::new(&nonce)])?.is_ok());
+    let keyless_proof = path_of("without.json");
+    ensure!(verify(&[&keyless_proof, Path::new("--nonce"), Path::new(&nonce)])?.is_ok());
     let other = "6".repeat(64);
-    ensure!(verify(&[&without, Path::new("--nonce"), Path::new(&other)])?.is_err());
-    let refused = verify(&[&without, &at("large")])?;
+    ensure!(verify(&[&keyless_proof, Path::new("--nonce"), Path::new(&other)])?.is_err());
+    let rejection = verify(&[&keyless_proof, &path_of("large")])?;
     ensure!(
-        refused
+        rejection
             .as_ref()
-            .is_err_and(|why| why.contains("without the data key")),
-        "{refused:?}"
+            .is_err_and(|error| error.contains("without the data key")),
+        "{rejection:?}"
     );
     Ok(())
 }

@@ -1,6 +1,6 @@
-//! The metadata lost, and had again: from a backup, which everybody's data outlives, and from the one metadata node that is
-//! left of three. Whatever the metadata do not know any more is kept aside, whoever knows less does not take over again,
-//! and a backup that is not whole restores nothing.
+//! Recovery from the loss of the metadata: by restoring a backup while the vendors keep their data, and from
+//! the last surviving metadata node of three. Copies that the recovered metadata does not know about are
+//! quarantined, nodes with stale data cannot take over again, and an incomplete backup is rejected.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -18,14 +18,14 @@ use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
 
 const BUCKET: &str = "cellar";
-/// For writes of which the record of [`BUCKET`] knows nothing.
-const BESIDE: &str = "beside";
-/// Inline, one small chunk, several chunks.
+/// A bucket for writes that are not part of the history of [`BUCKET`].
+const UNTRACKED_BUCKET: &str = "beside";
+/// Object sizes that cover inline, single-chunk and multi-chunk objects.
 const LENGTHS: [u64; 4] = [900, 40_000, 300_000, 9_000_000];
-/// How long a vendor may take until it has compared all it has.
-const COMPARED_WITHIN: Duration = Duration::from_secs(120);
+/// How long a vendor may take to compare all its copies with the FAT.
+const COMPARISON_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Objects of one kind.
+/// A set of objects whose keys start with `kind`.
 struct Objects {
     seed: u64,
     kind: &'static str,
@@ -33,7 +33,7 @@ struct Objects {
 }
 
 impl Objects {
-    fn each(&self) -> impl Iterator<Item = (String, Content)> {
+    fn entries(&self) -> impl Iterator<Item = (String, Content)> {
         let (seed, kind) = (self.seed, self.kind);
         (0..self.count).map(move |number| {
             let key = format!("{kind}/{number}");
@@ -43,14 +43,14 @@ impl Objects {
     }
 
     async fn put(&self, s3: &S3) -> anyhow::Result<()> {
-        for (key, content) in self.each() {
+        for (key, content) in self.entries() {
             s3.put(BUCKET, &key, Body::Content(content)).await?;
         }
         Ok(())
     }
 
     async fn check(&self, s3: &S3) -> anyhow::Result<()> {
-        for (key, content) in self.each() {
+        for (key, content) in self.entries() {
             s3.check(BUCKET, &key, content)
                 .await
                 .with_context(|| key.clone())?;
@@ -58,8 +58,8 @@ impl Objects {
         Ok(())
     }
 
-    async fn are_unknown(&self, s3: &S3) -> anyhow::Result<()> {
-        for (key, _) in self.each() {
+    async fn check_absent(&self, s3: &S3) -> anyhow::Result<()> {
+        for (key, _) in self.entries() {
             s3.get(BUCKET, &key)
                 .await?
                 .expect(404)
@@ -78,7 +78,7 @@ fn number(value: &Value, name: &str) -> u64 {
     value[name].as_u64().unwrap_or(0)
 }
 
-/// Kills all metadata nodes, takes their disks away, and starts them again with what is to be restored.
+/// Kills all metadata nodes, deletes their data directories, and restarts them from `backup`.
 async fn lose_and_restore(cluster: &mut Cluster, backup: &Path) -> anyhow::Result<()> {
     for node in &mut cluster.metads {
         node.kill()?;
@@ -94,8 +94,8 @@ async fn lose_and_restore(cluster: &mut Cluster, backup: &Path) -> anyhow::Resul
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
-/// Waits until a write succeeds: the gateway opens another session first.
-async fn writes_again(s3: &S3, bucket: &str, key: &str) -> anyhow::Result<()> {
+/// Waits until a write succeeds. The gateway has to open a new session first.
+async fn wait_until_writable(s3: &S3, bucket: &str, key: &str) -> anyhow::Result<()> {
     settle::until(Duration::from_secs(60), async || {
         s3.put(bucket, key, Body::Content(Content::new(1, key, 100_000)))
             .await
@@ -104,14 +104,14 @@ async fn writes_again(s3: &S3, bucket: &str, key: &str) -> anyhow::Result<()> {
     s3.check(bucket, key, Content::new(1, key, 100_000)).await
 }
 
-/// Waits until so many copies or more are kept aside; answers how many.
-async fn quarantined(cluster: &Cluster, least: u64) -> anyhow::Result<u64> {
-    settle::until(COMPARED_WITHIN, async || {
+/// Waits until at least `minimum` copies are quarantined, and returns their number.
+async fn wait_for_quarantined(cluster: &Cluster, minimum: u64) -> anyhow::Result<u64> {
+    settle::until(COMPARISON_TIMEOUT, async || {
         let status = json(cluster, &["status"])?;
         let copies = number(&status, "quarantined_copies");
         ensure!(
-            copies >= least && number(&status, "quarantined_bytes") >= least * 100,
-            "{copies} copies are quarantined, not {least}: {status}"
+            copies >= minimum && number(&status, "quarantined_bytes") >= minimum * 100,
+            "{copies} copies are quarantined, expected at least {minimum}: {status}"
         );
         Ok(copies)
     })
@@ -119,8 +119,8 @@ async fn quarantined(cluster: &Cluster, least: u64) -> anyhow::Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later() -> anyhow::Result<()> {
-    let seed = seed::announce("a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later");
+async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Result<()> {
+    let seed = seed::announce("restore_recovers_backup_and_quarantines_newer_copies");
     let mut cluster = Cluster::start(Plan {
         agents: vec![AgentPlan::default(); 3],
         gateways: 1,
@@ -130,11 +130,11 @@ async fn a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later() -> 
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let objects = |kind, count| Objects { seed, kind, count };
-    let (kept, gone, later) = (objects("kept", 24), objects("gone", 4), objects("later", 8));
+    let (kept, deleted, later) = (objects("kept", 24), objects("gone", 4), objects("later", 8));
     kept.put(&s3).await?;
-    gone.put(&s3).await?;
+    deleted.put(&s3).await?;
 
-    // Under load: writers that overwrite and delete while the backup is made.
+    // Take the backup under load, while writers overwrite and delete objects.
     let plan = traffic::Plan {
         writers: 4,
         lengths: vec![100, 40_000, 300_000],
@@ -142,71 +142,88 @@ async fn a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later() -> 
     };
     let traffic = Traffic::start(&s3, &plan, 0, &Default::default());
     settle::until(Duration::from_secs(30), async || {
-        ensure!(traffic.acknowledged() >= 100, "the writers do not get on");
+        ensure!(
+            traffic.acknowledged() >= 100,
+            "the writers are not making progress"
+        );
         Ok(())
     })
     .await?;
     let folder = tempfile::tempdir()?;
     let target = folder.path().display().to_string();
-    let made = json(&cluster, &["backup", &target])?;
-    let backup = PathBuf::from(made["backup"].as_str().context("a backup has a name")?);
+    let created = json(&cluster, &["backup", &target])?;
+    let backup = PathBuf::from(
+        created["backup"]
+            .as_str()
+            .context("the output does not name the backup")?,
+    );
     traffic.finish().await?;
     cluster
         .admin(0)
         .run(&["backup", "verify", &backup.display().to_string()])?;
-    // Names have whole seconds.
+    // Backup names have a resolution of one second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     let newer = json(&cluster, &["backup", &target, "--keep", "1"])?;
     ensure!(
-        newer["deleted"].as_array().is_some_and(|gone| gone.len() == 1),
+        newer["deleted"]
+            .as_array()
+            .is_some_and(|deleted| deleted.len() == 1),
         "{newer}"
     );
-    let backup = PathBuf::from(newer["backup"].as_str().context("a backup has a name")?);
+    let backup = PathBuf::from(
+        newer["backup"]
+            .as_str()
+            .context("the output does not name the backup")?,
+    );
     ensure!(
         fs::read_dir(folder.path())?.count() == 1,
-        "only the newest backup is left"
+        "only the newest backup should remain"
     );
     ensure!(
         json(&cluster, &["status"])?["last_backup"].is_string(),
-        "the backup is not noted"
+        "status does not show the last backup"
     );
 
     later.put(&s3).await?;
-    for (key, _) in gone.each() {
+    for (key, _) in deleted.entries() {
         s3.delete(BUCKET, &key).await?;
     }
     cluster.settle(0).await?;
 
     lose_and_restore(&mut cluster, &backup).await?;
-    writes_again(&s3, BUCKET, "new/1").await?;
+    wait_until_writable(&s3, BUCKET, "new/1").await?;
     kept.check(&s3).await?;
-    later.are_unknown(&s3).await?;
-    // 8 objects of which 2 are inline, the longest of 3 chunks; each with 2 copies.
-    let aside = quarantined(&cluster, 2 * (2 + 2 + 2 * 3)).await?;
-    // What was deleted and erased since is told as lost, and does no harm to anything else.
-    settle::until(COMPARED_WITHIN, async || {
+    later.check_absent(&s3).await?;
+    // Of the 8 objects, 2 are inline, 4 have one chunk and 2 have three chunks. Each chunk has 2 copies.
+    let quarantined_copies = wait_for_quarantined(&cluster, 2 * (2 + 2 + 2 * 3)).await?;
+    // Chunks that were deleted after the backup are reported as lost, and do not affect other objects.
+    settle::until(COMPARISON_TIMEOUT, async || {
         let status = json(&cluster, &["status"])?;
         let lost = number(&status["chunks"], "lost");
-        ensure!(lost >= 1 + 1 + 3, "{lost} chunks are lost: {status}");
+        ensure!(
+            lost >= 1 + 1 + 3,
+            "only {lost} chunks are reported as lost: {status}"
+        );
         let summary = status["summary"].as_str().unwrap_or_default();
         ensure!(summary.contains("data at risk"), "{summary}");
         Ok(())
     })
     .await?;
-    for (key, content) in gone.each() {
+    for (key, content) in deleted.entries() {
         let found = s3.check(BUCKET, &key, content).await;
         let is_inline = content.to_vec().len() < 4096;
         ensure!(found.is_ok() == is_inline, "{key}: {found:?}");
     }
 
-    // The same backup again: what the first restored cluster has stored is of the past as well, though both began alike.
+    // Restore the same backup again. The data that the first restored cluster wrote is now also stale, even
+    // though both clusters started from the same state.
     lose_and_restore(&mut cluster, &backup).await?;
-    writes_again(&s3, BUCKET, "new/2").await?;
+    wait_until_writable(&s3, BUCKET, "new/2").await?;
     kept.check(&s3).await?;
     s3.get(BUCKET, "new/1").await?.expect(404)?;
-    quarantined(&cluster, aside + 2).await?;
+    wait_for_quarantined(&cluster, quarantined_copies + 2).await?;
 
-    // With its own data a node restores nothing, whatever its settings say.
+    // A node that has its own data does not restore the backup, even though its settings still specify one.
     for node in &mut cluster.metads {
         node.kill()?;
     }
@@ -214,33 +231,38 @@ async fn a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later() -> 
         node.spawn()?;
     }
     cluster.wait_for_leader(0).await?;
-    writes_again(&s3, BUCKET, "new/3").await?;
+    wait_until_writable(&s3, BUCKET, "new/3").await?;
     s3.check(BUCKET, "new/2", Content::new(1, "new/2", 100_000))
         .await?;
 
     ensure!(
         cluster.admin(0).run(&["vendor", "erase-quarantined"]).is_err(),
-        "nothing is erased unasked"
+        "deleting quarantined copies must require --yes"
     );
-    settle::until(COMPARED_WITHIN, async || {
+    settle::until(COMPARISON_TIMEOUT, async || {
         let status = json(&cluster, &["status"])?;
-        ensure!(number(&status["chunks"], "lost") > 1, "nothing is lost: {status}");
+        ensure!(
+            number(&status["chunks"], "lost") > 1,
+            "the lost chunks are not reported: {status}"
+        );
         Ok(())
     })
     .await?;
-    let refused = cluster.admin(0).run(&["vendor", "erase-quarantined", "--yes"]);
-    let refused = format!(
+    let rejection = cluster.admin(0).run(&["vendor", "erase-quarantined", "--yes"]);
+    let rejection = format!(
         "{:#}",
-        refused.err().context("their last copies may be among them")?
+        rejection.err().context(
+            "deletion must be rejected, because the last copies of lost chunks may be quarantined"
+        )?
     );
     ensure!(
-        refused.contains("chunks are lost") && refused.contains("--force"),
-        "{refused}"
+        rejection.contains("chunks are lost") && rejection.contains("--force"),
+        "{rejection}"
     );
     cluster
         .admin(0)
         .run(&["vendor", "erase-quarantined", "--yes", "--force"])?;
-    settle::until(COMPARED_WITHIN, async || {
+    settle::until(COMPARISON_TIMEOUT, async || {
         let status = json(&cluster, &["status"])?;
         let left = number(&status, "quarantined_copies");
         ensure!(left == 0, "{left} copies are still quarantined");
@@ -252,8 +274,8 @@ async fn a_restored_cluster_has_the_backup_and_keeps_aside_what_came_later() -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_that_joined_after_the_backup_comes_back_by_itself() -> anyhow::Result<()> {
-    let seed = seed::announce("a_vendor_that_joined_after_the_backup_comes_back_by_itself");
+async fn vendor_that_joined_after_backup_rejoins_automatically() -> anyhow::Result<()> {
+    let seed = seed::announce("vendor_that_joined_after_backup_rejoins_automatically");
     let mut cluster = Cluster::start(Plan {
         metads: 1,
         agents: vec![AgentPlan::default()],
@@ -274,12 +296,12 @@ async fn a_vendor_that_joined_after_the_backup_comes_back_by_itself() -> anyhow:
     let added = cluster.add_agent(&AgentPlan::default())?;
     cluster.agents[added].restart().await?;
     cluster.wait_for_vendors(2).await?;
-    let number = |cluster: &Cluster| -> anyhow::Result<Id> {
+    let vendor_id = |cluster: &Cluster| -> anyhow::Result<Id> {
         let vendors = cluster.admin(0).vendors()?;
         let joined = vendors.iter().find(|row| row.name == "vendor-2");
-        Ok(joined.context("vendor-2 is not there")?.vendor.clone())
+        Ok(joined.context("vendor-2 is not listed")?.vendor.clone())
     };
-    let at_first = number(&cluster)?;
+    let original_id = vendor_id(&cluster)?;
     cluster
         .admin(0)
         .run(&["vendor", "drain", "vendor-1", "--force"])?;
@@ -290,21 +312,27 @@ async fn a_vendor_that_joined_after_the_backup_comes_back_by_itself() -> anyhow:
     let newer = backup(&cluster, "newer")?;
 
     lose_and_restore(&mut cluster, &older).await?;
-    ensure!(number(&cluster)? != at_first, "it has joined again");
-    writes_again(&s3, BUCKET, "new/1").await?;
+    ensure!(
+        vendor_id(&cluster)? != original_id,
+        "the vendor should have enrolled again with a new id"
+    );
+    wait_until_writable(&s3, BUCKET, "new/1").await?;
 
-    // These know it by the number that it had at first.
+    // The newer backup knows the vendor by its original id.
     lose_and_restore(&mut cluster, &newer).await?;
-    ensure!(number(&cluster)? == at_first, "it is who it was");
-    settle::until(COMPARED_WITHIN, async || kept.check(&s3).await).await?;
+    ensure!(
+        vendor_id(&cluster)? == original_id,
+        "the vendor should have its original id"
+    );
+    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
     cluster.agents[added].kill()?;
     cluster.agents[added].restart().await?;
-    settle::until(COMPARED_WITHIN, async || kept.check(&s3).await).await
+    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_whose_copies_have_moved_since_the_backup_are_found_again() -> anyhow::Result<()> {
-    let seed = seed::announce("objects_whose_copies_have_moved_since_the_backup_are_found_again");
+async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
+    let seed = seed::announce("restore_finds_copies_that_moved_after_backup");
     let mut cluster = Cluster::start(Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
@@ -322,17 +350,22 @@ async fn objects_whose_copies_have_moved_since_the_backup_are_found_again() -> a
     }
     cluster.wait_for_vendors(4).await?;
     let folder = tempfile::tempdir()?;
-    let made = json(&cluster, &["backup", &folder.path().display().to_string()])?;
-    let backup = PathBuf::from(made["backup"].as_str().context("a backup has a name")?);
+    let created = json(&cluster, &["backup", &folder.path().display().to_string()])?;
+    let backup = PathBuf::from(
+        created["backup"]
+            .as_str()
+            .context("the output does not name the backup")?,
+    );
 
-    // Every copy that the backup knows of is erased, and there are others instead.
+    // Drain the original vendors, so that every copy in the backup is deleted and replaced by one on another
+    // vendor.
     for name in ["vendor-1", "vendor-2"] {
         cluster.admin(0).run(&["vendor", "drain", name])?;
-        settle::until(COMPARED_WITHIN, async || {
+        settle::until(COMPARISON_TIMEOUT, async || {
             let vendors = cluster.admin(0).vendors()?;
             let drained = vendors.iter().find(|row| row.name == name);
-            let room = &drained.context("it is gone")?.room;
-            ensure!(room.used + room.erasing == 0, "{name} is not empty: {room:?}");
+            let space = &drained.context("the drained vendor is not listed")?.room;
+            ensure!(space.used + space.erasing == 0, "{name} is not empty: {space:?}");
             Ok(())
         })
         .await?;
@@ -340,13 +373,13 @@ async fn objects_whose_copies_have_moved_since_the_backup_are_found_again() -> a
     cluster.settle(0).await?;
 
     lose_and_restore(&mut cluster, &backup).await?;
-    settle::until(COMPARED_WITHIN, async || kept.check(&s3).await).await?;
-    let chunks = cluster.admin(0).wait_until_well(COMPARED_WITHIN).await?;
-    // A quarter of the objects is inline, a quarter of three chunks.
+    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
+    let chunks = cluster.admin(0).wait_until_replicated(COMPARISON_TIMEOUT).await?;
+    // A quarter of the objects are inline, half have one chunk, and a quarter have three chunks.
     ensure!(chunks.full == 6 * (1 + 1 + 3), "{chunks:?}");
-    // Copies that were made again before their vendor had offered them are not needed any more.
+    // A quarantined copy is not needed if its chunk was re-replicated before the vendor offered the copy.
     cluster.admin(0).run(&["vendor", "erase-quarantined", "--yes"])?;
-    settle::until(COMPARED_WITHIN, async || {
+    settle::until(COMPARISON_TIMEOUT, async || {
         let left = number(&json(&cluster, &["status"])?, "quarantined_copies");
         ensure!(left == 0, "{left} copies are still quarantined");
         Ok(())
@@ -356,8 +389,8 @@ async fn objects_whose_copies_have_moved_since_the_backup_are_found_again() -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_of_three_metadata_nodes_goes_on_alone() -> anyhow::Result<()> {
-    let seed = seed::announce("the_last_of_three_metadata_nodes_goes_on_alone");
+async fn recovers_from_last_surviving_metadata_node() -> anyhow::Result<()> {
+    let seed = seed::announce("recovers_from_last_surviving_metadata_node");
     let mut cluster = Cluster::start(Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
@@ -366,7 +399,7 @@ async fn the_last_of_three_metadata_nodes_goes_on_alone() -> anyhow::Result<()> 
     .await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    s3.create_bucket(BESIDE).await?;
+    s3.create_bucket(UNTRACKED_BUCKET).await?;
     let plan = traffic::Plan {
         writers: 4,
         lengths: vec![0, 700, 40_000, 300_000],
@@ -374,54 +407,57 @@ async fn the_last_of_three_metadata_nodes_goes_on_alone() -> anyhow::Result<()> 
     };
     let traffic = Traffic::start(&s3, &plan, 0, &Default::default());
     settle::until(Duration::from_secs(30), async || {
-        ensure!(traffic.acknowledged() >= 200, "the writers do not get on");
+        ensure!(
+            traffic.acknowledged() >= 200,
+            "the writers are not making progress"
+        );
         Ok(())
     })
     .await?;
-    // Whoever leads has all that was acknowledged, though it may not know yet that it was decided.
-    let left = cluster.wait_for_leader(0).await?;
+    // The leader has every acknowledged entry, although it may not yet know that all of them are committed.
+    let survivor = cluster.wait_for_leader(0).await?;
     for node in &mut cluster.metads {
         node.kill()?;
     }
     let mut history = traffic.finish().await?;
 
     let recover = |cluster: &Cluster, flags: &[&str]| -> anyhow::Result<String> {
-        let node = &cluster.metads[left];
+        let node = &cluster.metads[survivor];
         let mut command = Command::new(&node.binary);
         command.args(["metad", "--config"]).arg(node.settings());
         command.arg("--recover-alone").args(flags);
         let output = output_within(&mut command, Duration::from_secs(60))?;
-        let told = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{told}");
+        let printed = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{printed}");
         Ok(String::from_utf8(output.stdout)?)
     };
-    let told = recover(&cluster, &[])?;
+    let printed = recover(&cluster, &[])?;
     ensure!(
-        told.contains("--accept-loss") && told.contains("Nothing was changed"),
-        "{told}"
+        printed.contains("--accept-loss") && printed.contains("Nothing was changed"),
+        "{printed}"
     );
-    let told = recover(&cluster, &["--accept-loss"])?;
-    ensure!(told.contains("empty data directories"), "{told}");
-    cluster.metads[left].restart().await?;
-    writes_again(&s3, BESIDE, "after").await?;
+    let printed = recover(&cluster, &["--accept-loss"])?;
+    ensure!(printed.contains("empty data directories"), "{printed}");
+    cluster.metads[survivor].restart().await?;
+    wait_until_writable(&s3, UNTRACKED_BUCKET, "after").await?;
     validate::check(&s3, BUCKET, &mut history).await?;
 
-    // The other two wake up, with a majority of the old group between them.
-    let others: Vec<usize> = (0..3).filter(|node| *node != left).collect();
+    // Restart the other two nodes, which together form a majority of the old Raft group.
+    let others: Vec<usize> = (0..3).filter(|node| *node != survivor).collect();
     for node in &others {
         cluster.metads[*node].spawn()?;
     }
     for node in &others {
-        let ended = cluster.metads[*node].daemon.wait_exit(ready_deadline()).await?;
-        ensure!(
-            !ended.success(),
-            "a node of the past ends as if nothing were amiss"
-        );
+        let status = cluster.metads[*node].daemon.wait_exit(ready_deadline()).await?;
+        ensure!(!status.success(), "a node with stale data exited successfully");
         let log = cluster.metads[*node].daemon.log()?;
         ensure!(log.contains("restored or recovered without it"), "{log}");
-        ensure!(cluster.metads[*node].restart().await.is_err(), "it stays out");
+        ensure!(
+            cluster.metads[*node].restart().await.is_err(),
+            "a node with stale data must not start"
+        );
     }
-    writes_again(&s3, BESIDE, "undisturbed").await?;
+    wait_until_writable(&s3, UNTRACKED_BUCKET, "undisturbed").await?;
     validate::check(&s3, BUCKET, &mut history).await?;
 
     for node in &others {
@@ -435,16 +471,17 @@ async fn the_last_of_three_metadata_nodes_goes_on_alone() -> anyhow::Result<()> 
         Ok(())
     })
     .await?;
-    // The leader shows a change of members before the others have it; a later write brings it to a majority.
-    writes_again(&s3, BESIDE, "with three").await?;
-    // All three have it now: the one that was left may go.
-    cluster.metads[left].kill()?;
-    writes_again(&s3, BESIDE, "as before").await?;
+    // The leader reports a membership change before the other nodes have it. A later write replicates it to a
+    // majority.
+    wait_until_writable(&s3, UNTRACKED_BUCKET, "with three").await?;
+    // All three nodes have the data now, so the cluster can lose the original survivor.
+    cluster.metads[survivor].kill()?;
+    wait_until_writable(&s3, UNTRACKED_BUCKET, "as before").await?;
     validate::check(&s3, BUCKET, &mut history).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_no_whole_backup_of_this_cluster_restores_nothing() -> anyhow::Result<()> {
+async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Result<()> {
     let small = || Plan {
         metads: 1,
         agents: vec![AgentPlan::default()],
@@ -461,12 +498,12 @@ async fn what_is_no_whole_backup_of_this_cluster_restores_nothing() -> anyhow::R
     altered[bytes.len() / 2] ^= 1;
     let mut other = Cluster::prepare(small())?;
     let cases = [
-        ("of another cluster", bytes.as_slice(), "another cluster secret"),
+        ("other cluster's", bytes.as_slice(), "another cluster secret"),
         ("truncated", &bytes[..bytes.len() - 5], "not whole"),
         ("altered", &altered, "damaged"),
         ("foreign", b"-----BEGIN CERTIFICATE-----\n", "no backup"),
     ];
-    for (number, (what, content, reason)) in cases.into_iter().enumerate() {
+    for (number, (case, content, reason)) in cases.into_iter().enumerate() {
         if number == 1 {
             fs::copy(cluster.cluster_secret(), other.cluster_secret())?;
         }
@@ -474,30 +511,31 @@ async fn what_is_no_whole_backup_of_this_cluster_restores_nothing() -> anyhow::R
         fs::write(&path, content)?;
         let node = &mut other.metads[0];
         node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), path.display().to_string())];
-        let refused = node
+        let rejection = node
             .restart()
             .await
             .err()
-            .with_context(|| format!("{what} is taken"))?;
-        let refused = format!("{refused:#}");
-        ensure!(refused.contains(reason), "{what}: {refused}");
+            .with_context(|| format!("the {case} backup was accepted"))?;
+        let rejection = format!("{rejection:#}");
+        ensure!(rejection.contains(reason), "{case}: {rejection}");
     }
     let folder = folder.path().display().to_string();
-    for (place, reason) in [
+    for (source, reason) in [
         (folder.as_str(), "directory"),
         ("s3://backups/newest", "only files"),
     ] {
         let node = &mut other.metads[0];
-        node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), place.to_owned())];
-        let refused = node
+        node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), source.to_owned())];
+        let rejection = node
             .restart()
             .await
             .err()
-            .with_context(|| format!("{place} is taken"))?;
-        let refused = format!("{refused:#}");
-        ensure!(refused.contains(reason), "{place}: {refused}");
+            .with_context(|| format!("{source} was accepted as a backup"))?;
+        let rejection = format!("{rejection:#}");
+        ensure!(rejection.contains(reason), "{source}: {rejection}");
     }
-    // Nothing was spoilt: it begins as a new cluster when nobody asks for more.
+    // The failed restores left no state behind: without the restore setting, the node bootstraps a new
+    // cluster.
     other.metads[0].environment.clear();
     other.metads[0].restart().await
 }

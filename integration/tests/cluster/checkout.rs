@@ -1,14 +1,15 @@
-//! Objects that are taken back: `ullage admin checkout` killed at every step, at each of which the object is in the store or
-//! the file is whole; and what vendors sign, checked without the cluster.
+//! Checking objects out of the store. `ullage admin checkout` is killed at every step, and each time either
+//! the object is still in the store or the local file is complete. The vendors' deletion receipts are
+//! verified without the cluster.
 
-mod between;
+mod halting_proxy;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use between::{Between, Halt, Step};
+use halting_proxy::{Halt, HaltingProxy, Step};
 use rand::Rng as _;
 use rand::rngs::StdRng;
 use serde_json::Value;
@@ -23,19 +24,19 @@ use ullage_integration::{seed, settle};
 const BUCKET: &str = "cellar";
 const KEY: &str = "old/cask";
 const MIB: u64 = 1 << 20;
-/// Ten chunks and a bit.
+/// Slightly more than ten chunks.
 const BYTES: u64 = 40 * MIB + 17;
-/// Copies of them.
+/// The total number of copies of those chunks.
 const COPIES: u64 = 22;
-/// Vendors are asked often, so that receipts come soon.
-const BUSY: &str = "vendors.heartbeat_ms = 300\n";
+/// Frequent heartbeats, so that deletion receipts arrive quickly.
+const FAST_HEARTBEATS: &str = "vendors.heartbeat_ms = 300\n";
 
 async fn cluster() -> anyhow::Result<Cluster> {
     let cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
         agents: vec![AgentPlan::default(); 3],
-        metad_settings: BUSY.to_owned(),
+        metad_settings: FAST_HEARTBEATS.to_owned(),
         ..Plan::default()
     });
     let cluster = cluster.await?;
@@ -43,7 +44,7 @@ async fn cluster() -> anyhow::Result<Cluster> {
     Ok(cluster)
 }
 
-/// `ullage admin` with these arguments.
+/// Builds an `ullage admin` command with these arguments.
 fn admin(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Command> {
     let keys = cluster.credentials();
     let mut command = ullage(&[])?;
@@ -55,7 +56,8 @@ fn admin(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// `ullage admin checkout` of the object to `file`, by S3 at `s3`.
+/// Builds an `ullage admin checkout` command that downloads the object to `file` through the S3 endpoint
+/// `s3`.
 fn checkout(cluster: &Cluster, s3: std::net::SocketAddr, file: &Path) -> anyhow::Result<Command> {
     let object = format!("{BUCKET}/{KEY}");
     let s3 = format!("http://{s3}");
@@ -64,11 +66,11 @@ fn checkout(cluster: &Cluster, s3: std::net::SocketAddr, file: &Path) -> anyhow:
     Ok(command)
 }
 
-/// Runs a command that must succeed; what it printed.
+/// Runs a command that must succeed, and returns its standard output.
 fn run(command: &mut Command) -> anyhow::Result<String> {
     let output = output_within(command, settle::deadline())?;
-    let told = String::from_utf8(output.stderr)?;
-    ensure!(output.status.success(), "{command:?}: {told}");
+    let stderr = String::from_utf8(output.stderr)?;
+    ensure!(output.status.success(), "{command:?}: {stderr}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
@@ -77,13 +79,14 @@ fn spawn(command: &mut Command) -> anyhow::Result<Child> {
     quiet.spawn().context("start a checkout")
 }
 
-/// Whether the object is in the store, and whether the file is whole: one of them always is.
-async fn where_it_is(s3: &S3, file: &Path, content: Content) -> anyhow::Result<(bool, bool)> {
-    let is_whole = file.exists();
-    if is_whole {
+/// Returns whether the object is in the store, and whether the file is complete. Fails unless at least one is
+/// true.
+async fn object_location(s3: &S3, file: &Path, content: Content) -> anyhow::Result<(bool, bool)> {
+    let is_complete = file.exists();
+    if is_complete {
         content
             .check_file(file)
-            .context("a file that is there is whole")?;
+            .context("the file exists but is not complete")?;
     }
     let head = s3
         .send(&Request::object("HEAD", BUCKET, KEY), Body::Empty)
@@ -91,19 +94,23 @@ async fn where_it_is(s3: &S3, file: &Path, content: Content) -> anyhow::Result<(
     let is_stored = match head.status() {
         200 => true,
         404 => false,
-        status => anyhow::bail!("status {status}"),
+        status => anyhow::bail!("unexpected status {status}"),
     };
-    ensure!(is_stored || is_whole, "it is nowhere");
-    Ok((is_stored, is_whole))
+    ensure!(
+        is_stored || is_complete,
+        "the object is neither in the store nor in the file"
+    );
+    Ok((is_stored, is_complete))
 }
 
-/// `ullage verify` of a document, without any cluster.
+/// Runs `ullage verify` on a document, without a cluster.
 fn verify(document: &Path) -> anyhow::Result<String> {
     run(ullage(&[])?.arg("verify").arg(document))
 }
 
-/// Changes a digit of everything in the receipts that is signed, or signs, one after the other: none is accepted.
-fn no_changed_receipts_are_accepted(receipts: &Path, random: &mut StdRng) -> anyhow::Result<()> {
+/// Changes one digit in each signed field, key and signature of the receipts in turn, and checks that
+/// verification fails every time.
+fn check_modified_receipts_are_rejected(receipts: &Path, random: &mut StdRng) -> anyhow::Result<()> {
     let document: Value = serde_json::from_str(&std::fs::read_to_string(receipts)?)?;
     let count = document["receipts"].as_array().map_or(0, Vec::len);
     ensure!(count > 0, "there are no receipts: {document}");
@@ -123,14 +130,17 @@ fn no_changed_receipts_are_accepted(receipts: &Path, random: &mut StdRng) -> any
         digits[at] = b'0' + (digits[at] - b'0' + 1) % 10;
         *text = String::from_utf8(digits)?.into();
         std::fs::write(&changed, serde_json::to_string(&document)?)?;
-        ensure!(verify(&changed).is_err(), "{field} was changed: {document}");
+        ensure!(
+            verify(&changed).is_err(),
+            "the receipts were accepted although {field} was changed: {document}"
+        );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_at_every_step_it_goes_on_and_nothing_is_lost() -> anyhow::Result<()> {
-    let seed = seed::announce("killed_at_every_step_it_goes_on_and_nothing_is_lost");
+async fn checkout_resumes_without_data_loss_after_kill_at_each_step() -> anyhow::Result<()> {
+    let seed = seed::announce("checkout_resumes_without_data_loss_after_kill_at_each_step");
     let cluster = cluster().await?;
     let (s3, gateway) = (cluster.s3(0), cluster.gateways[0].address);
     let content = Content::new(seed, KEY, BYTES);
@@ -144,8 +154,9 @@ async fn killed_at_every_step_it_goes_on_and_nothing_is_lost() -> anyhow::Result
             &["fat", "proof", &format!("{BUCKET}/{KEY}")],
         )?)?,
     )?;
-    // Where it is killed, and where the object is then: in the store, in the file.
-    for (halt, there) in [
+    // Each case is the point at which the checkout is killed, and whether the object is then in the store and
+    // in the file.
+    for (halt, expected) in [
         (Halt::Before(Step::Fetch, 1), (true, false)),
         (Halt::Within(Step::Fetch, 10 * MIB), (true, false)),
         (Halt::Within(Step::Fetch, 10 * MIB), (true, false)),
@@ -153,24 +164,27 @@ async fn killed_at_every_step_it_goes_on_and_nothing_is_lost() -> anyhow::Result
         (Halt::Within(Step::Release, 0), (false, true)),
         (Halt::Before(Step::Receipts, 2), (false, true)),
     ] {
-        let between = Between::start(gateway, halt).await?;
-        let mut child = spawn(&mut checkout(&cluster, between.address, &file)?)?;
-        let reached = tokio::time::timeout(ready_deadline(), between.reached()).await;
+        let proxy = HaltingProxy::start(gateway, halt).await?;
+        let mut child = spawn(&mut checkout(&cluster, proxy.address, &file)?)?;
+        let reached = tokio::time::timeout(ready_deadline(), proxy.wait_until_halted()).await;
         child.kill()?;
         child.wait()?;
-        reached.with_context(|| format!("never came to {halt:?}: {:?}", between.requests()))?;
-        let found = where_it_is(&s3, &file, content).await?;
-        ensure!(found == there, "{halt:?}: {found:?}");
+        reached.with_context(|| format!("the checkout never reached {halt:?}: {:?}", proxy.requests()))?;
+        let found = object_location(&s3, &file, content).await?;
+        ensure!(
+            found == expected,
+            "after a kill at {halt:?}, (in store, in file) is {found:?}"
+        );
     }
-    let between = Between::start(gateway, Halt::Never).await?;
-    let told = run(&mut checkout(&cluster, between.address, &file)?)?;
-    ensure!(told.contains("is whole on disk"), "{told}");
-    let fetched = between
+    let proxy = HaltingProxy::start(gateway, Halt::Never).await?;
+    let printed = run(&mut checkout(&cluster, proxy.address, &file)?)?;
+    ensure!(printed.contains("is whole on disk"), "{printed}");
+    let fetched = proxy
         .requests()
         .into_iter()
         .filter(|(step, _)| *step == Step::Fetch);
-    ensure!(fetched.count() == 0, "it was fetched again");
-    ensure!(where_it_is(&s3, &file, content).await? == (false, true));
+    ensure!(fetched.count() == 0, "the object was downloaded again");
+    ensure!(object_location(&s3, &file, content).await? == (false, true));
     let mut left: Vec<PathBuf> = std::fs::read_dir(directory.path())?
         .map(|entry| Ok(entry?.path()))
         .collect::<std::io::Result<_>>()?;
@@ -183,13 +197,13 @@ async fn killed_at_every_step_it_goes_on_and_nothing_is_lost() -> anyhow::Result
     let compared = run(ullage(&[])?.arg("verify").args([&receipts, &proof]))?;
     let all = format!("names {COPIES} copies, and {COPIES} of them are signed as erased");
     ensure!(compared.contains(&all), "{compared}");
-    no_changed_receipts_are_accepted(&receipts, &mut seed::generator(seed, 1))?;
+    check_modified_receipts_are_rejected(&receipts, &mut seed::generator(seed, 1))?;
     cluster.settle(0).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fetch_goes_on_where_it_was() -> anyhow::Result<()> {
-    let seed = seed::announce("a_fetch_goes_on_where_it_was");
+async fn interrupted_download_resumes_at_previous_offset() -> anyhow::Result<()> {
+    let seed = seed::announce("interrupted_download_resumes_at_previous_offset");
     let cluster = cluster().await?;
     let (s3, gateway) = (cluster.s3(0), cluster.gateways[0].address);
     let content = Content::new(seed, KEY, BYTES);
@@ -199,42 +213,46 @@ async fn a_fetch_goes_on_where_it_was() -> anyhow::Result<()> {
         directory.path().join("cask"),
         directory.path().join("cask.ullage-part"),
     );
-    let between = Between::start(gateway, Halt::Within(Step::Fetch, 12 * MIB)).await?;
-    let mut child = spawn(&mut checkout(&cluster, between.address, &file)?)?;
-    let arrived = settle::until(ready_deadline(), async || {
-        let arrived = part.metadata()?.len();
-        ensure!(arrived > 8 * MIB, "{arrived} bytes have arrived");
-        Ok(arrived)
+    let proxy = HaltingProxy::start(gateway, Halt::Within(Step::Fetch, 12 * MIB)).await?;
+    let mut child = spawn(&mut checkout(&cluster, proxy.address, &file)?)?;
+    let downloaded = settle::until(ready_deadline(), async || {
+        let downloaded = part.metadata()?.len();
+        ensure!(
+            downloaded > 8 * MIB,
+            "only {downloaded} bytes have been downloaded"
+        );
+        Ok(downloaded)
     });
-    arrived.await?;
+    downloaded.await?;
     child.kill()?;
     child.wait()?;
-    let arrived = part.metadata()?.len();
-    // Somebody stores another object under the key: what has arrived of the first is worth nothing.
-    let between = Between::start(gateway, Halt::Within(Step::Fetch, 0)).await?;
-    let mut child = spawn(&mut checkout(&cluster, between.address, &file)?)?;
-    tokio::time::timeout(ready_deadline(), between.reached()).await?;
-    let range = between
+    let downloaded = part.metadata()?.len();
+    // The download resumes at its previous offset. Then another object is stored under the key, which
+    // invalidates the partial file.
+    let proxy = HaltingProxy::start(gateway, Halt::Within(Step::Fetch, 0)).await?;
+    let mut child = spawn(&mut checkout(&cluster, proxy.address, &file)?)?;
+    tokio::time::timeout(ready_deadline(), proxy.wait_until_halted()).await?;
+    let range = proxy
         .requests()
         .into_iter()
         .find(|(step, _)| *step == Step::Fetch);
-    let range = range.context("a fetch")?.1;
+    let range = range.context("no download request was sent")?.1;
     ensure!(
-        range == format!("bytes={arrived}-"),
-        "{range}, not from {arrived} on"
+        range == format!("bytes={downloaded}-"),
+        "requested {range} instead of resuming at {downloaded}"
     );
     child.kill()?;
     child.wait()?;
     let other = Content::new(seed, "another", BYTES);
     s3.put(BUCKET, KEY, Body::Content(other)).await?;
     run(&mut checkout(&cluster, gateway, &file)?)?;
-    ensure!(where_it_is(&s3, &file, other).await? == (false, true));
+    ensure!(object_location(&s3, &file, other).await? == (false, true));
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_at_any_moment_nothing_is_lost() -> anyhow::Result<()> {
-    let seed = seed::announce("killed_at_any_moment_nothing_is_lost");
+async fn checkout_loses_no_data_when_killed_at_random_times() -> anyhow::Result<()> {
+    let seed = seed::announce("checkout_loses_no_data_when_killed_at_random_times");
     let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 4);
     let cluster = cluster().await?;
     let (s3, gateway) = (cluster.s3(0), cluster.gateways[0].address);
@@ -245,19 +263,20 @@ async fn killed_at_any_moment_nothing_is_lost() -> anyhow::Result<()> {
         let directory = TempDir::new()?;
         let file = directory.path().join("cask");
         let mut kills = 0;
-        // Until it is released: the receipts take longer than anything that could be lost.
-        while where_it_is(&s3, &file, content)
+        // Repeat only until the object is released. Nothing can be lost after that, and waiting for the
+        // receipts takes longer.
+        while object_location(&s3, &file, content)
             .await
             .with_context(|| format!("round {round}, after {kills} kills"))?
             .0
         {
             let mut child = spawn(&mut checkout(&cluster, gateway, &file)?)?;
-            // Longer each time, so that it comes to an end also on a slow machine.
-            let most = Duration::from_millis(100).mul_f64(1.3f64.powi(kills));
-            tokio::time::sleep(random.random_range(Duration::ZERO..most)).await;
+            // Wait longer each time, so that the checkout eventually finishes even on a slow machine.
+            let max_delay = Duration::from_millis(100).mul_f64(1.3f64.powi(kills));
+            tokio::time::sleep(random.random_range(Duration::ZERO..max_delay)).await;
             ensure!(
-                child.try_wait()?.is_none_or(|ended| ended.success()),
-                "round {round}: it fails"
+                child.try_wait()?.is_none_or(|status| status.success()),
+                "round {round}: the checkout failed"
             );
             child.kill()?;
             child.wait()?;
@@ -273,33 +292,36 @@ async fn killed_at_any_moment_nothing_is_lost() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_that_is_away_signs_when_it_is_back() -> anyhow::Result<()> {
-    let seed = seed::announce("a_vendor_that_is_away_signs_when_it_is_back");
+async fn offline_vendor_signs_deletion_receipt_when_it_returns() -> anyhow::Result<()> {
+    let seed = seed::announce("offline_vendor_signs_deletion_receipt_when_it_returns");
     let mut cluster = cluster().await?;
     let s3 = cluster.s3(0);
     let content = Content::new(seed, KEY, BYTES);
     s3.put(BUCKET, KEY, Body::Content(content)).await?;
     let name = cluster.admin(0).fullest_vendor()?.name;
-    let away = cluster.agent_named(&name)?;
-    cluster.agents[away].kill()?;
+    let offline = cluster.agent_named(&name)?;
+    cluster.agents[offline].kill()?;
     let directory = TempDir::new()?;
     let file = directory.path().join("cask");
     let object = format!("s3://{BUCKET}/{KEY}");
-    let told = run(admin(&cluster, &["checkout", &object])?.arg(directory.path()))?;
-    ensure!(where_it_is(&s3, &file, content).await? == (false, true));
+    let printed = run(admin(&cluster, &["checkout", &object])?.arg(directory.path()))?;
+    ensure!(object_location(&s3, &file, content).await? == (false, true));
     let receipts = directory.path().join("cask.receipts.json");
-    let later = format!("ullage admin release status {}", receipts.display());
-    ensure!(told.contains(&later), "{told}");
+    let status_hint = format!("ullage admin release status {}", receipts.display());
+    ensure!(printed.contains(&status_hint), "{printed}");
     let waiting = verify(&receipts)?;
     ensure!(
         waiting.contains(&format!("{name} has still to sign for")),
         "{waiting}"
     );
 
-    cluster.agents[away].restart().await?;
+    cluster.agents[offline].restart().await?;
     let status = ["release", "status", &receipts.display().to_string(), "--wait"];
-    let told = run(&mut admin(&cluster, &status)?)?;
-    ensure!(told.contains(&name) && !told.contains("Later:"), "{told}");
+    let printed = run(&mut admin(&cluster, &status)?)?;
+    ensure!(
+        printed.contains(&name) && !printed.contains("Later:"),
+        "{printed}"
+    );
     let proven = verify(&receipts)?;
     ensure!(proven.contains(&format!("erased {COPIES} copies")), "{proven}");
     Ok(())

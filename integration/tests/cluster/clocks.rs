@@ -1,4 +1,4 @@
-//! Clocks that are wrong and leaders that stand still: no lease ends early, and writes go on.
+//! Skewed clocks and paused leaders: no lease expires early, and writes continue.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -7,21 +7,21 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
-use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{Plan, Traffic};
-use ullage_integration::{metrics, patient, seed, settle, validate};
+use ullage_integration::{metrics, retry, seed, settle, validate};
 
 const BUCKET: &str = "clocks";
-/// Longer than a session lives without a sign of life.
-const WATCHED: Duration = Duration::from_secs(40);
-/// How long writes may stand still: a disk may, and the group may change its leader then.
-const STANDSTILL: Duration = Duration::from_secs(20);
+/// Longer than the time after which a session expires if it is not renewed.
+const OBSERVATION_PERIOD: Duration = Duration::from_secs(40);
+/// How long writes may stall. A disk can stall, and the Raft group may then elect a new leader.
+const MAX_STALL: Duration = Duration::from_secs(20);
 
-/// Keeps traffic up for a while; none of the sessions may end meanwhile, and what is written stays.
-async fn goes_on(
+/// Runs traffic for a while, and checks that no session ends in that time and that no write is lost.
+async fn check_writes_continue(
     cluster: &Cluster,
     s3: &S3,
     seed: u64,
@@ -29,19 +29,19 @@ async fn goes_on(
     round: u64,
 ) -> anyhow::Result<()> {
     let before = sessions(cluster).await?;
-    // Where a disk stands still, a write may be told to come again. It must succeed then.
+    // If a disk stalls, a write may get a retryable error. The retry must succeed.
     let plan = Plan {
-        attempts: patient::ATTEMPTS,
+        attempts: retry::ATTEMPTS,
         pause: Duration::from_millis(750),
         ..Plan::varied(BUCKET, seed)
     };
     let traffic = Traffic::start(s3, &plan, round, history);
-    let (end, mut acknowledged) = (Instant::now() + WATCHED, 0);
+    let (end, mut acknowledged) = (Instant::now() + OBSERVATION_PERIOD, 0);
     while Instant::now() < end {
-        settle::until(STANDSTILL, async || {
+        settle::until(MAX_STALL, async || {
             ensure!(
                 traffic.acknowledged() > acknowledged,
-                "writes stand still at {acknowledged}"
+                "writes are stalled at {acknowledged} acknowledged operations"
             );
             Ok(())
         })
@@ -50,7 +50,7 @@ async fn goes_on(
         let now = sessions(cluster).await?;
         ensure!(
             now == before,
-            "(live, opened) are {now:?}, were {before:?}: a session ended early"
+            "a session ended early: (live, opened) changed from {before:?} to {now:?}"
         );
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
@@ -60,45 +60,52 @@ async fn goes_on(
     validate::check(s3, BUCKET, history).await.map(drop)
 }
 
-/// Sessions that live, and how many the gateways have opened: one that ended and was followed by another shows in
-/// the second.
+/// Returns the number of live sessions, and how many sessions each gateway has opened. The latter reveals a
+/// session that ended and was replaced.
 async fn sessions(cluster: &Cluster) -> anyhow::Result<(u64, Vec<Option<f64>>)> {
     let mut opened = Vec::new();
     for gateway in &cluster.gateways {
         let page = gateway.daemon.metrics().await?;
         opened.push(metrics::sum(&page, "ullage_gateway_sessions_total", ""));
     }
-    ensure!(opened.iter().all(Option::is_some), "a gateway counts no sessions");
+    ensure!(
+        opened.iter().all(Option::is_some),
+        "a gateway does not export its session count"
+    );
     Ok((cluster.admin(0).status()?.sessions, opened))
 }
 
-/// A leader whose wall clock is so many seconds off.
-async fn leader_with_clock(cluster: &mut Cluster, library: &Path, offset: &str) -> anyhow::Result<()> {
-    let wrong = 0;
-    cluster.metads[wrong].stop().await?;
-    cluster.metads[wrong].environment = clock_off_by(library, offset);
-    cluster.metads[wrong].restart().await?;
+/// Restarts a metadata node with its wall clock skewed by `offset` seconds, and makes it the leader.
+async fn elect_leader_with_skewed_clock(
+    cluster: &mut Cluster,
+    library: &Path,
+    offset: &str,
+) -> anyhow::Result<()> {
+    let skewed = 0;
+    cluster.metads[skewed].stop().await?;
+    cluster.metads[skewed].environment = clock_skew_environment(library, offset);
+    cluster.metads[skewed].restart().await?;
     cluster.wait_for_leader(0).await?;
     let members = cluster.admin(0).members()?;
-    let address = cluster.metads[wrong].address.to_string();
+    let address = cluster.metads[skewed].address.to_string();
     let node = members.members.iter().find(|member| member.address == address);
-    let node = node.context("the node is no member")?.node.to_string();
+    let node = node.context("the node is not a member")?.node.to_string();
     settle::until(Duration::from_secs(30), async || {
-        if cluster.leader(0)? != wrong {
+        if cluster.leader(0)? != skewed {
             cluster.admin(0).run(&["metad", "transfer", &node])?;
         }
-        ensure!(cluster.leader(0)? == wrong, "it does not lead yet");
+        ensure!(cluster.leader(0)? == skewed, "the node is not the leader yet");
         Ok(())
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_whose_wall_clock_is_an_hour_off_ends_no_lease_early() -> anyhow::Result<()> {
-    let name = "a_leader_whose_wall_clock_is_an_hour_off_ends_no_lease_early";
+async fn leader_clock_skew_does_not_expire_leases_early() -> anyhow::Result<()> {
+    let name = "leader_clock_skew_does_not_expire_leases_early";
     let seed = seed::announce(name);
     let directory = tempfile::tempdir()?;
-    let Some(library) = wrong_clock(directory.path())? else {
+    let Some(library) = build_clock_skew_library(directory.path())? else {
         skip(name, "no C compiler");
         return Ok(());
     };
@@ -107,19 +114,19 @@ async fn a_leader_whose_wall_clock_is_an_hour_off_ends_no_lease_early() -> anyho
     s3.create_bucket(BUCKET).await?;
     let mut history = History::default();
     for (round, offset) in [(0, "3600"), (1, "-3600")] {
-        leader_with_clock(&mut cluster, &library, offset)
+        elect_leader_with_skewed_clock(&mut cluster, &library, offset)
             .await
             .with_context(|| offset.to_owned())?;
-        goes_on(&cluster, &s3, seed, &mut history, round)
+        check_writes_continue(&cluster, &s3, seed, &mut history, round)
             .await
-            .with_context(|| format!("a leader at {offset}"))?;
+            .with_context(|| format!("with the leader's clock skewed by {offset} s"))?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_stood_still_for_a_minute_ends_no_lease_early() -> anyhow::Result<()> {
-    let seed = seed::announce("a_leader_that_stood_still_for_a_minute_ends_no_lease_early");
+async fn paused_leader_does_not_expire_leases_early() -> anyhow::Result<()> {
+    let seed = seed::announce("paused_leader_does_not_expire_leases_early");
     let cluster = Cluster::start_default().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
@@ -131,11 +138,11 @@ async fn a_leader_that_stood_still_for_a_minute_ends_no_lease_early() -> anyhow:
     while stopped.elapsed() < Duration::from_secs(60) {
         let key = format!("meanwhile/{:03}", stored.len());
         let content = Content::new(seed, &key, 20_000);
-        settle::until(STANDSTILL, async || {
+        settle::until(MAX_STALL, async || {
             s3.put(BUCKET, &key, Body::Content(content)).await
         })
         .await
-        .context("while the leader stands still")?;
+        .context("while the leader is paused")?;
         stored.push((key, content));
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -148,7 +155,7 @@ async fn a_leader_that_stood_still_for_a_minute_ends_no_lease_early() -> anyhow:
     }
     ensure!(
         sessions(&cluster).await? == before,
-        "a session ended while the leader stood still"
+        "a session ended while the leader was paused"
     );
-    goes_on(&cluster, &s3, seed, &mut history, 0).await
+    check_writes_continue(&cluster, &s3, seed, &mut history, 0).await
 }

@@ -9,20 +9,20 @@ use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3};
-use ullage_integration::{patient, settle};
+use ullage_integration::{retry, settle};
 
 const WITHIN: Duration = Duration::from_secs(90);
 const BUCKET: &str = "cellar";
 const SECRET: &str = "a-secret-long-enough";
 
-fn words(command: &str) -> Vec<&str> {
+fn split_arguments(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 /// Waits until the command fails with a message that contains `cause`.
-pub async fn is_refused(admin: &Admin, command: &str, cause: &str) -> anyhow::Result<()> {
-    let refused = settle::until(WITHIN, async || {
-        let output = admin.output(&words(command))?;
+pub async fn expect_rejection(admin: &Admin, command: &str, cause: &str) -> anyhow::Result<()> {
+    let rejected = settle::until(WITHIN, async || {
+        let output = admin.output(&split_arguments(command))?;
         let message = String::from_utf8_lossy(&output.stderr);
         ensure!(
             output.status.success() || message.contains(cause),
@@ -30,14 +30,14 @@ pub async fn is_refused(admin: &Admin, command: &str, cause: &str) -> anyhow::Re
         );
         Ok(!output.status.success())
     });
-    ensure!(refused.await?, "{command} succeeded");
+    ensure!(rejected.await?, "{command} succeeded");
     Ok(())
 }
 
 /// Retries a command until it succeeds, and returns its JSON output.
 pub async fn succeeds(admin: &Admin, command: &str) -> anyhow::Result<Value> {
     let command = format!("--json {command}");
-    let output = settle::until(WITHIN, async || admin.run(&words(&command))).await?;
+    let output = settle::until(WITHIN, async || admin.run(&split_arguments(&command))).await?;
     Ok(serde_json::from_str(&output)?)
 }
 
@@ -51,7 +51,7 @@ pub fn has_line(log: &str, parts: &[&str]) -> anyhow::Result<()> {
 }
 
 async fn send(s3: &S3, request: &Request<'_>) -> anyhow::Result<Response> {
-    Ok(patient::send(s3, request, Body::Empty).await?.0)
+    Ok(retry::send(s3, request, Body::Empty).await?.0)
 }
 
 /// Waits until the request fails with the S3 error `code`.
@@ -69,7 +69,7 @@ async fn fails_with(s3: &S3, request: &Request<'_>, code: &str) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_operator_deletes_users_and_updates_and_deletes_classes() -> anyhow::Result<()> {
+async fn operator_can_delete_users_and_update_and_delete_classes() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         metads: 1,
         agents: vec![AgentPlan::default()],
@@ -91,9 +91,9 @@ async fn the_operator_deletes_users_and_updates_and_deletes_classes() -> anyhow:
 
 async fn deletes_users(cluster: &Cluster) -> anyhow::Result<()> {
     let admin = cluster.admin(0);
-    is_refused(&admin, "user delete root", "a root user cannot be deleted").await?;
+    expect_rejection(&admin, "user delete root", "a root user cannot be deleted").await?;
     succeeds(&admin, "account create acme").await?;
-    is_refused(
+    expect_rejection(
         &admin,
         "user delete 000000000001/root",
         "a root user cannot be deleted",
@@ -118,11 +118,11 @@ async fn deletes_users(cluster: &Cluster) -> anyhow::Result<()> {
         let reservation = reserved["reservation"].as_str().context("no reservation")?;
 
         let delete = format!("user delete {name}");
-        is_refused(&admin, &delete, "owns 1 bucket(s), such as hers").await?;
+        expect_rejection(&admin, &delete, "owns 1 bucket(s), such as hers").await?;
         send(&ann, &Request::object("DELETE", "hers", ""))
             .await?
             .expect(204)?;
-        is_refused(&admin, &delete, "owns 1 active reservation").await?;
+        expect_rejection(&admin, &delete, "owns 1 active reservation").await?;
         succeeds(&admin, &format!("reserve return {reservation}")).await?;
         succeeds(&admin, &delete).await?;
 
@@ -130,7 +130,7 @@ async fn deletes_users(cluster: &Cluster) -> anyhow::Result<()> {
         let late = send(&ann, &Request::object("PUT", "late", "")).await?;
         ensure!(late.status() == 403, "{}", late.text());
         fails_with(&ann, &Request::list_buckets(), "InvalidAccessKeyId").await?;
-        is_refused(&admin, &delete, "there is no user").await?;
+        expect_rejection(&admin, &delete, "there is no user").await?;
     }
     Ok(())
 }
@@ -151,7 +151,7 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
     ];
     let updating = updates.into_iter().enumerate().map(|(number, flags)| {
         let (admin, command) = (cluster.admin(number % 2), format!("class update EU {flags}"));
-        tokio::task::spawn_blocking(move || admin.run(&words(&command)))
+        tokio::task::spawn_blocking(move || admin.run(&split_arguments(&command)))
     });
     for update in updating.collect::<Vec<_>>() {
         update.await??;
@@ -167,18 +167,18 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
         "max_copies_per_owner": null,
     });
     ensure!(class == expected, "{class}");
-    is_refused(&admin, "class update EU", "nothing to update").await?;
-    is_refused(
+    expect_rejection(&admin, "class update EU", "nothing to update").await?;
+    expect_rejection(
         &admin,
         "class update EU --regions us --clear regions",
         "either set it or clear it",
     )
     .await?;
-    is_refused(&admin, "class update EU --copies 1", "least copies").await?;
-    is_refused(&admin, "class update NONE --copies 1", "no class named NONE").await?;
-    is_refused(&admin, "class set EU --zones 1", "--copies").await?;
+    expect_rejection(&admin, "class update EU --copies 1", "least copies").await?;
+    expect_rejection(&admin, "class update NONE --copies 1", "no class named NONE").await?;
+    expect_rejection(&admin, "class set EU --zones 1", "--copies").await?;
 
-    let output = admin.output(&words("class set EU --copies 2 --zones 2"))?;
+    let output = admin.output(&split_arguments("class set EU --copies 2 --zones 2"))?;
     let notes = String::from_utf8_lossy(&output.stderr);
     ensure!(
         output.status.success() && !notes.contains("--zones from"),
@@ -190,7 +190,7 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
 
 async fn deletes_classes(cluster: &mut Cluster) -> anyhow::Result<()> {
     let (admin, s3) = (cluster.admin(0), cluster.s3(1));
-    is_refused(&admin, "class delete STANDARD", "default class").await?;
+    expect_rejection(&admin, "class delete STANDARD", "default class").await?;
     succeeds(&admin, "class set COLD --copies 1").await?;
     let put = Request::object("PUT", BUCKET, "frozen").headers(&[("x-amz-storage-class", "COLD")]);
     let content = Content::new(1, "frozen", 100_000);
@@ -198,7 +198,7 @@ async fn deletes_classes(cluster: &mut Cluster) -> anyhow::Result<()> {
         s3.send(&put, Body::Content(content)).await?.expect(200)
     })
     .await?;
-    is_refused(&admin, "class delete COLD", "object cellar/frozen").await?;
+    expect_rejection(&admin, "class delete COLD", "object cellar/frozen").await?;
     s3.check(BUCKET, "frozen", content).await?;
 
     send(&s3, &Request::object("DELETE", BUCKET, "frozen"))

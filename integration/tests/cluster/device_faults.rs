@@ -11,15 +11,15 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::S3;
-use ullage_integration::{clients, layout, metrics, patient, seed, settle};
+use ullage_integration::{clients, layout, metrics, retry, seed, settle};
 
 const BUCKET: &str = "mounts";
 const OBJECT_BYTES: u64 = 300_000;
-const LIMIT: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// The id of the device on the mount.
 const MOUNTED: u32 = 1;
 
-/// A directory that bindfs serves. Dropping it resumes and ends the server, and unmounts.
+/// A directory that bindfs serves. Dropping it resumes and kills the server, and unmounts the directory.
 struct FuseMount {
     server: Child,
     path: PathBuf,
@@ -32,7 +32,7 @@ impl FuseMount {
         let server = Command::new(bindfs).arg("-f").arg(backing).arg(&path).spawn();
         let server = server.context("start bindfs")?;
         let mount = Self { server, path };
-        settle::until(LIMIT, async || {
+        settle::until(TIMEOUT, async || {
             ensure!(std::fs::metadata(&mount.path)?.dev() != unmounted, "not mounted");
             Ok(())
         })
@@ -55,7 +55,7 @@ impl FuseMount {
 
 /// Waits until SIGSTOP has taken effect on every thread of a process.
 async fn wait_until_stopped(pid: u32) -> anyhow::Result<()> {
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
             let status = std::fs::read_to_string(thread?.path().join("status"))?;
             ensure!(
@@ -78,7 +78,7 @@ impl Drop for FuseMount {
 }
 
 async fn wait_for_state(cluster: &Cluster, device: u32, state: &str) -> anyhow::Result<()> {
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let page = cluster.agents[0].daemon.metrics().await?;
         let labels = format!("device=\"{device}\",state=\"{state}\"");
         let value = metrics::sum(&page, "ullage_agent_device_state", &labels);
@@ -89,7 +89,7 @@ async fn wait_for_state(cluster: &Cluster, device: u32, state: &str) -> anyhow::
 }
 
 async fn wait_for_finding(cluster: &Cluster, expected: bool) -> anyhow::Result<()> {
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let status = cluster.admin(0).run(&["status", "--json"])?;
         let found = status.contains("device_failed");
         ensure!(found == expected, "{status}");
@@ -103,8 +103,8 @@ async fn store(s3: &S3, seed: u64, prefix: &str) -> anyhow::Result<Vec<(String, 
     for number in 0..8 {
         let key = format!("{prefix}-{number}");
         let content = Content::new(seed, &key, OBJECT_BYTES);
-        settle::until(LIMIT, async || {
-            patient::put(s3, BUCKET, &key, Body::Content(content)).await
+        settle::until(TIMEOUT, async || {
+            retry::put(s3, BUCKET, &key, Body::Content(content)).await
         })
         .await?;
         stored.push((key, content));
@@ -114,7 +114,7 @@ async fn store(s3: &S3, seed: u64, prefix: &str) -> anyhow::Result<Vec<(String, 
 
 async fn check(s3: &S3, stored: &[(String, Content)]) -> anyhow::Result<()> {
     for (key, content) in stored {
-        settle::until(LIMIT, async || s3.check(BUCKET, key, *content).await).await?;
+        settle::until(TIMEOUT, async || s3.check(BUCKET, key, *content).await).await?;
     }
     Ok(())
 }
@@ -130,8 +130,8 @@ async fn check_no_damage(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hung_mount_stalls_nothing_else_and_returns_to_service() -> anyhow::Result<()> {
-    const TEST: &str = "a_hung_mount_stalls_nothing_else_and_returns_to_service";
+async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Result<()> {
+    const TEST: &str = "hung_mount_does_not_stall_other_devices_and_recovers";
     let seed = seed::announce(TEST);
     let can_mount = rustix::process::geteuid().is_root() && Path::new("/dev/fuse").exists();
     let Some(bindfs) = clients::find("bindfs").filter(|_| can_mount) else {
@@ -161,7 +161,7 @@ async fn a_hung_mount_stalls_nothing_else_and_returns_to_service() -> anyhow::Re
         "nothing is stored on the mount"
     );
 
-    // Reads and writes are under way on the mount before the agent notices that it hangs.
+    // Reads and writes are in progress on the mount before the agent notices that it hangs.
     mount.hang().await?;
     let reads = before.iter().map(|(key, _)| s3.get(BUCKET, key));
     let during = tokio::select! {

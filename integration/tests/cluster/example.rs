@@ -1,5 +1,5 @@
-//! docs/examples/cluster: its settings are sound, and its README, block by block as a person would paste it,
-//! brings up a cluster that stores, survives a loss and stops.
+//! Tests docs/examples/cluster. Its settings files must be valid, and its README, run block by block as a
+//! user would paste it, must start a cluster that stores data, survives a failure and shuts down.
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn example() -> PathBuf {
     repository().join("docs/examples/cluster")
 }
 
-/// The subcommand that a file of the example is for.
+/// Returns the subcommand that a settings file of the example belongs to.
 fn subcommand(file: &str) -> &'static str {
     match file.split('-').next() {
         Some("metad") => "metad",
@@ -25,7 +25,7 @@ fn subcommand(file: &str) -> &'static str {
 }
 
 #[test]
-fn every_file_of_the_example_holds_sound_settings() -> anyhow::Result<()> {
+fn example_settings_files_are_valid() -> anyhow::Result<()> {
     let mut files = 0;
     for entry in std::fs::read_dir(example()).context("read the example")? {
         let path = entry?.path();
@@ -43,8 +43,8 @@ fn every_file_of_the_example_holds_sound_settings() -> anyhow::Result<()> {
             .arg(&path)
             .env("ULLAGE_ROOT_SECRET_KEY", "hush");
         let output = output_within(&mut command, ready_deadline())?;
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{name}: {complaint}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{name}: {stderr}");
         files += 1;
     }
     assert_eq!(files, 3 + 4 + 2);
@@ -52,17 +52,17 @@ fn every_file_of_the_example_holds_sound_settings() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_units_start_subcommands_that_there_are() -> anyhow::Result<()> {
+fn systemd_units_use_existing_subcommands_and_variables() -> anyhow::Result<()> {
     let units = example().join("systemd");
-    let mut seen = Vec::new();
-    visit_files(&units, &mut |path| seen.push(path.to_owned()));
-    assert_eq!(seen.len(), 3);
-    for unit in seen {
+    let mut unit_files = Vec::new();
+    visit_files(&units, &mut |path| unit_files.push(path.to_owned()));
+    assert_eq!(unit_files.len(), 3);
+    for unit in unit_files {
         let text = std::fs::read_to_string(&unit)?;
         let start = text
             .lines()
             .find_map(|line| line.strip_prefix("ExecStart=/usr/local/bin/ullage "))
-            .with_context(|| format!("{} starts something else", unit.display()))?;
+            .with_context(|| format!("{} does not start /usr/local/bin/ullage", unit.display()))?;
         let name = unit
             .file_stem()
             .unwrap_or_default()
@@ -70,7 +70,7 @@ fn the_units_start_subcommands_that_there_are() -> anyhow::Result<()> {
             .into_owned();
         let service = name.trim_start_matches("ullage-");
         assert_eq!(start, format!("{service} --config /etc/ullage/{service}.toml"));
-        // The variables that it sets are settings of that service.
+        // The variables that the unit sets must be settings of that service.
         let mut help = ullage(&[])?;
         let help = output_within(help.args([service, "--help"]), ready_deadline())?;
         let help = String::from_utf8_lossy(&help.stdout).into_owned();
@@ -78,7 +78,7 @@ fn the_units_start_subcommands_that_there_are() -> anyhow::Result<()> {
             let variable = line.split('=').next().unwrap_or_default();
             assert!(
                 help.contains(variable),
-                "{name}: {variable} is no variable of {service}"
+                "{name}: {variable} is not a variable of {service}"
             );
         }
     }
@@ -86,13 +86,13 @@ fn the_units_start_subcommands_that_there_are() -> anyhow::Result<()> {
 }
 
 #[test]
-fn systemd_finds_nothing_amiss_in_the_units() -> anyhow::Result<()> {
-    let name = "systemd_finds_nothing_amiss_in_the_units";
+fn units_pass_systemd_analyze_verify() -> anyhow::Result<()> {
+    let name = "units_pass_systemd_analyze_verify";
     let Some(analyze) = find("systemd-analyze") else {
         skip_tool(name, "systemd-analyze");
         return Ok(());
     };
-    // The units name a program that need not be installed here.
+    // The units refer to a path at which the binary may not be installed on this machine.
     let directory = tempfile::tempdir()?;
     let program = binary()?;
     let mut units = Vec::new();
@@ -106,20 +106,21 @@ fn systemd_finds_nothing_amiss_in_the_units() -> anyhow::Result<()> {
         std::fs::write(&copy, text)?;
         let mut command = Command::new(&analyze);
         let output = output_within(command.arg("verify").arg(&copy), ready_deadline())?;
-        let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
-        let about_it = complaint.lines().filter(|line| line.contains("ullage-"));
-        let about_it: Vec<_> = about_it.collect();
-        ensure!(about_it.is_empty(), "{}: {about_it:?}", unit.display());
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        let unit_warnings = stderr.lines().filter(|line| line.contains("ullage-"));
+        let unit_warnings: Vec<_> = unit_warnings.collect();
+        ensure!(unit_warnings.is_empty(), "{}: {unit_warnings:?}", unit.display());
     }
     Ok(())
 }
 
-/// systemd is no need of the tests: outside Debian there may be none.
+/// Skips a test without failing in CI. The tests do not require systemd, which may be missing on systems
+/// other than Debian.
 fn skip_tool(name: &str, tool: &str) {
     println!("{name}: {tool} is not installed");
 }
 
-/// The blocks of a page that are marked as shell.
+/// Returns the shell code blocks of a Markdown page.
 fn shell_blocks(page: &str) -> Vec<String> {
     let blocks = page.split("```sh\n").skip(1);
     blocks
@@ -128,18 +129,19 @@ fn shell_blocks(page: &str) -> Vec<String> {
         .collect()
 }
 
-/// Kills what a script started, whatever became of it.
-struct Group(rustix::process::Pid);
+/// Kills a script's process group when dropped, regardless of how the script ended.
+struct ProcessGroupGuard(rustix::process::Pid);
 
-impl Drop for Group {
+impl Drop for ProcessGroupGuard {
     fn drop(&mut self) {
-        // Gone already if all is well.
+        // If the test succeeded, the processes have already exited.
         let _ = rustix::process::kill_process_group(self.0, rustix::process::Signal::KILL);
     }
 }
 
-/// The same text with loopback addresses that a cluster somebody else brought up here by the README does not use.
-fn elsewhere(text: &str) -> String {
+/// Rewrites the loopback addresses in `text`, to avoid conflicts with a cluster that a user has started from
+/// the README on this machine.
+fn remap_addresses(text: &str) -> String {
     text.replace("127.0.", &format!("127.{}.", 20 + std::process::id() % 200))
 }
 
@@ -148,13 +150,13 @@ fn copy_example(to: &Path) -> anyhow::Result<()> {
     visit_files(&example(), &mut |path| files.push(path.to_owned()));
     for path in files {
         let copy = to.join(path.strip_prefix(example())?);
-        std::fs::create_dir_all(copy.parent().context("a file has a directory")?)?;
-        std::fs::write(copy, elsewhere(&std::fs::read_to_string(&path)?))?;
+        std::fs::create_dir_all(copy.parent().context("the path has no parent directory")?)?;
+        std::fs::write(copy, remap_addresses(&std::fs::read_to_string(&path)?))?;
     }
     Ok(())
 }
 
-/// `PATH` with the binary under test and the tests' tools in front.
+/// Returns `PATH` with the directories of the binary under test and of the test tools prepended.
 fn path_with_tools() -> anyhow::Result<std::ffi::OsString> {
     let program = binary()?;
     let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_default();
@@ -169,8 +171,8 @@ fn path_with_tools() -> anyhow::Result<std::ffi::OsString> {
 }
 
 #[test]
-fn the_walk_through_does_what_it_says() -> anyhow::Result<()> {
-    let name = "the_walk_through_does_what_it_says";
+fn readme_walkthrough_works() -> anyhow::Result<()> {
+    let name = "readme_walkthrough_works";
     for tool in ["aws", "curl", "bash"] {
         if find(tool).is_none() {
             skip(
@@ -180,9 +182,13 @@ fn the_walk_through_does_what_it_says() -> anyhow::Result<()> {
             return Ok(());
         }
     }
-    let page = elsewhere(&std::fs::read_to_string(example().join("README.md"))?);
+    let page = remap_addresses(&std::fs::read_to_string(example().join("README.md"))?);
     let blocks = shell_blocks(&page);
-    ensure!(blocks.len() >= 8, "only {} blocks", blocks.len());
+    ensure!(
+        blocks.len() >= 8,
+        "the README has only {} shell blocks",
+        blocks.len()
+    );
     let directory = tempfile::tempdir()?;
     copy_example(directory.path())?;
     let script = format!(
@@ -211,7 +217,7 @@ fn the_walk_through_does_what_it_says() -> anyhow::Result<()> {
     let pid = i32::try_from(child.id())
         .ok()
         .and_then(rustix::process::Pid::from_raw);
-    let _group = Group(pid.context("no process id")?);
+    let _group = ProcessGroupGuard(pid.context("invalid process id")?);
     let deadline = Instant::now() + 5 * ready_deadline();
     let status = loop {
         if let Some(status) = child.try_wait()? {
@@ -234,7 +240,7 @@ fn the_walk_through_does_what_it_says() -> anyhow::Result<()> {
         "{text}"
     );
     for row in ["vendor-1  alive", "vendor-4  alive", "units/ullage-metad.service"] {
-        assert!(text.contains(row), "no {row} in:\n{text}");
+        assert!(text.contains(row), "{row} not found in:\n{text}");
     }
     Ok(())
 }

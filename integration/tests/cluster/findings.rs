@@ -1,5 +1,5 @@
-//! What the leader's health checks count and name, and what they leave out. `health` follows single faults through
-//! `status`, `doctor` and the alerts.
+//! Tests what the leader's health checks count, name and ignore. The `health` tests follow individual faults
+//! through `status`, `doctor` and the alerts.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -31,7 +31,7 @@ fn plan(metads: usize, vendors: usize) -> Plan {
     }
 }
 
-/// One chunk: too large to be stored inline.
+/// Returns a single-chunk body that is too large to be stored inline.
 fn content(test: &str) -> Content {
     Content::new(seed::announce(test), "object", 60_000)
 }
@@ -71,12 +71,12 @@ async fn expect(admin: &Admin, prefix: &str, expected: &[String]) -> anyhow::Res
     settle::until(TIMEOUT, async || {
         let mut findings = admin.findings()?;
         findings.retain(|finding| finding.code.starts_with(prefix));
-        let named: BTreeSet<String> = findings
+        let actual: BTreeSet<String> = findings
             .iter()
             .map(|it| format!("{} {}", it.code, it.subject.name))
             .collect();
         ensure!(
-            named == expected.iter().cloned().collect(),
+            actual == expected.iter().cloned().collect(),
             "expected {expected:?}: {findings:?}"
         );
         Ok(findings)
@@ -84,7 +84,7 @@ async fn expect(admin: &Admin, prefix: &str, expected: &[String]) -> anyhow::Res
     .await
 }
 
-/// The keys that `fat lost` lists, all of which must be unreadable and not lost.
+/// Returns the keys that `fat lost` lists, all of which must be unreadable rather than lost.
 fn listed_as_unreadable(admin: &Admin) -> anyhow::Result<BTreeSet<String>> {
     let objects: Vec<Value> = serde_json::from_str(&admin.run(&["--json", "fat", "lost"])?)?;
     ensure!(
@@ -127,21 +127,24 @@ async fn counts_and_lists_exactly_the_objects_at_two_offline_vendors() -> anyhow
     }
     let wait_for = async |affected: &BTreeSet<String>| {
         settle::until(TIMEOUT, async || {
-            let chunks = admin.status()?.chunks.context("chunks are not counted")?;
+            let chunks = admin
+                .status()?
+                .chunks
+                .context("the leader has not counted the chunks yet")?;
             let counts = (chunks.unreadable, chunks.unreadable_is_lower_bound, chunks.lost);
             ensure!(
                 counts == (affected.len() as u64, false, 0),
                 "{affected:?}: {chunks:?}"
             );
             let listed = listed_as_unreadable(&admin)?;
-            ensure!(listed == *affected, "{listed:?} instead of {affected:?}");
+            ensure!(listed == *affected, "listed {listed:?}, expected {affected:?}");
             Ok(())
         })
         .await
     };
     wait_for(&affected).await?;
 
-    // A new leader is never healthy in between, and counts the same chunks.
+    // A new leader must not report a healthy store in the meantime, and must count the same chunks.
     run(&admin, &["metad", "transfer"]).await?;
     let status = settle::until(TIMEOUT, async || admin.status()).await?;
     ensure!(!status.healthy, "{status:?}");
@@ -278,7 +281,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     // A node counts as full below about 240 MiB here, and releases its ballast below a quarter of that.
     let filler = disk.fill(120 << 20)?;
     settle::until(TIMEOUT, async || {
-        ensure!(cluster.leader(0)? == 2, "a node with a full disk leads");
+        ensure!(cluster.leader(0)? == 2, "a node with a full disk is the leader");
         let findings = expect(&admin, "metadata_", &expected).await?;
         ensure!(
             findings.iter().all(|it| it.cause.contains("writes are refused")),
@@ -295,7 +298,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     )
     .await?;
 
-    // Without the only node that has space, a full node must be elected after all.
+    // If the only node with free space is down, a full node must be elected after all.
     cluster.metads[2].kill()?;
     let s3 = cluster.s3(0);
     settle::until(TIMEOUT, async || s3.check(BUCKET, "before", content).await).await?;

@@ -1,5 +1,5 @@
-//! A gateway dies, or sleeps past the end of its session: its room comes back, and what it says when it wakes
-//! is true.
+//! A gateway is killed, or is paused until its session expires. Its leased space is reclaimed, and the
+//! responses that it sends after resuming are correct.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use ullage_integration::{seed, settle, validate};
 const BUCKET: &str = "gateways";
 const MIB: u64 = 1 << 20;
 
-/// Waits until so many sessions live.
-async fn sessions(cluster: &Cluster, count: u64) -> anyhow::Result<()> {
+/// Waits until exactly `count` sessions are live.
+async fn wait_for_sessions(cluster: &Cluster, count: u64) -> anyhow::Result<()> {
     settle::until(settle::deadline(), async || {
         let status = cluster.admin(0).status()?;
         ensure!(status.sessions == count, "{} sessions", status.sessions);
@@ -26,8 +26,8 @@ async fn sessions(cluster: &Cluster, count: u64) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_room_of_a_killed_gateway_comes_back() -> anyhow::Result<()> {
-    let seed = seed::announce("the_room_of_a_killed_gateway_comes_back");
+async fn space_leased_by_killed_gateway_is_reclaimed() -> anyhow::Result<()> {
+    let seed = seed::announce("space_leased_by_killed_gateway_is_reclaimed");
     let mut cluster = Cluster::start_default().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
@@ -37,7 +37,7 @@ async fn the_room_of_a_killed_gateway_comes_back() -> anyhow::Result<()> {
     let before = cluster.admin(0).status()?;
     let (disk_before, survivors) = (cluster.device_bytes(), leases(&cluster)?);
 
-    let doomed: Vec<_> = (0..4)
+    let interrupted: Vec<_> = (0..4)
         .map(|index| {
             let (s3, key) = (cluster.s3(1), format!("doomed/{index}"));
             let content = Content::new(seed, &key, 256 * MIB);
@@ -46,18 +46,18 @@ async fn the_room_of_a_killed_gateway_comes_back() -> anyhow::Result<()> {
         .collect();
     settle::until(Duration::from_secs(60), async || {
         let grown = cluster.device_bytes().saturating_sub(disk_before);
-        ensure!(grown > 64 * MIB, "only {grown} bytes are on their way");
+        ensure!(grown > 64 * MIB, "only {grown} bytes have been written so far");
         Ok(())
     })
     .await?;
     cluster.gateways[1].kill()?;
-    for upload in doomed {
+    for upload in interrupted {
         ensure!(
             !upload.await?,
             "an upload through a dead gateway was acknowledged"
         );
     }
-    sessions(&cluster, 1).await?;
+    wait_for_sessions(&cluster, 1).await?;
     settle::until(settle::deadline(), async || {
         let open = leases(&cluster)?;
         let others: Vec<_> = open.iter().filter(|lease| !survivors.contains(lease)).collect();
@@ -74,22 +74,23 @@ async fn the_room_of_a_killed_gateway_comes_back() -> anyhow::Result<()> {
     cluster.settle(0).await?;
     ensure!(
         s3.list_keys(BUCKET, "").await? == ["kept"],
-        "what was never finished shows"
+        "an unfinished upload appears in the listing"
     );
     s3.check(BUCKET, "kept", kept).await?;
     let devices: usize = (0..cluster.agents.len())
         .map(|vendor| cluster.devices(vendor).len())
         .sum();
-    let bound = disk_before + devices as u64 * 2 * 64 * MIB;
+    let limit = disk_before + devices as u64 * 2 * 64 * MIB;
     settle::until(settle::deadline(), async || {
         let bytes = cluster.device_bytes();
-        ensure!(bytes <= bound, "{bytes} bytes on the devices, {bound} allowed");
+        ensure!(bytes <= limit, "{bytes} bytes on the devices, {limit} allowed");
         Ok(())
     })
     .await?;
     cluster.gateways[1].restart().await?;
     cluster.s3(1).check(BUCKET, "kept", kept).await?;
-    // Started again at once, it ends the session it had; nobody waits for that one's time to be over.
+    // A gateway that restarts immediately ends its previous session, so the cluster does not have to wait for
+    // that session to expire.
     cluster.gateways[1].kill()?;
     cluster.gateways[1].restart().await?;
     settle::until(Duration::from_secs(10), async || {
@@ -100,35 +101,40 @@ async fn the_room_of_a_killed_gateway_comes_back() -> anyhow::Result<()> {
     .await
 }
 
-/// The sessions that hold leases.
+/// Returns the ids of all leases.
 fn leases(cluster: &Cluster) -> anyhow::Result<Vec<String>> {
     let leases = cluster.admin(0).leases()?;
     Ok(leases.into_iter().map(|lease| lease.lease.0).collect())
 }
 
-/// A conditional write through a gateway that sleeps meanwhile; its status, or 0 if there was none.
-async fn claim(s3: S3, key: String, content: Content) -> (String, Content, u16) {
+/// Sends a conditional write through a gateway that is paused in the meantime. The returned status is 0 if
+/// there was no response.
+async fn conditional_put(s3: S3, key: String, content: Content) -> (String, Content, u16) {
     let request = Request::object("PUT", BUCKET, &key).headers(&[("if-none-match", "*")]);
     let status = s3
         .send(&request, Body::Content(content))
         .await
-        .map_or(0, |answer| answer.status());
+        .map_or(0, |response| response.status());
     (key, content, status)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_slept_past_its_session_tells_no_lies() -> anyhow::Result<()> {
-    let seed = seed::announce("a_gateway_that_slept_past_its_session_tells_no_lies");
+async fn gateway_paused_past_session_expiry_responds_correctly() -> anyhow::Result<()> {
+    let seed = seed::announce("gateway_paused_past_session_expiry_responds_correctly");
     let cluster = Cluster::start_default().await?;
-    let (awake, sleepy) = (cluster.s3(0), cluster.s3(1));
+    let (running, paused) = (cluster.s3(0), cluster.s3(1));
     for bucket in [BUCKET, "traffic"] {
-        awake.create_bucket(bucket).await?;
+        running.create_bucket(bucket).await?;
     }
-    sessions(&cluster, 2).await?;
+    wait_for_sessions(&cluster, 2).await?;
     let plan = Plan::varied("traffic", seed);
-    let traffic = Traffic::start(&sleepy, &plan, 0, &History::default());
+    let traffic = Traffic::start(&paused, &plan, 0, &History::default());
     settle::until(Duration::from_secs(30), async || {
-        ensure!(traffic.acknowledged() >= 20, "only {}", traffic.acknowledged());
+        ensure!(
+            traffic.acknowledged() >= 20,
+            "only {} operations were acknowledged",
+            traffic.acknowledged()
+        );
         Ok(())
     })
     .await?;
@@ -136,45 +142,45 @@ async fn a_gateway_that_slept_past_its_session_tells_no_lies() -> anyhow::Result
         .map(|index| {
             let key = format!("claim/{index:02}");
             let length = [500, 40_000, 6 * MIB][index % 3];
-            tokio::spawn(claim(
-                sleepy.clone(),
+            tokio::spawn(conditional_put(
+                paused.clone(),
                 key.clone(),
                 Content::new(seed, &key, length),
             ))
         })
         .collect();
-    // Some of them are under way now, whichever: that is all that matters.
+    // Some of the writes are now in progress. It does not matter which.
     tokio::time::sleep(Duration::from_millis(30)).await;
     cluster.gateways[1].pause()?;
-    sessions(&cluster, 1).await?;
+    wait_for_sessions(&cluster, 1).await?;
     cluster.gateways[1].resume()?;
-    let mut open = 0;
+    let mut unacknowledged = 0;
     for claim in claims {
         let (key, content, status) = claim.await?;
         match status {
-            200 => awake.check(BUCKET, &key, content).await?,
-            // The one writer of this key cannot have lost to anybody.
-            412 => anyhow::bail!("{key}: its only writer was told 412"),
+            200 => running.check(BUCKET, &key, content).await?,
+            // This key has only one writer, so there can be no conflict.
+            412 => anyhow::bail!("{key}: the only writer of this key received 412"),
             _ => {
-                open += 1;
-                let there = awake.get(BUCKET, &key).await?;
+                unacknowledged += 1;
+                let stored = running.get(BUCKET, &key).await?;
                 ensure!(
-                    there.status() == 404 || content.check(0, &there.body).is_ok(),
-                    "{key} after {status}: {}",
-                    there.status()
+                    stored.status() == 404 || content.check(0, &stored.body).is_ok(),
+                    "{key} is neither absent nor intact after a write with status {status}: GET returned {}",
+                    stored.status()
                 );
             }
         }
     }
-    println!("{open} of 32 conditional writes ended without an acknowledgement");
-    // It takes a new session by itself and serves again.
+    println!("{unacknowledged} of 32 conditional writes ended without an acknowledgement");
+    // The gateway automatically opens a new session and serves requests again.
     let content = Content::new(seed, "awake", 100_000);
     settle::until(settle::deadline(), async || {
-        sleepy.put(BUCKET, "awake", Body::Content(content)).await
+        paused.put(BUCKET, "awake", Body::Content(content)).await
     })
     .await?;
-    sessions(&cluster, 2).await?;
+    wait_for_sessions(&cluster, 2).await?;
     let mut history = traffic.finish().await?;
-    validate::check(&awake, "traffic", &mut history).await?;
+    validate::check(&running, "traffic", &mut history).await?;
     cluster.settle(0).await
 }

@@ -7,10 +7,12 @@ use serde_json::json;
 use ullage_integration::clients::{find, repository, skip};
 use ullage_model::health::{Code, Severity};
 
-/// The cells of the table's rows, without backticks around them.
+/// Returns the cells of the table's rows, without the surrounding backticks.
 fn documented() -> anyhow::Result<Vec<[String; 5]>> {
     let page = std::fs::read_to_string(repository().join("docs/operating/health.md"))?;
-    let (_, codes) = page.split_once("\n## Codes\n").context("no section on codes")?;
+    let (_, codes) = page
+        .split_once("\n## Codes\n")
+        .context("the page has no Codes section")?;
     let rows = codes.lines().filter(|line| line.starts_with("| `"));
     rows.map(|line| {
         let cells = line.trim_matches('|').split('|');
@@ -20,7 +22,7 @@ fn documented() -> anyhow::Result<Vec<[String; 5]>> {
         cells
             .try_into()
             .ok()
-            .with_context(|| format!("not five cells: {line}"))
+            .with_context(|| format!("the row does not have five cells: {line}"))
     })
     .collect()
 }
@@ -55,10 +57,13 @@ fn every_code_is_documented_as_declared() -> anyhow::Result<()> {
 #[test]
 fn every_code_fires_only_its_documented_alert() -> anyhow::Result<()> {
     let Some(promtool) = find("promtool") else {
-        skip("every_code_fires_only_its_documented_alert", "no promtool");
+        skip(
+            "every_code_fires_only_its_documented_alert",
+            "promtool is not installed",
+        );
         return Ok(());
     };
-    // Each code is reported by a cluster of its own, so one run covers them all.
+    // Each code is reported by a separate cluster, so one run covers them all.
     let (mut series, mut firing) = (Vec::new(), Vec::new());
     for [code, severity, _, _, alert] in documented()? {
         series.push(json!({

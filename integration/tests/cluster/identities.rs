@@ -1,6 +1,6 @@
-//! Nobody acts without authority: every route of every service is walked with each wrong identity and without any.
-//! The tables of routes are the services' own; whom each is for is written down here a second time, so that a
-//! route without a rule fails the test, and so does a rule that the service does not keep.
+//! Tests authorization by calling every route of every service with each kind of identity and with none. The
+//! route tables come from the services themselves, but the permitted callers are deliberately repeated here.
+//! The test therefore fails if a route has no rule, or if a service does not enforce a rule.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -41,56 +41,56 @@ use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Chain, Credentials, Tl
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::network::TokioNetwork;
 
-const WITHIN: Duration = Duration::from_secs(10);
-/// What an HTTP/2 client says first (RFC 9113, 3.4), with empty settings.
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The HTTP/2 client connection preface (RFC 9113, section 3.4), with empty settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00";
 const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
-/// Whom a route is for: anybody, metadata nodes, gateways, vendors.
+/// The callers that a route permits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct For {
-    anybody: bool,
+struct PermittedCallers {
+    anonymous: bool,
     metad: bool,
     gateway: bool,
     vendor: bool,
 }
 
-const NOBODY: For = For {
-    anybody: false,
+const NO_CALLERS: PermittedCallers = PermittedCallers {
+    anonymous: false,
     metad: false,
     gateway: false,
     vendor: false,
 };
-const ANYBODY: For = For {
-    anybody: true,
+const ALL_CALLERS: PermittedCallers = PermittedCallers {
+    anonymous: true,
     metad: true,
     gateway: true,
     vendor: true,
 };
-const METAD: For = For {
+const METAD: PermittedCallers = PermittedCallers {
     metad: true,
-    ..NOBODY
+    ..NO_CALLERS
 };
-const GATEWAY: For = For {
+const GATEWAY: PermittedCallers = PermittedCallers {
     gateway: true,
-    ..NOBODY
+    ..NO_CALLERS
 };
-const VENDOR: For = For {
+const VENDOR: PermittedCallers = PermittedCallers {
     vendor: true,
-    ..NOBODY
+    ..NO_CALLERS
 };
-/// A metadata node passes such calls on for a gateway, or a vendor.
-const GATEWAY_FORWARDED: For = For {
+/// A metadata node forwards these calls on behalf of a gateway or a vendor.
+const GATEWAY_FORWARDED: PermittedCallers = PermittedCallers {
     metad: true,
     ..GATEWAY
 };
-const VENDOR_FORWARDED: For = For {
+const VENDOR_FORWARDED: PermittedCallers = PermittedCallers {
     metad: true,
     ..VENDOR
 };
 
-/// The rules of the metadata service.
-const METAD_RULES: &[(&str, For)] = &[
+/// The permitted callers of each route of the metadata service.
+const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::SESSION_OPEN, GATEWAY_FORWARDED),
     (routes::SESSION_RENEW, GATEWAY_FORWARDED),
     (routes::SESSION_END, GATEWAY_FORWARDED),
@@ -111,8 +111,8 @@ const METAD_RULES: &[(&str, For)] = &[
     (routes::SCRUB, GATEWAY_FORWARDED),
     (routes::REACHABILITY, GATEWAY_FORWARDED),
     (routes::BACKUP, GATEWAY),
-    (routes::ENROL, ANYBODY),
-    (routes::JOIN, ANYBODY),
+    (routes::ENROL, ALL_CALLERS),
+    (routes::JOIN, ALL_CALLERS),
     (routes::REGISTER, VENDOR_FORWARDED),
     (routes::HEARTBEAT, VENDOR_FORWARDED),
     (routes::EVALUATE_COPIES, VENDOR),
@@ -139,11 +139,11 @@ const METAD_RULES: &[(&str, For)] = &[
     ("/v1/raft/odd", METAD),
 ];
 
-/// The rules of a vendor agent.
-const AGENT_RULES: &[(&str, For)] = &[
+/// The permitted callers of each route of a vendor agent.
+const AGENT_RULES: &[(&str, PermittedCallers)] = &[
     (
         routes::CHUNK_PUT,
-        For {
+        PermittedCallers {
             vendor: true,
             ..GATEWAY
         },
@@ -154,245 +154,256 @@ const AGENT_RULES: &[(&str, For)] = &[
     (routes::PROBE_COOKIE, GATEWAY),
 ];
 
-/// The rules of a gateway's vendor port.
-const VENDOR_PORT_RULES: &[(&str, For)] = &[(routes::CHUNK_PUT, VENDOR)];
+/// The permitted callers of each route on a gateway's vendor port.
+const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] = &[(routes::CHUNK_PUT, VENDOR)];
 
-/// Who may call a route of a gateway's admin API.
+/// The users that may call a route of a gateway's admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Admin {
+enum AdminAccess {
     Root,
     EveryUser,
 }
 
-/// The rules of a gateway's admin API.
-const ADMIN_RULES: &[(&str, &str, Admin)] = &[
-    ("GET", "/v1/status", Admin::Root),
-    ("GET", "/v1/openapi.json", Admin::EveryUser),
-    ("GET", "/v1/vendors", Admin::Root),
-    ("POST", "/v1/vendors/{}/revoke", Admin::Root),
-    ("POST", "/v1/vendors/{}/drain", Admin::Root),
-    ("GET", "/v1/vendors/{}/scrub", Admin::Root),
-    ("POST", "/v1/vendors/{}/scrub", Admin::Root),
-    ("POST", "/v1/vendors/{}/cancel", Admin::Root),
-    ("POST", "/v1/vendors/{}/maintenance", Admin::Root),
-    ("POST", "/v1/vendors/{}/lost-after", Admin::Root),
-    ("POST", "/v1/vendors/{}/remove", Admin::Root),
-    ("GET", "/v1/upkeep", Admin::Root),
-    ("GET", "/v1/audits", Admin::Root),
-    ("GET", "/v1/targets", Admin::Root),
-    ("PUT", "/v1/targets/{}", Admin::Root),
-    ("DELETE", "/v1/targets/{}", Admin::Root),
-    ("POST", "/v1/targets/{}/test", Admin::Root),
-    ("GET", "/v1/replication/{}", Admin::Root),
-    ("POST", "/v1/replication/{}/resync", Admin::Root),
-    ("GET", "/v1/settlement", Admin::Root),
-    ("GET", "/v1/fat/history", Admin::Root),
-    ("GET", "/v1/fat/why", Admin::Root),
-    ("GET", "/v1/fat/what-if", Admin::Root),
-    ("GET", "/v1/fat/proof", Admin::Root),
-    ("GET", "/v1/vendors/{}/copies", Admin::Root),
-    ("POST", "/v1/invitations", Admin::Root),
-    ("GET", "/v1/metad", Admin::Root),
-    ("POST", "/v1/metad", Admin::Root),
-    ("DELETE", "/v1/metad/{}", Admin::Root),
-    ("POST", "/v1/metad/transfer", Admin::Root),
-    ("GET", "/v1/backup", Admin::Root),
-    ("POST", "/v1/backup", Admin::Root),
-    ("DELETE", "/v1/quarantine", Admin::Root),
-    ("GET", "/v1/kms", Admin::Root),
-    ("POST", "/v1/kms", Admin::Root),
-    ("GET", "/v1/kek", Admin::Root),
-    ("POST", "/v1/kek", Admin::Root),
-    ("GET", "/v1/upgrade", Admin::Root),
-    ("POST", "/v1/upgrade", Admin::Root),
-    ("GET", "/v1/fat/vendor/{}", Admin::Root),
-    ("GET", "/v1/fat/object", Admin::Root),
-    ("GET", "/v1/fat/user", Admin::EveryUser),
-    ("GET", "/v1/fat/lost", Admin::Root),
-    ("GET", "/v1/classes", Admin::Root),
-    ("PUT", "/v1/classes/{}", Admin::Root),
-    ("POST", "/v1/classes/{}", Admin::Root),
-    ("DELETE", "/v1/classes/{}", Admin::Root),
-    ("POST", "/v1/vendors/{}/approve-price", Admin::Root),
-    ("POST", "/v1/vendors/{}/owner", Admin::Root),
-    ("POST", "/v1/vendors/{}/probation", Admin::Root),
-    ("GET", "/v1/price-approval", Admin::Root),
-    ("PUT", "/v1/price-approval", Admin::Root),
-    ("GET", "/v1/leases", Admin::Root),
-    ("GET", "/v1/reservations", Admin::EveryUser),
-    ("POST", "/v1/reservations", Admin::Root),
-    ("GET", "/v1/reservations/{}", Admin::EveryUser),
-    ("PUT", "/v1/reservations/{}", Admin::Root),
-    ("DELETE", "/v1/reservations/{}", Admin::Root),
-    ("GET", "/v1/paths", Admin::Root),
-    ("GET", "/v1/rates", Admin::Root),
-    ("GET", "/v1/accounts", Admin::Root),
-    ("POST", "/v1/accounts", Admin::Root),
-    ("DELETE", "/v1/accounts", Admin::Root),
-    ("PUT", "/v1/accounts/key", Admin::Root),
-    ("PUT", "/v1/accounts/quota", Admin::Root),
-    ("GET", "/v1/repair", Admin::Root),
-    ("PUT", "/v1/repair", Admin::Root),
-    ("GET", "/v1/rebalance", Admin::Root),
-    ("PUT", "/v1/rebalance", Admin::Root),
-    ("GET", "/v1/reservation-limits", Admin::Root),
-    ("PUT", "/v1/reservation-limits", Admin::Root),
-    ("GET", "/v1/users", Admin::Root),
-    ("POST", "/v1/users", Admin::Root),
-    ("DELETE", "/v1/users", Admin::Root),
-    ("GET", "/v1/users/policy", Admin::Root),
-    ("PUT", "/v1/users/policy", Admin::Root),
-    ("GET", "/v1/keys", Admin::Root),
-    ("DELETE", "/v1/keys/{}", Admin::Root),
-    ("GET", "/v1/buckets", Admin::Root),
-    ("GET", "/v1/buckets/{}", Admin::Root),
-    ("PUT", "/v1/buckets/{}", Admin::Root),
-    ("PUT", "/v1/buckets/{}/quota", Admin::Root),
+/// The permitted users of each route of a gateway's admin API.
+const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
+    ("GET", "/v1/status", AdminAccess::Root),
+    ("GET", "/v1/openapi.json", AdminAccess::EveryUser),
+    ("GET", "/v1/vendors", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/revoke", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/drain", AdminAccess::Root),
+    ("GET", "/v1/vendors/{}/scrub", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/scrub", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/cancel", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/maintenance", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/lost-after", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/remove", AdminAccess::Root),
+    ("GET", "/v1/upkeep", AdminAccess::Root),
+    ("GET", "/v1/audits", AdminAccess::Root),
+    ("GET", "/v1/targets", AdminAccess::Root),
+    ("PUT", "/v1/targets/{}", AdminAccess::Root),
+    ("DELETE", "/v1/targets/{}", AdminAccess::Root),
+    ("POST", "/v1/targets/{}/test", AdminAccess::Root),
+    ("GET", "/v1/replication/{}", AdminAccess::Root),
+    ("POST", "/v1/replication/{}/resync", AdminAccess::Root),
+    ("GET", "/v1/settlement", AdminAccess::Root),
+    ("GET", "/v1/fat/history", AdminAccess::Root),
+    ("GET", "/v1/fat/why", AdminAccess::Root),
+    ("GET", "/v1/fat/what-if", AdminAccess::Root),
+    ("GET", "/v1/fat/proof", AdminAccess::Root),
+    ("GET", "/v1/vendors/{}/copies", AdminAccess::Root),
+    ("POST", "/v1/invitations", AdminAccess::Root),
+    ("GET", "/v1/metad", AdminAccess::Root),
+    ("POST", "/v1/metad", AdminAccess::Root),
+    ("DELETE", "/v1/metad/{}", AdminAccess::Root),
+    ("POST", "/v1/metad/transfer", AdminAccess::Root),
+    ("GET", "/v1/backup", AdminAccess::Root),
+    ("POST", "/v1/backup", AdminAccess::Root),
+    ("DELETE", "/v1/quarantine", AdminAccess::Root),
+    ("GET", "/v1/kms", AdminAccess::Root),
+    ("POST", "/v1/kms", AdminAccess::Root),
+    ("GET", "/v1/kek", AdminAccess::Root),
+    ("POST", "/v1/kek", AdminAccess::Root),
+    ("GET", "/v1/upgrade", AdminAccess::Root),
+    ("POST", "/v1/upgrade", AdminAccess::Root),
+    ("GET", "/v1/fat/vendor/{}", AdminAccess::Root),
+    ("GET", "/v1/fat/object", AdminAccess::Root),
+    ("GET", "/v1/fat/user", AdminAccess::EveryUser),
+    ("GET", "/v1/fat/lost", AdminAccess::Root),
+    ("GET", "/v1/classes", AdminAccess::Root),
+    ("PUT", "/v1/classes/{}", AdminAccess::Root),
+    ("POST", "/v1/classes/{}", AdminAccess::Root),
+    ("DELETE", "/v1/classes/{}", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/approve-price", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/owner", AdminAccess::Root),
+    ("POST", "/v1/vendors/{}/probation", AdminAccess::Root),
+    ("GET", "/v1/price-approval", AdminAccess::Root),
+    ("PUT", "/v1/price-approval", AdminAccess::Root),
+    ("GET", "/v1/leases", AdminAccess::Root),
+    ("GET", "/v1/reservations", AdminAccess::EveryUser),
+    ("POST", "/v1/reservations", AdminAccess::Root),
+    ("GET", "/v1/reservations/{}", AdminAccess::EveryUser),
+    ("PUT", "/v1/reservations/{}", AdminAccess::Root),
+    ("DELETE", "/v1/reservations/{}", AdminAccess::Root),
+    ("GET", "/v1/paths", AdminAccess::Root),
+    ("GET", "/v1/rates", AdminAccess::Root),
+    ("GET", "/v1/accounts", AdminAccess::Root),
+    ("POST", "/v1/accounts", AdminAccess::Root),
+    ("DELETE", "/v1/accounts", AdminAccess::Root),
+    ("PUT", "/v1/accounts/key", AdminAccess::Root),
+    ("PUT", "/v1/accounts/quota", AdminAccess::Root),
+    ("GET", "/v1/repair", AdminAccess::Root),
+    ("PUT", "/v1/repair", AdminAccess::Root),
+    ("GET", "/v1/rebalance", AdminAccess::Root),
+    ("PUT", "/v1/rebalance", AdminAccess::Root),
+    ("GET", "/v1/reservation-limits", AdminAccess::Root),
+    ("PUT", "/v1/reservation-limits", AdminAccess::Root),
+    ("GET", "/v1/users", AdminAccess::Root),
+    ("POST", "/v1/users", AdminAccess::Root),
+    ("DELETE", "/v1/users", AdminAccess::Root),
+    ("GET", "/v1/users/policy", AdminAccess::Root),
+    ("PUT", "/v1/users/policy", AdminAccess::Root),
+    ("GET", "/v1/keys", AdminAccess::Root),
+    ("DELETE", "/v1/keys/{}", AdminAccess::Root),
+    ("GET", "/v1/buckets", AdminAccess::Root),
+    ("GET", "/v1/buckets/{}", AdminAccess::Root),
+    ("PUT", "/v1/buckets/{}", AdminAccess::Root),
+    ("PUT", "/v1/buckets/{}/quota", AdminAccess::Root),
 ];
 
-/// The only routes over plain HTTP that ask for nothing.
+/// The only plain HTTP routes that need no authentication.
 const PUBLIC: [&str; 3] = ["/health/live", "/health/ready", "/metrics"];
 
-/// Somebody who calls services.
-struct Somebody {
-    who: &'static str,
+/// A client that calls the services with one identity.
+struct TestCaller {
+    description: &'static str,
     client: Client,
 }
 
-impl Somebody {
-    fn new(who: &'static str, credentials: Credentials) -> Self {
+impl TestCaller {
+    fn new(description: &'static str, credentials: Credentials) -> Self {
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
-        Self { who, client }
+        Self { description, client }
     }
 
-    fn known(
-        who: &'static str,
-        authority: &CertificateAuthority,
+    fn with_identity(
+        description: &'static str,
+        ca: &CertificateAuthority,
         identity: Identity,
     ) -> anyhow::Result<Self> {
-        let credentials = Credentials::issued_by(authority, identity, SystemTime::now())?;
-        Ok(Self::new(who, credentials))
+        let credentials = Credentials::issued_by(ca, identity, SystemTime::now())?;
+        Ok(Self::new(description, credentials))
     }
 
-    /// The status that `path` answers to a body that is no message.
-    async fn knock(&self, target: &Target, path: &str) -> anyhow::Result<u16> {
+    /// Sends an invalid body to `path`, and returns the response status.
+    async fn probe(&self, target: &Target, path: &str) -> anyhow::Result<u16> {
         let body = Full::new(Bytes::from_static(b"?")).map_err(|never| match never {});
         let opened = self
             .client
             .open(target, path, HeaderMap::new(), body.boxed_unsync());
-        let answered = tokio::time::timeout(WITHIN, opened).await;
-        let asked = || format!("{} asks for {path}", self.who);
-        Ok(answered
-            .with_context(asked)?
-            .with_context(asked)?
+        let response_result = tokio::time::timeout(CALL_TIMEOUT, opened).await;
+        let context = || format!("{} calls {path}", self.description);
+        Ok(response_result
+            .with_context(context)?
+            .with_context(context)?
             .status()
             .as_u16())
     }
 
-    /// Calls a metadata node, naming somebody for whom, or not.
+    /// Calls a metadata node, optionally on behalf of another identity.
     async fn call<Req: Versioned, Resp: Versioned>(
         &self,
         target: &Target,
         path: &str,
         request: &Req,
-        named: Option<Identity>,
+        forwarded_for: Option<Identity>,
     ) -> Result<Resp, CallError<MetadError>> {
         let mut headers = HeaderMap::new();
-        if let Some(value) = named.and_then(|named| named.to_string().parse().ok()) {
+        if let Some(value) = forwarded_for.and_then(|forwarded_for| forwarded_for.to_string().parse().ok()) {
             headers.insert(routes::FORWARDED_FOR, value);
         }
         self.client
-            .call_with(target, path, headers, request, WITHIN)
+            .call_with(target, path, headers, request, CALL_TIMEOUT)
             .await
     }
 }
 
-/// Somebody, and whether a rule takes them.
-type Walker = (Somebody, fn(&For) -> bool);
+/// A caller, and a predicate that returns whether a rule permits that caller.
+type CallerCase = (TestCaller, fn(&PermittedCallers) -> bool);
 
-/// Requires that every route has its rule, and every rule its route.
-fn ruled(routes: &[Route], rules: &'static [(&'static str, For)]) -> anyhow::Result<()> {
+/// Checks that every route has exactly one rule, and that every rule has a route.
+fn covered(routes: &[Route], rules: &'static [(&'static str, PermittedCallers)]) -> anyhow::Result<()> {
     let served: Vec<&str> = routes.iter().map(|route| route.path).collect();
     for path in &served {
-        let known = rules.iter().filter(|(ruled, _)| ruled == path).count();
+        let count = rules.iter().filter(|(covered, _)| covered == path).count();
         ensure!(
-            known == 1,
-            "{path} has {known} rules in this test: whom is it for?"
+            count == 1,
+            "{path} has {count} rules in this test, but needs exactly one that lists its permitted callers"
         );
     }
     for (path, _) in rules {
-        ensure!(served.contains(path), "{path} is no route any more");
+        ensure!(
+            served.contains(path),
+            "{path} has a rule in this test but is not a route"
+        );
     }
     Ok(())
 }
 
-/// Walks all routes of the service at `target` as everybody.
-async fn walk(
+/// Calls every route of the service at `target` as each caller, and checks the responses against the rules.
+async fn check_authorization(
     target: &Target,
     routes: &[Route],
-    rules: &'static [(&'static str, For)],
-    all: &[Walker],
+    rules: &'static [(&'static str, PermittedCallers)],
+    all: &[CallerCase],
 ) -> anyhow::Result<()> {
-    let rules: BTreeMap<&str, For> = rules.iter().copied().collect();
+    let rules: BTreeMap<&str, PermittedCallers> = rules.iter().copied().collect();
     for route in routes {
-        let rule = rules.get(route.path).context("a route without a rule")?;
-        for (somebody, may) in all {
-            let answer = somebody.knock(target, route.path).await?;
-            let refused = matches!(answer, 401 | 403);
-            let who = somebody.who;
+        let rule = rules.get(route.path).context("a route has no rule")?;
+        for (caller, is_permitted) in all {
+            let response = caller.probe(target, route.path).await?;
+            let rejected = matches!(response, 401 | 403);
+            let description = caller.description;
             ensure!(
-                refused != may(rule),
-                "{} answers {who} {answer}, but is for {rule:?}",
+                rejected != is_permitted(rule),
+                "{} returned {response} to {description}, but its rule is {rule:?}",
                 route.path
             );
-            let expected = if who == "nobody" { 401 } else { 403 };
+            let expected = if description == "an anonymous client" {
+                401
+            } else {
+                403
+            };
             ensure!(
-                !refused || answer == expected,
-                "{} answers {who} {answer}",
+                !rejected || response == expected,
+                "{} rejected {description} with the wrong status {response}",
                 route.path
             );
         }
         let unknown = format!("{}/x", route.path);
-        let answer = all[0].0.knock(target, &unknown).await?;
-        ensure!(answer == 404, "{unknown} answers {answer}");
+        let response = all[0].0.probe(target, &unknown).await?;
+        ensure!(response == 404, "{unknown} returned {response}");
     }
     Ok(())
 }
 
-/// Everybody there is, and whether a rule takes them.
-fn everybody(authority: &CertificateAuthority) -> anyhow::Result<Vec<Walker>> {
-    let nobody = Credentials::anonymous(authority.fingerprint())?;
-    let stranger = Identity::Vendor(VendorId(0xdead));
+/// Returns one caller of each kind, with its predicate.
+fn all_callers(ca: &CertificateAuthority) -> anyhow::Result<Vec<CallerCase>> {
+    let anonymous = Credentials::anonymous(ca.fingerprint())?;
+    let unknown_vendor = Identity::Vendor(VendorId(0xdead));
     Ok(vec![
-        (Somebody::new("nobody", nobody), |rule| rule.anybody),
+        (TestCaller::new("an anonymous client", anonymous), |rule| {
+            rule.anonymous
+        }),
         (
-            Somebody::known("a metadata node", authority, Identity::Metad(0xdead))?,
+            TestCaller::with_identity("a metadata node", ca, Identity::Metad(0xdead))?,
             |rule| rule.metad,
         ),
         (
-            Somebody::known("a gateway", authority, Identity::Gateway(0xdead))?,
+            TestCaller::with_identity("a gateway", ca, Identity::Gateway(0xdead))?,
             |rule| rule.gateway,
         ),
-        (Somebody::known("a vendor", authority, stranger)?, |rule| {
-            rule.vendor
-        }),
+        (
+            TestCaller::with_identity("a vendor", ca, unknown_vendor)?,
+            |rule| rule.vendor,
+        ),
     ])
 }
 
-/// A small cluster, with its authority.
+/// Starts a small cluster, and returns it with its CA.
 async fn start() -> anyhow::Result<(Cluster, CertificateAuthority)> {
     let plan = Plan {
         agents: vec![AgentPlan::default(); 2],
         gateways: 1,
         vendor_port: true,
-        // These tests call single nodes and take their first answer: a busy moment must not start an election.
+        // These tests call individual nodes and use their first response, so a brief load spike must not
+        // trigger an election.
         metad_settings: "raft.election_min_ms = 5000\nraft.election_max_ms = 6000".to_owned(),
         ..Plan::default()
     };
     let cluster = Cluster::start(plan).await?;
     let secret = ClusterSecret::read(&cluster.cluster_secret())?;
-    let authority = CertificateAuthority::derive(&secret)?;
-    Ok((cluster, authority))
+    let ca = CertificateAuthority::derive(&secret)?;
+    Ok((cluster, ca))
 }
 
 fn metad_at(address: SocketAddr) -> Target {
@@ -403,36 +414,36 @@ fn metad_at(address: SocketAddr) -> Target {
     }
 }
 
-/// The vendors' ids, in the order of the agents.
+/// Returns the vendors' ids, in the order of the agents.
 fn vendors(cluster: &Cluster) -> anyhow::Result<Vec<VendorId>> {
     let rows = cluster.admin(0).vendors()?;
     let ids = cluster.agents.iter().map(|agent| {
         let row = rows.iter().find(|row| row.name == agent.name);
-        let row = row.with_context(|| format!("{} is no vendor", agent.name))?;
+        let row = row.with_context(|| format!("{} is not in the vendor list", agent.name))?;
         Ok(VendorId(row.vendor.0.parse()?))
     });
     ids.collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Result<()> {
+async fn every_route_rejects_unauthorized_callers() -> anyhow::Result<()> {
     let (metad, agent) = (ullage_metad::http::routes_served(), ullage_vendor_agent::ROUTES);
-    ruled(&metad, METAD_RULES)?;
-    ruled(agent, AGENT_RULES)?;
-    let (cluster, authority) = start().await?;
-    let all = everybody(&authority)?;
-    // The vendor port closes connections without a certificate, so `nobody` gets no response.
-    ruled(VENDOR_PORT_ROUTES, VENDOR_PORT_RULES)?;
+    covered(&metad, METAD_RULES)?;
+    covered(agent, AGENT_RULES)?;
+    let (cluster, ca) = start().await?;
+    let all = all_callers(&ca)?;
+    // The vendor port closes connections without a certificate, so the anonymous client gets no response.
+    covered(VENDOR_PORT_ROUTES, VENDOR_PORT_RULES)?;
     let vendor_port = Target {
         address: cluster.gateways[0].host.at(9330).to_string(),
         expect: Expect::AnyGateway,
         channel: 0,
     };
-    ensure!(all[0].0.knock(&vendor_port, routes::CHUNK_PUT).await.is_err());
-    walk(&vendor_port, VENDOR_PORT_ROUTES, VENDOR_PORT_RULES, &all[1..]).await?;
-    // Leader and followers alike.
+    ensure!(all[0].0.probe(&vendor_port, routes::CHUNK_PUT).await.is_err());
+    check_authorization(&vendor_port, VENDOR_PORT_ROUTES, VENDOR_PORT_RULES, &all[1..]).await?;
+    // Check both the leader and the followers.
     for node in &cluster.metads {
-        walk(&metad_at(node.address), &metad, METAD_RULES, &all)
+        check_authorization(&metad_at(node.address), &metad, METAD_RULES, &all)
             .await
             .with_context(|| node.name.clone())?;
     }
@@ -442,18 +453,18 @@ async fn every_route_of_every_service_refuses_whom_it_is_not_for() -> anyhow::Re
             expect: Expect::Exactly(Identity::Vendor(vendor)),
             channel: 0,
         };
-        walk(&target, agent, AGENT_RULES, &all)
+        check_authorization(&target, agent, AGENT_RULES, &all)
             .await
             .with_context(|| node.name.clone())?;
     }
-    // Nothing of this has done any harm.
+    // The cluster still works after all these calls.
     cluster.s3(0).create_bucket("after").await?;
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn handshakes_with_strangers_certificates_fail() -> anyhow::Result<()> {
-    let (cluster, authority) = start().await?;
+async fn tls_handshake_fails_with_invalid_client_certificates() -> anyhow::Result<()> {
+    let (cluster, ca) = start().await?;
     let other = CertificateAuthority::derive(&ClusterSecret::new([7; 32]))?;
     let now = SystemTime::now();
     let identities = [
@@ -462,58 +473,74 @@ async fn handshakes_with_strangers_certificates_fail() -> anyhow::Result<()> {
         Identity::Vendor(VendorId(1)),
     ];
     for node in cluster.metads.iter().chain(&cluster.agents) {
-        let greeted = |key: TlsKey, chain: Chain| greeted(node.address, Some((key, chain)));
+        let accepts_client = |key: TlsKey, chain: Chain| accepts_client(node.address, Some((key, chain)));
         for identity in identities {
             let name = format!("{identity} at {}", node.name);
             let key = TlsKey::generate()?;
-            let good = authority.issue(identity, &key.spki(), now)?;
-            ensure!(greeted(key.clone(), good.clone()).await?, "{name} is not served");
-            let strange = other.issue(identity, &key.spki(), now)?;
-            let served = greeted(key.clone(), strange.clone()).await?;
-            ensure!(!served, "{name}, of another cluster, is served");
-            let dressed = Chain {
-                ca: good.ca.clone(),
-                ..strange
-            };
-            let served = greeted(key.clone(), dressed).await?;
+            let good = ca.issue(identity, &key.spki(), now)?;
+            ensure!(
+                accepts_client(key.clone(), good.clone()).await?,
+                "{name} was rejected despite a valid certificate"
+            );
+            let foreign = other.issue(identity, &key.spki(), now)?;
+            let served = accepts_client(key.clone(), foreign.clone()).await?;
             ensure!(
                 !served,
-                "{name}, of another cluster but with our authority, is served"
+                "{name} was accepted with a certificate from another cluster"
             );
-            let old = authority.issue(identity, &key.spki(), now - 2 * CERTIFICATE_LIFETIME)?;
-            ensure!(!greeted(key, old).await?, "{name}, long expired, is served");
-            let stolen = greeted(TlsKey::generate()?, good).await;
-            ensure!(!stolen?, "{name}, without the certificate's key, is served");
+            let mixed_chain = Chain {
+                ca: good.ca.clone(),
+                ..foreign
+            };
+            let served = accepts_client(key.clone(), mixed_chain).await?;
+            ensure!(
+                !served,
+                "{name} was accepted with a certificate from another cluster, chained to this cluster's CA"
+            );
+            let old = ca.issue(identity, &key.spki(), now - 2 * CERTIFICATE_LIFETIME)?;
+            ensure!(
+                !accepts_client(key, old).await?,
+                "{name} was accepted with an expired certificate"
+            );
+            let stolen = accepts_client(TlsKey::generate()?, good).await;
+            ensure!(
+                !stolen?,
+                "{name} was accepted without the certificate's private key"
+            );
         }
-        let plain = spoken(
+        let plain = exchange_bytes(
             &mut TcpStream::connect(node.address).await?,
             b"GET / HTTP/1.1\r\n\r\n",
         )
         .await?;
         ensure!(
             !plain.starts_with(b"HTTP/"),
-            "{} answers plain HTTP: {plain:?}",
+            "{} responds to plain HTTP: {plain:?}",
             node.name
         );
     }
     Ok(())
 }
 
-/// Whether the service at `address` speaks HTTP/2 with whoever shows `own`, whomever the service itself may be.
-async fn greeted(address: SocketAddr, own: Option<(TlsKey, Chain)>) -> anyhow::Result<bool> {
+/// Returns whether the service at `address` accepts an HTTP/2 connection from a client that presents
+/// `client_certificate`. The server's certificate is not verified.
+async fn accepts_client(
+    address: SocketAddr,
+    client_certificate: Option<(TlsKey, Chain)>,
+) -> anyhow::Result<bool> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Anybody));
-    let mut config = match own {
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer));
+    let mut config = match client_certificate {
         Some((key, chain)) => {
             let certificates = [chain.leaf, chain.ca].map(CertificateDer::from).to_vec();
             let signing = PrivatePkcs8KeyDer::from(key.to_pkcs8().to_vec()).into();
             let signing = rustls::crypto::aws_lc_rs::sign::any_supported_type(&signing)?;
-            // As it is, whether key and certificate belong together or not.
-            let shown = rustls::sign::CertifiedKey::new(certificates, signing);
-            builder.with_client_cert_resolver(Arc::new(Shown(Arc::new(shown))))
+            // Present the certificate without checking that it matches the key.
+            let certified_key = rustls::sign::CertifiedKey::new(certificates, signing);
+            builder.with_client_cert_resolver(Arc::new(FixedClientCertificate(Arc::new(certified_key))))
         }
         None => builder.with_no_client_auth(),
     };
@@ -524,31 +551,34 @@ async fn greeted(address: SocketAddr, own: Option<(TlsKey, Chain)>) -> anyhow::R
     let Ok(mut stream) = connector.connect(name, stream).await else {
         return Ok(false);
     };
-    // In TLS 1.3 the client's side of the handshake ends before the server has looked at its certificate.
-    let said = spoken(&mut stream, PREFACE).await?;
-    Ok(!said.is_empty())
+    // In TLS 1.3 the client finishes its handshake before the server has verified the client's certificate.
+    let reply = exchange_bytes(&mut stream, PREFACE).await?;
+    Ok(!reply.is_empty())
 }
 
-/// The first bytes that are answered to `words`; none if the connection breaks.
-async fn spoken<S>(stream: &mut S, words: &[u8]) -> anyhow::Result<Vec<u8>>
+/// Sends `request` and returns the first bytes of the response, or no bytes if the connection is closed.
+async fn exchange_bytes<S>(stream: &mut S, request: &[u8]) -> anyhow::Result<Vec<u8>>
 where
     S: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin,
 {
-    if stream.write_all(words).await.is_err() || stream.flush().await.is_err() {
+    if stream.write_all(request).await.is_err() || stream.flush().await.is_err() {
         return Ok(Vec::new());
     }
-    let mut answer = vec![0; 64];
-    let read = tokio::time::timeout(Duration::from_secs(30), stream.read(&mut answer));
-    let count = read.await.context("neither an answer nor an end")?.unwrap_or(0);
-    answer.truncate(count);
-    Ok(answer)
+    let mut response = vec![0; 64];
+    let read = tokio::time::timeout(Duration::from_secs(30), stream.read(&mut response));
+    let count = read
+        .await
+        .context("the server neither responded nor closed the connection")?
+        .unwrap_or(0);
+    response.truncate(count);
+    Ok(response)
 }
 
-/// Shows one certificate to everybody.
+/// Presents the same client certificate to every server.
 #[derive(Debug)]
-struct Shown(Arc<rustls::sign::CertifiedKey>);
+struct FixedClientCertificate(Arc<rustls::sign::CertifiedKey>);
 
-impl rustls::client::ResolvesClientCert for Shown {
+impl rustls::client::ResolvesClientCert for FixedClientCertificate {
     fn resolve(
         &self,
         _hints: &[&[u8]],
@@ -562,11 +592,11 @@ impl rustls::client::ResolvesClientCert for Shown {
     }
 }
 
-/// Takes every server for the right one: here it is the server that has to look.
+/// Accepts any server certificate, because these tests check only the server's verification of the client.
 #[derive(Debug)]
-pub(super) struct Anybody;
+pub(super) struct AcceptAnyServer;
 
-impl rustls::client::danger::ServerCertVerifier for Anybody {
+impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -602,72 +632,81 @@ impl rustls::client::danger::ServerCertVerifier for Anybody {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_speaks_for_itself_only() -> anyhow::Result<()> {
-    let (cluster, authority) = start().await?;
+async fn vendor_cannot_act_for_another_vendor() -> anyhow::Result<()> {
+    let (cluster, ca) = start().await?;
     let ids = vendors(&cluster)?;
     let (own, other) = (ids[0], ids[1]);
-    let vendor = Somebody::known("a vendor", &authority, Identity::Vendor(own))?;
-    let judge = |vendor| CopyVerdictRequest {
+    let vendor = TestCaller::with_identity("a vendor", &ca, Identity::Vendor(own))?;
+    let query_for = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
     };
-    let (of_itself, of_other) = (judge(own), judge(other));
+    let (own_query, other_query) = (query_for(own), query_for(other));
     let report = Heartbeat::new(other, Vec::new());
     for node in &cluster.metads {
         let target = metad_at(node.address);
-        let named = [None, Some(Identity::Vendor(other))];
-        for named in named {
-            let answer = vendor.call::<_, HeartbeatReply>(&target, routes::HEARTBEAT, &report, named);
-            refused(&answer.await, "a report for another vendor")?;
-            let answer =
-                vendor.call::<_, CopyVerdictReply>(&target, routes::EVALUATE_COPIES, &of_other, named);
-            refused(&answer.await, "a question for another vendor")?;
+        let forwarded_for = [None, Some(Identity::Vendor(other))];
+        for forwarded_for in forwarded_for {
+            let response =
+                vendor.call::<_, HeartbeatReply>(&target, routes::HEARTBEAT, &report, forwarded_for);
+            expect_rejected(&response.await, "a heartbeat for another vendor")?;
+            let response = vendor.call::<_, CopyVerdictReply>(
+                &target,
+                routes::EVALUATE_COPIES,
+                &other_query,
+                forwarded_for,
+            );
+            expect_rejected(&response.await, "a query for another vendor")?;
         }
-        // It is the vendor that is refused, not the question.
+        // The same query succeeds for the caller's own id, so the rejection was caused by the identity.
         settle::until(settle::deadline(), async || {
-            let answer =
-                vendor.call::<_, CopyVerdictReply>(&target, routes::EVALUATE_COPIES, &of_itself, None);
-            Ok(answer.await.map(drop)?)
+            let response =
+                vendor.call::<_, CopyVerdictReply>(&target, routes::EVALUATE_COPIES, &own_query, None);
+            Ok(response.await.map(drop)?)
         })
         .await?;
     }
-    // The other's report without devices was not taken: its devices are all there.
+    // The forged heartbeat listed no devices. It was not applied, so the other vendor still has all its
+    // devices.
     let rows = cluster.admin(0).vendors()?;
     ensure!(rows.iter().all(|row| row.devices.len() == 2), "{rows:?}");
     Ok(())
 }
 
-/// Requires that a call was refused on its merits.
-fn refused<T: std::fmt::Debug>(answer: &Result<T, CallError<MetadError>>, what: &str) -> anyhow::Result<()> {
+/// Checks that the service processed a call and rejected it.
+fn expect_rejected<T: std::fmt::Debug>(
+    response: &Result<T, CallError<MetadError>>,
+    what: &str,
+) -> anyhow::Result<()> {
     ensure!(
-        matches!(answer, Err(CallError::Application(MetadError::Refused(_)))),
-        "{what}: {answer:?}"
+        matches!(response, Err(CallError::Application(MetadError::Refused(_)))),
+        "not rejected as expected: {what}: {response:?}"
     );
     Ok(())
 }
 
-/// A call that is repeated until the metadata service is there to answer it.
-async fn surely<Req: Versioned, Resp: Versioned>(
-    somebody: &Somebody,
+/// Retries a call until the metadata service is available and the call succeeds.
+async fn call_with_retries<Req: Versioned, Resp: Versioned>(
+    caller: &TestCaller,
     target: &Target,
     path: &str,
     request: &Req,
-    named: Option<Identity>,
+    forwarded_for: Option<Identity>,
 ) -> anyhow::Result<Resp> {
     settle::until(settle::deadline(), async || {
-        Ok(somebody.call(target, path, request, named).await?)
+        Ok(caller.call(target, path, request, forwarded_for).await?)
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Result<()> {
-    let (cluster, authority) = start().await?;
+async fn only_metadata_nodes_may_forward_calls_for_other_identities() -> anyhow::Result<()> {
+    let (cluster, ca) = start().await?;
     let (owner, thief) = (Identity::Gateway(0xa), Identity::Gateway(0xb));
-    let gateway = Somebody::known("the owner", &authority, owner)?;
-    let forger = Somebody::known("a gateway", &authority, thief)?;
-    let metad = Somebody::known("a metadata node", &authority, Identity::Metad(0xc))?;
-    let vendor = Somebody::known("a vendor", &authority, Identity::Vendor(vendors(&cluster)?[0]))?;
+    let gateway = TestCaller::with_identity("the owner", &ca, owner)?;
+    let forger = TestCaller::with_identity("a gateway", &ca, thief)?;
+    let metad = TestCaller::with_identity("a metadata node", &ca, Identity::Metad(0xc))?;
+    let vendor = TestCaller::with_identity("a vendor", &ca, Identity::Vendor(vendors(&cluster)?[0]))?;
     let leader = metad_at(cluster.metads[cluster.wait_for_leader(0).await?].address);
     let kek = Kek::read(&cluster.kek())?;
     let opening = OpenSessionRequest {
@@ -675,7 +714,8 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
         kek: kek.id(),
         kek_value: kek.check_value().clone(),
     };
-    let opened: OpenSessionReply = surely(&gateway, &leader, routes::SESSION_OPEN, &opening, None).await?;
+    let opened: OpenSessionReply =
+        call_with_retries(&gateway, &leader, routes::SESSION_OPEN, &opening, None).await?;
     let renew = RenewSessionRequest {
         session: opened.session,
         acknowledged_below: 0,
@@ -686,55 +726,60 @@ async fn only_metadata_nodes_are_believed_on_whom_they_call_for() -> anyhow::Res
     };
     for node in &cluster.metads {
         let target = metad_at(node.address);
-        // A header that only metadata nodes may send, from a gateway: it goes on being itself.
-        for named in [None, Some(owner)] {
-            let answer = forger.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, named);
-            refused(&answer.await, "another gateway's session is ended")?;
-            let answer = forger.call::<_, RenewSessionReply>(&target, routes::SESSION_RENEW, &renew, named);
-            refused(&answer.await, "another gateway's session is renewed")?;
+        // Only metadata nodes may send the forwarding header. A gateway that sends it keeps its own identity.
+        for forwarded_for in [None, Some(owner)] {
+            let response = forger.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, forwarded_for);
+            expect_rejected(&response.await, "ending another gateway's session")?;
+            let response =
+                forger.call::<_, RenewSessionReply>(&target, routes::SESSION_RENEW, &renew, forwarded_for);
+            expect_rejected(&response.await, "renewing another gateway's session")?;
         }
-        // From a vendor it makes no gateway.
-        let answer = vendor.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, Some(owner));
-        let answer = answer.await;
+        // The header does not turn a vendor into a gateway.
+        let response = vendor.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, Some(owner));
+        let response = response.await;
         ensure!(
-            matches!(answer, Err(CallError::Status { status: 403, .. })),
-            "a vendor in a gateway's name: {answer:?}"
+            matches!(response, Err(CallError::Status { status: 403, .. })),
+            "a vendor that claims to forward for a gateway should get 403: {response:?}"
         );
-        // A metadata node calls for others only, and for nobody who may not call.
-        let nobody = [
+        // A metadata node may make these calls only on behalf of another identity, and only if that identity
+        // is permitted.
+        let unauthorized = [
             None,
             Some(Identity::Metad(0xc)),
             Some(Identity::Vendor(VendorId(1))),
         ];
-        for named in nobody {
-            let answer = metad.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, named);
-            let what = format!("a metadata node ends a session for {named:?}");
-            refused(&answer.await, &what)?;
+        for forwarded_for in unauthorized {
+            let response = metad.call::<_, EmptyMessage>(&target, routes::SESSION_END, &end, forwarded_for);
+            let what = format!("a metadata node ending a session on behalf of {forwarded_for:?}");
+            expect_rejected(&response.await, &what)?;
         }
         let members = metad.call::<_, MembersReply>(&target, routes::MEMBERS, &MembersRequest::List, None);
-        refused(&members.await, "a metadata node asks for the members for nobody")?;
+        expect_rejected(
+            &members.await,
+            "a metadata node listing the members on its own behalf",
+        )?;
     }
-    // What is passed on for the thief is the thief's.
+    // A call that is forwarded for the other gateway has only that gateway's permissions.
     let stolen = settle::until(settle::deadline(), async || {
-        let answer = metad.call::<_, EmptyMessage>(&leader, routes::SESSION_END, &end, Some(thief));
-        let answer = answer.await;
-        let passed = matches!(answer, Err(CallError::Application(MetadError::Unavailable(_))));
-        ensure!(!passed, "{answer:?}");
-        Ok(answer)
+        let response = metad.call::<_, EmptyMessage>(&leader, routes::SESSION_END, &end, Some(thief));
+        let response = response.await;
+        let is_unavailable = matches!(response, Err(CallError::Application(MetadError::Unavailable(_))));
+        ensure!(!is_unavailable, "{response:?}");
+        Ok(response)
     });
-    refused(
+    expect_rejected(
         &stolen.await?,
-        "another gateway's session is ended by way of a metadata node",
+        "ending another gateway's session through a metadata node",
     )?;
-    // The session lives, and whom it belongs to may renew and end it, by way of a metadata node too.
+    // The session is still live. Its owner can renew and end it, directly or through a metadata node.
     let _renewed: RenewSessionReply =
-        surely(&metad, &leader, routes::SESSION_RENEW, &renew, Some(owner)).await?;
-    let _ended: EmptyMessage = surely(&gateway, &leader, routes::SESSION_END, &end, None).await?;
+        call_with_retries(&metad, &leader, routes::SESSION_RENEW, &renew, Some(owner)).await?;
+    let _ended: EmptyMessage = call_with_retries(&gateway, &leader, routes::SESSION_END, &end, None).await?;
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn plain_http_tells_health_and_metrics_and_nothing_else() -> anyhow::Result<()> {
+async fn plain_http_serves_only_health_and_metrics() -> anyhow::Result<()> {
     let expected = PUBLIC.to_vec();
     ensure!(ullage_metad::http::PUBLIC_ROUTES.to_vec() == expected);
     ensure!(ullage_vendor_agent::PUBLIC_ROUTES.to_vec() == expected);
@@ -746,33 +791,37 @@ async fn plain_http_tells_health_and_metrics_and_nothing_else() -> anyhow::Resul
         let address = node.host.at(port);
         for path in PUBLIC {
             let status = http_status(address, path).await?;
-            ensure!(status == 200, "{path} of {} answers {status}", node.name);
+            ensure!(status == 200, "{path} on {} returned {status}", node.name);
         }
         let served = METAD_RULES.iter().chain(AGENT_RULES).map(|(path, _)| *path);
         let guesses = ["/", "/health", "/metrics/", "/debug", "/debug/pprof", "/config"];
         for path in served.chain(guesses) {
             for method in ["GET", "POST", "PUT", "DELETE"] {
-                let status = plainly(address, method, path).await?;
-                ensure!(status == 404, "{method} {path} of {} answers {status}", node.name);
+                let status = unsigned_status(address, method, path).await?;
+                ensure!(
+                    status == 404,
+                    "{method} {path} on {} returned {status}",
+                    node.name
+                );
             }
         }
         for path in PUBLIC {
-            let status = plainly(address, "POST", path).await?;
-            ensure!(status == 405, "POST {path} of {} answers {status}", node.name);
+            let status = unsigned_status(address, "POST", path).await?;
+            ensure!(status == 405, "POST {path} on {} returned {status}", node.name);
         }
     }
     Ok(())
 }
 
-/// The status of a request without a signature and without a body.
-async fn plainly(address: SocketAddr, method: &str, path: &str) -> anyhow::Result<u16> {
+/// Sends an unsigned request without a body, and returns the status.
+async fn unsigned_status(address: SocketAddr, method: &str, path: &str) -> anyhow::Result<u16> {
     let head = format!(
         "{method} {path} HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
     );
-    Ok(exchanged(address, method, head).await?.status)
+    Ok(send_head(address, method, head).await?.status)
 }
 
-async fn exchanged(address: SocketAddr, method: &str, head: String) -> anyhow::Result<Head> {
+async fn send_head(address: SocketAddr, method: &str, head: String) -> anyhow::Result<Head> {
     let mut connection = Connection::open(address).await?;
     connection.send(head.into_bytes(), Body::Empty).await?;
     let mut head = connection.read_head(method == "HEAD").await?;
@@ -780,8 +829,8 @@ async fn exchanged(address: SocketAddr, method: &str, head: String) -> anyhow::R
     Ok(head)
 }
 
-/// The status of a request without a body, signed by `keys` for `service`.
-async fn signed(
+/// Sends a request without a body, signed with `keys` for `service`, and returns the status.
+async fn signed_status(
     address: SocketAddr,
     method: &str,
     path: &str,
@@ -803,11 +852,11 @@ async fn signed(
         "{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: 0\r\nconnection: close\r\n\
          x-amz-content-sha256: {EMPTY_SHA256}\r\nx-amz-date: {stamp}\r\nauthorization: {authorization}\r\n\r\n"
     );
-    Ok(exchanged(address, method, head).await?.status)
+    Ok(send_head(address, method, head).await?.status)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
+async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> {
     for ullage_admin_api::Route { method, path, .. } in ullage_admin_api::routes() {
         let rules = ADMIN_RULES
             .iter()
@@ -815,12 +864,12 @@ async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
         let count = rules.count();
         ensure!(
             count == 1,
-            "{method} {path} has {count} rules in this test: whom is it for?"
+            "{method} {path} has {count} rules in this test, but needs exactly one that lists its permitted users"
         );
     }
     ensure!(
         ullage_admin_api::routes().count() == ADMIN_RULES.len(),
-        "a rule without a route"
+        "a rule in this test has no route"
     );
     let (cluster, _) = start().await?;
     cluster.s3(0).create_bucket("walked").await?;
@@ -838,7 +887,7 @@ async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
         "--secret-key",
         &user.secret_key,
     ])?;
-    // What a user is shown is the user's own.
+    // A user can see only their own resources, so create a reservation for this user.
     let new = [
         "reserve", "create", "--size", "1MiB", "--for", "1h", "--user", "vintner",
     ];
@@ -851,33 +900,37 @@ async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
         ..root.clone()
     };
     for (method, pattern, rule) in ADMIN_RULES {
-        let place = match *pattern {
+        let parameter = match *pattern {
             "/v1/keys/{}" => user.access_key.clone(),
             "/v1/classes/{}" => "STANDARD".to_owned(),
             "/v1/buckets/{}" | "/v1/buckets/{}/quota" => "walked".to_owned(),
             "/v1/reservations/{}" => reservation.clone(),
             _ => vendor.to_string(),
         };
-        let path = pattern.replace("{}", &place);
-        let unsigned = plainly(address, method, &path).await?;
+        let path = pattern.replace("{}", &parameter);
+        let unsigned = unsigned_status(address, method, &path).await?;
         ensure!(
             unsigned == 403,
-            "{method} {path} answers {unsigned} without a signature"
+            "{method} {path} returned {unsigned} to an unsigned request"
         );
-        let forged = signed(address, method, &path, &impostor, "ullage").await?;
+        let forged = signed_status(address, method, &path, &impostor, "ullage").await?;
         ensure!(
             forged == 403,
-            "{method} {path} answers {forged} to a wrong secret"
+            "{method} {path} returned {forged} to a request signed with the wrong secret"
         );
-        let other = signed(address, method, &path, root, "s3").await?;
+        let other = signed_status(address, method, &path, root, "s3").await?;
         ensure!(
             other == 400,
-            "{method} {path} answers {other} to a signature for S3"
+            "{method} {path} returned {other} to a request signed for S3"
         );
-        let by_user = signed(address, method, &path, &user, "ullage").await?;
-        let expected = if *rule == Admin::Root { 403 } else { 200 };
-        ensure!(by_user == expected, "{method} {path} answers {by_user} to a user");
-        // It is the caller that is refused, not the question; but for those that must be told what of.
+        let by_user = signed_status(address, method, &path, &user, "ullage").await?;
+        let expected = if *rule == AdminAccess::Root { 403 } else { 200 };
+        ensure!(
+            by_user == expected,
+            "{method} {path} returned {by_user} to a non-root user"
+        );
+        // The same GET succeeds for root, so the rejections were caused by the caller. Routes that need a
+        // specific subject are skipped.
         if *method == "GET"
             && ![
                 "/v1/fat/object",
@@ -889,31 +942,31 @@ async fn the_admin_api_is_the_root_users() -> anyhow::Result<()> {
             ]
             .contains(pattern)
         {
-            let by_root = signed(address, method, &path, root, "ullage").await?;
+            let by_root = signed_status(address, method, &path, root, "ullage").await?;
             ensure!(
                 by_root == 200,
-                "{method} {path} answers {by_root} to the root user"
+                "{method} {path} returned {by_root} to the root user"
             );
         }
     }
     for path in PUBLIC {
         let (read, written) = (
-            plainly(address, "GET", path).await?,
-            plainly(address, "POST", path).await?,
+            unsigned_status(address, "GET", path).await?,
+            unsigned_status(address, "POST", path).await?,
         );
         ensure!(
             (read, written) == (200, 403),
-            "{path} answers {read} and {written}"
+            "{path} returned {read} to GET and {written} to POST"
         );
     }
-    // None of the changes asked for was made.
+    // None of the requested changes was applied.
     ensure!(admin.members()?.members.len() == members);
     ensure!(admin.run(&["--json", "key", "list"])?.contains(&user.access_key));
     cluster.wait_for_vendors(cluster.agents.len()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn s3_answers_nobody_without_a_signature() -> anyhow::Result<()> {
+async fn s3_api_rejects_unsigned_requests() -> anyhow::Result<()> {
     let (cluster, _) = start().await?;
     let address = cluster.gateways[0].address;
     cluster.s3(0).create_bucket("cellar").await?;
@@ -937,44 +990,49 @@ async fn s3_answers_nobody_without_a_signature() -> anyhow::Result<()> {
     let of_object = object.iter().map(|query| format!("/cellar/bottle{query}"));
     for target in of_bucket.chain(of_object).chain(["/".to_owned()]) {
         for method in ["GET", "HEAD", "PUT", "POST", "DELETE"] {
-            let status = plainly(address, method, &target).await?;
-            // 412: a POST to a bucket that is no form.
+            let status = unsigned_status(address, method, &target).await?;
+            // A POST to a bucket returns 412 if it is not a form upload.
             ensure!(
                 matches!((method, status), (_, 400 | 403 | 405) | ("POST", 412)),
-                "{method} {target} answers {status} without a signature"
+                "{method} {target} returned {status} to an unsigned request"
             );
         }
     }
-    // Here these are names of buckets, and there are none: as S3 does, anybody is told so. "v1" is too short for one.
-    for (target, none) in [("/health/live", 404), ("/metrics", 404), ("/v1/status", 400)] {
-        let status = plainly(address, "GET", target).await?;
-        ensure!(status == none, "GET {target} answers {status}");
-        let status = plainly(address, "PUT", target).await?;
-        ensure!(status == none || status == 403, "PUT {target} answers {status}");
+    // On the S3 port these paths name buckets that do not exist, which S3 reports even to anonymous clients.
+    // "v1" is too short for a bucket name.
+    for (target, expected) in [("/health/live", 404), ("/metrics", 404), ("/v1/status", 400)] {
+        let status = unsigned_status(address, "GET", target).await?;
+        ensure!(status == expected, "GET {target} returned {status}");
+        let status = unsigned_status(address, "PUT", target).await?;
+        ensure!(
+            status == expected || status == 403,
+            "PUT {target} returned {status}"
+        );
     }
     cluster.s3(0).get("cellar", "bottle").await?.expect(200)?;
     Ok(())
 }
 
-/// Handlers come to be served by the tables only: whoever adds a router, or a route to one, finds this test.
+/// Handlers must be served only through the route tables. This test fails if a router or a route is added
+/// anywhere else.
 #[test]
-fn routes_are_made_where_the_tables_are() -> anyhow::Result<()> {
+fn routes_are_registered_only_through_route_tables() -> anyhow::Result<()> {
     let allowed = [("transport/src/api.rs", 1), ("transport/src/health.rs", 3)];
     let mut found: BTreeMap<String, usize> = BTreeMap::new();
     for krate in ["transport", "metad", "vendor-agent", "gateway", "cli"] {
         visit_files(&repository().join(krate).join("src"), &mut |path| {
-            // A struct filled up with `..route(…)` makes none.
+            // The struct update syntax `..route(…)` does not register a route.
             let text = std::fs::read_to_string(path)
                 .unwrap_or_default()
                 .replace("..route(", "");
-            let makers = [
+            let patterns = [
                 ".route(",
                 ".route_service(",
                 ".nest(",
                 ".nest_service(",
                 ".fallback",
             ];
-            let count: usize = makers.iter().map(|maker| text.matches(maker).count()).sum();
+            let count: usize = patterns.iter().map(|pattern| text.matches(pattern).count()).sum();
             let name = path
                 .strip_prefix(repository())
                 .unwrap_or(path)
@@ -989,6 +1047,9 @@ fn routes_are_made_where_the_tables_are() -> anyhow::Result<()> {
         .iter()
         .map(|(name, count)| ((*name).to_owned(), *count))
         .collect();
-    ensure!(found == allowed, "routes are made elsewhere: {found:?}");
+    ensure!(
+        found == allowed,
+        "routes are registered outside the route tables: {found:?}"
+    );
     Ok(())
 }

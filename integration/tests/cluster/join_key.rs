@@ -1,5 +1,5 @@
-//! Vendors that come by the join key: all at once, by any metadata node, as long as it is the nodes' key; and whoever stands
-//! in between gets nothing.
+//! Vendors that enrol with the join key. They can join concurrently and through any metadata node, provided
+//! that their key matches that of the nodes. A man in the middle gains nothing.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
@@ -27,9 +27,9 @@ use ullage_transport::identity::{Callers, Identity};
 use ullage_transport::network::{Network as _, TokioNetwork};
 use ullage_transport::server::{ServerLimits, serve};
 
-use super::identities::Anybody;
+use super::identities::AcceptAnyServer;
 
-/// A key file, which can be replaced.
+/// A join key file whose key can be replaced.
 struct KeyFile {
     directory: tempfile::TempDir,
 }
@@ -47,7 +47,7 @@ impl KeyFile {
         self.directory.path().join("join-key")
     }
 
-    /// Puts another key there, in one step.
+    /// Atomically replaces the key with a new one.
     fn replace(&self) -> anyhow::Result<()> {
         let fresh = self.directory.path().join("fresh");
         std::fs::write(&fresh, hex::encode(rand::random::<[u8; 32]>()))?;
@@ -56,7 +56,7 @@ impl KeyFile {
     }
 }
 
-/// A cluster without vendors that takes the key in `file`.
+/// Starts a cluster without vendors that accepts the join key in `file`.
 async fn start(file: &KeyFile) -> anyhow::Result<Cluster> {
     Cluster::start(Plan {
         agents: Vec::new(),
@@ -67,7 +67,7 @@ async fn start(file: &KeyFile) -> anyhow::Result<Cluster> {
     .await
 }
 
-/// One more vendor, with the key in `file` and no token.
+/// Prepares another vendor that has the join key in `file` and no join token.
 fn add(cluster: &mut Cluster, file: &KeyFile) -> anyhow::Result<usize> {
     let index = cluster.add_agent(&AgentPlan {
         devices: 1,
@@ -81,24 +81,27 @@ fn add(cluster: &mut Cluster, file: &KeyFile) -> anyhow::Result<usize> {
         .filter(|line| !line.starts_with("join_token_file"))
         .map(|line| format!("{line}\n"))
         .collect();
-    ensure!(text.len() > without_token.len(), "no token to take away: {text}");
+    ensure!(
+        text.len() > without_token.len(),
+        "the settings have no join token to remove: {text}"
+    );
     std::fs::write(&settings, without_token)?;
     Ok(index)
 }
 
-/// Starts a vendor that must end with words about `expected`.
-async fn ends_with(node: &mut Node, expected: &[&str]) -> anyhow::Result<()> {
+/// Starts a vendor, and checks that it fails with an error that contains each of `expected`.
+async fn expect_startup_error(node: &mut Node, expected: &[&str]) -> anyhow::Result<()> {
     node.spawn()?;
-    let ended = node.wait_ready(ready_deadline()).await;
-    let words = format!("{:#}", ended.err().context("the vendor was let in")?);
-    for word in expected {
-        ensure!(words.contains(word), "{word:?} is missing in: {words}");
+    let result = node.wait_ready(ready_deadline()).await;
+    let message = format!("{:#}", result.err().context("the vendor was allowed to join")?);
+    for fragment in expected {
+        ensure!(message.contains(fragment), "{fragment:?} not found in: {message}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_come_in_at_once_by_the_key_of_the_metadata_nodes() -> anyhow::Result<()> {
+async fn vendors_enrol_concurrently_with_matching_join_key() -> anyhow::Result<()> {
     let (file, other) = (KeyFile::new()?, KeyFile::new()?);
     let mut cluster = start(&file).await?;
     for _ in 0..6 {
@@ -114,14 +117,14 @@ async fn vendors_come_in_at_once_by_the_key_of_the_metadata_nodes() -> anyhow::R
     cluster.s3(0).create_bucket("cellar").await?;
     cluster.s3(0).put("cellar", "bottle", Body::Bytes(b"red")).await?;
 
-    let stranger = add(&mut cluster, &other)?;
-    let refused = [
+    let wrong_key_vendor = add(&mut cluster, &other)?;
+    let expected_error = [
         "does not take this join key",
         "join_key_file",
         "ullage admin invite vendor",
     ];
-    ends_with(&mut cluster.agents[stranger], &refused).await?;
-    // Another key takes the place of the first one, without a restart. Who is in stays, and needs none.
+    expect_startup_error(&mut cluster.agents[wrong_key_vendor], &expected_error).await?;
+    // Replace the key without a restart. Vendors that have already enrolled remain members and need no key.
     file.replace()?;
     let late = add(&mut cluster, &file)?;
     cluster.agents[late].restart().await?;
@@ -134,23 +137,23 @@ async fn vendors_come_in_at_once_by_the_key_of_the_metadata_nodes() -> anyhow::R
     )?;
     first.restart().await?;
     cluster.wait_for_vendors(7).await?;
-    let nothing = add(&mut cluster, &file)?;
-    let settings = std::fs::read_to_string(cluster.agents[nothing].settings())?;
+    let keyless_vendor = add(&mut cluster, &file)?;
+    let settings = std::fs::read_to_string(cluster.agents[keyless_vendor].settings())?;
     let settings = settings.replace("join_key_file", "# join_key_file");
-    std::fs::write(cluster.agents[nothing].settings(), settings)?;
+    std::fs::write(cluster.agents[keyless_vendor].settings(), settings)?;
     let neither = ["join_token_file", "join_key_file", "ullage admin invite vendor"];
-    ends_with(&mut cluster.agents[nothing], &neither).await
+    expect_startup_error(&mut cluster.agents[keyless_vendor], &neither).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_stands_in_between_is_not_trusted_and_gets_no_vendor_in() -> anyhow::Result<()> {
+async fn enrolment_fails_through_impostor_or_man_in_the_middle() -> anyhow::Result<()> {
     let file = KeyFile::new()?;
     let mut cluster = start(&file).await?;
-    let between = Between::start(cluster.metads[0].address.to_string()).await?;
+    let proxy = InterceptingProxy::start(cluster.metads[0].address.to_string()).await?;
     let victim = add(&mut cluster, &file)?;
     let settings = cluster.agents[victim].settings();
     let text = std::fs::read_to_string(&settings)?;
-    let asking = |address: &str| {
+    let set_metad_address = |address: &str| {
         let lines = text.lines().map(|line| match line.starts_with("metad = ") {
             true => format!("metad = [{address:?}]\n"),
             false => format!("{line}\n"),
@@ -158,15 +161,15 @@ async fn who_stands_in_between_is_not_trusted_and_gets_no_vendor_in() -> anyhow:
         std::fs::write(&settings, lines.collect::<String>())
     };
     let (impostor, _stop) = impostor().await?;
-    asking(&impostor)?;
-    let refused = ["does not have this join key", &impostor];
-    ends_with(&mut cluster.agents[victim], &refused).await?;
-    asking(&between.address)?;
-    let refused = ["does not take this join key", &between.address];
-    ends_with(&mut cluster.agents[victim], &refused).await?;
-    ensure!(between.count() > 0, "nobody stood in between");
+    set_metad_address(&impostor)?;
+    let expected_error = ["does not have this join key", &impostor];
+    expect_startup_error(&mut cluster.agents[victim], &expected_error).await?;
+    set_metad_address(&proxy.address)?;
+    let expected_error = ["does not take this join key", &proxy.address];
+    expect_startup_error(&mut cluster.agents[victim], &expected_error).await?;
+    ensure!(proxy.count() > 0, "no connection passed through the proxy");
     ensure!(cluster.admin(0).vendors()?.is_empty(), "a vendor was registered");
-    // It was they who were in the way.
+    // Without the impostor or the proxy, the same vendor enrols successfully.
     std::fs::write(&settings, &text)?;
     cluster.agents[victim].restart().await?;
     settle::until(settle::deadline(), async || {
@@ -178,7 +181,7 @@ async fn who_stands_in_between_is_not_trusted_and_gets_no_vendor_in() -> anyhow:
 }
 
 #[test]
-fn a_cluster_secret_or_a_short_key_is_no_join_key() -> anyhow::Result<()> {
+fn rejects_cluster_secret_or_short_key_as_join_key() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let secret = directory.path().join("secret");
     let write = |path: &Path, text: &str| -> anyhow::Result<()> {
@@ -209,23 +212,24 @@ fn a_cluster_secret_or_a_short_key_is_no_join_key() -> anyhow::Result<()> {
             .arg("--join-key-file")
             .arg(key);
         let output = output_within(&mut command, ready_deadline())?;
-        let words = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.code() == Some(2), "{words}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.code() == Some(2), "{stderr}");
         ensure!(
-            words.contains("join_key_file") && words.contains(expected),
-            "{words}"
+            stderr.contains("join_key_file") && stderr.contains(expected),
+            "{stderr}"
         );
-        ensure!(!words.contains("5e5e"), "a key is shown: {words}");
+        ensure!(!stderr.contains("5e5e"), "the error reveals a key: {stderr}");
     }
     Ok(())
 }
 
-/// The address of somebody with a cluster of his own, who invites whoever comes, until the guard is dropped.
+/// Starts a fake metadata node of another cluster that invites every caller. Returns its address and a guard
+/// that stops it when dropped.
 async fn impostor() -> anyhow::Result<(String, DropGuard)> {
-    let authority = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
-    let credentials = Credentials::issued_by(&authority, Identity::Metad(1), SystemTime::now())?;
+    let ca = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
+    let credentials = Credentials::issued_by(&ca, Identity::Metad(1), SystemTime::now())?;
     let token = JoinToken {
-        authority: authority.fingerprint().0,
+        authority: ca.fingerprint().0,
         metad: Vec::new(),
         secret: [1; 32],
     };
@@ -234,9 +238,9 @@ async fn impostor() -> anyhow::Result<(String, DropGuard)> {
         callers: Callers::ANYONE,
         body_bytes: 1024,
     };
-    let api = Api::new(token).call(route, |token: JoinToken, _peer, asked: JoinRequest| {
-        // The only proof that he has is the vendor's own.
-        let proof = asked.proof;
+    let api = Api::new(token).call(route, |token: JoinToken, _peer, request: JoinRequest| {
+        // The only proof that the impostor has is the one that the vendor sent.
+        let proof = request.proof;
         Box::pin(async move { Ok::<_, MetadError>(JoinReply { token, proof }) })
     });
     let listener = TokioNetwork.listen("127.0.0.1:0").await?;
@@ -253,21 +257,22 @@ async fn impostor() -> anyhow::Result<(String, DropGuard)> {
     Ok((address, stop.drop_guard()))
 }
 
-/// Somebody between vendors and a metadata node, who speaks TLS with both and passes on what they say.
-struct Between {
+/// A man in the middle between vendors and a metadata node. It terminates TLS on both sides and forwards the
+/// data.
+struct InterceptingProxy {
     address: String,
-    between: Arc<AtomicUsize>,
+    intercepted: Arc<AtomicUsize>,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Between {
+impl InterceptingProxy {
     async fn start(metad: String) -> anyhow::Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let address = listener.local_addr()?.to_string();
-        // A cluster of its own, whose metadata node it is.
-        let authority = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
+        // The proxy presents itself as a metadata node of its own cluster.
+        let ca = CertificateAuthority::derive(&ClusterSecret::new([9; 32]))?;
         let key = TlsKey::generate()?;
-        let chain = authority.issue(Identity::Metad(1), &key.spki(), SystemTime::now())?;
+        let chain = ca.issue(Identity::Metad(1), &key.spki(), SystemTime::now())?;
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let certificates = [chain.leaf, chain.ca].map(CertificateDer::from).to_vec();
         let private = PrivatePkcs8KeyDer::from(key.to_pkcs8().to_vec()).into();
@@ -279,19 +284,19 @@ impl Between {
         let mut client = rustls::ClientConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Anybody))
+            .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
             .with_no_client_auth();
         client.alpn_protocols = vec![b"h2".to_vec()];
         let (acceptor, connector) = (
             TlsAcceptor::from(Arc::new(server)),
             TlsConnector::from(Arc::new(client)),
         );
-        let between = Arc::new(AtomicUsize::new(0));
-        let counted = Arc::clone(&between);
+        let intercepted = Arc::new(AtomicUsize::new(0));
+        let counted = Arc::clone(&intercepted);
         let task = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                // One after the other is enough.
-                let passed = async {
+                // Handling one connection at a time is enough.
+                let forwarding = async {
                     let mut near = acceptor.accept(stream).await?;
                     let name = ServerName::try_from("nobody.internal")?;
                     let mut far = connector.connect(name, TcpStream::connect(&metad).await?).await?;
@@ -299,24 +304,24 @@ impl Between {
                     tokio::io::copy_bidirectional(&mut near, &mut far).await?;
                     anyhow::Ok(())
                 };
-                // How a connection ends is no matter.
-                drop(passed.await);
+                // It does not matter how a connection ends.
+                drop(forwarding.await);
             }
         });
         Ok(Self {
             address,
-            between,
+            intercepted,
             task,
         })
     }
 
-    /// How often it stood between two connections.
+    /// Returns the number of connections that the proxy has intercepted.
     fn count(&self) -> usize {
-        self.between.load(SeqCst)
+        self.intercepted.load(SeqCst)
     }
 }
 
-impl Drop for Between {
+impl Drop for InterceptingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }

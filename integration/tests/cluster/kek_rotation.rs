@@ -1,4 +1,5 @@
-//! The key-encryption key is rotated as docs/using-s3/encryption.md says, at one gateway, while a client writes by the other.
+//! Rotates the key-encryption key at one gateway as docs/using-s3/encryption.md describes, while a client writes
+//! through the other gateway.
 
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
@@ -9,16 +10,16 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{patient, settle};
+use ullage_integration::{retry, settle};
 
 const BUCKET: &str = "vault";
-/// A user, because its secret is wrapped too.
+/// The test creates a user because user secrets are also wrapped with the key.
 const ACCESS_KEY: &str = "CLERK";
 const SECRET_KEY: &str = "secret of the clerk";
-/// In the version's row, in the FAT, at vendors.
+/// Object sizes that are stored in the version's row, inline in the FAT, and on vendors.
 const LENGTHS: [u64; 3] = [100, 3000, 70_000];
 
-/// Stores objects of each length and kind of encryption by one gateway, and reads them by the other.
+/// Writes objects of each size and encryption type through one gateway, and reads them through the other.
 async fn write(cluster: &Cluster, gateway: usize, objects: &mut Vec<Content>) -> anyhow::Result<()> {
     let (writer, reader) = (cluster.s3(gateway), cluster.s3(1 - gateway));
     for length in LENGTHS {
@@ -27,7 +28,7 @@ async fn write(cluster: &Cluster, gateway: usize, objects: &mut Vec<Content>) ->
             let content = Content::new(0, &key, length);
             let headers = [("x-amz-server-side-encryption", kind)];
             let put = Request::object("PUT", BUCKET, &key).headers(&headers);
-            patient::send(&writer, &put, Body::Content(content))
+            retry::send(&writer, &put, Body::Content(content))
                 .await?
                 .0
                 .expect(200)?;
@@ -39,16 +40,17 @@ async fn write(cluster: &Cluster, gateway: usize, objects: &mut Vec<Content>) ->
 }
 
 async fn read(s3: &S3, key: &str, content: Content) -> anyhow::Result<()> {
-    let (answer, _) = patient::send(s3, &Request::object("GET", BUCKET, key), Body::Empty).await?;
+    let (response, _) = retry::send(s3, &Request::object("GET", BUCKET, key), Body::Empty).await?;
     ensure!(
-        answer.expect(200)?.body == content.to_vec(),
-        "{key} has other bytes"
+        response.expect(200)?.body == content.to_vec(),
+        "{key} has the wrong content"
     );
     Ok(())
 }
 
-/// Runs `kek rotate` at the first gateway until the rotation is done. It is refused until both have told of their new key.
-async fn rotate_in_use(cluster: &Cluster, objects: &mut Vec<Content>) -> anyhow::Result<Kek> {
+/// Runs `kek rotate` at the first gateway, with concurrent writes, until the rotation is done. The command is
+/// rejected until both gateways have reported their new key.
+async fn rotate_under_load(cluster: &Cluster, objects: &mut Vec<Content>) -> anyhow::Result<Kek> {
     let end = std::time::Instant::now() + settle::deadline();
     loop {
         let admin = cluster.admin(0);
@@ -56,21 +58,21 @@ async fn rotate_in_use(cluster: &Cluster, objects: &mut Vec<Content>) -> anyhow:
         while !rotation.is_finished() {
             write(cluster, 1, objects).await?;
         }
-        let said = rotation.await?;
+        let result = rotation.await?;
         let other = cluster.admin(1);
         let now = settle::until(ready_deadline(), async || other.call(&GetKek {}).await).await?;
         if now.rotation == "done" {
             return Ok(now);
         }
         ensure!(
-            said.is_err() && std::time::Instant::now() < end,
-            "{now:?} after {said:?}"
+            result.is_err() && std::time::Instant::now() < end,
+            "{now:?} after {result:?}"
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_gateways_go_over_to_a_new_kek_while_they_are_used() -> anyhow::Result<()> {
+async fn rotates_kek_on_two_gateways_under_load() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         metads: 1,
         agents: vec![AgentPlan::default(); 2],
@@ -78,7 +80,7 @@ async fn two_gateways_go_over_to_a_new_kek_while_they_are_used() -> anyhow::Resu
     })
     .await?;
     let admin = cluster.admin(0);
-    // Answered once a gateway knows that the new cluster has reached its format level.
+    // The call succeeds once a gateway knows that the new cluster has reached its format level.
     let before = settle::until(ready_deadline(), async || {
         admin.call(&GetKek {}).await?;
         cluster.admin(1).call(&GetKek {}).await
@@ -90,26 +92,26 @@ async fn two_gateways_go_over_to_a_new_kek_while_they_are_used() -> anyhow::Resu
     let mut objects = Vec::new();
     write(&cluster, 0, &mut objects).await?;
 
-    // Gateways read the file when they start.
+    // Gateways read the key file at startup.
     let (old, new) = (std::fs::read_to_string(cluster.kek())?, "5a".repeat(32));
     std::fs::write(cluster.kek(), format!("{old}\n{new}"))?;
     cluster.gateways[0].stop().await?;
     cluster.gateways[0].restart().await?;
-    let refused = admin
+    let error = admin
         .run(&["kek", "rotate"])
         .err()
-        .context("rotated while a gateway lacks the key")?;
-    ensure!(refused.to_string().contains("does not hold the new"), "{refused}");
+        .context("the rotation succeeded although a gateway lacks the new key")?;
+    ensure!(error.to_string().contains("does not hold the new"), "{error}");
     write(&cluster, 0, &mut objects).await?;
 
     cluster.gateways[1].stop().await?;
     cluster.gateways[1].restart().await?;
-    // With the user's secret and the KMS key.
+    // Add 2 for the user's secret and the KMS key.
     let wrapped_before = objects.len() + 2;
-    let after = rotate_in_use(&cluster, &mut objects).await?;
-    let shown = settle::until(ready_deadline(), async || admin.run(&["--json", "kek", "status"])).await?;
-    let shown: Value = serde_json::from_str(&shown)?;
-    ensure!(after.kek != before.kek && shown["keys_damaged"] == 0, "{shown}");
+    let after = rotate_under_load(&cluster, &mut objects).await?;
+    let status = settle::until(ready_deadline(), async || admin.run(&["--json", "kek", "status"])).await?;
+    let status: Value = serde_json::from_str(&status)?;
+    ensure!(after.kek != before.kek && status["keys_damaged"] == 0, "{status}");
     ensure!(after.keys_rewrapped >= wrapped_before as u64, "{after:?}");
 
     cluster.gateways[1].stop().await?;
@@ -118,7 +120,7 @@ async fn two_gateways_go_over_to_a_new_kek_while_they_are_used() -> anyhow::Resu
     let late = &mut cluster.gateways[1].daemon;
     ensure!(
         !late.wait_exit(ready_deadline()).await?.success(),
-        "the old key was taken"
+        "the gateway started with only the old key"
     );
     ensure!(
         late.log()?.contains("add that key as a line"),
@@ -126,7 +128,7 @@ async fn two_gateways_go_over_to_a_new_kek_while_they_are_used() -> anyhow::Resu
         late.log_tail()
     );
 
-    // The first gateway still holds both keys, the second the new one alone.
+    // The first gateway still has both keys, and the second has only the new one.
     std::fs::write(cluster.kek(), new)?;
     cluster.gateways[1].restart().await?;
     write(&cluster, 0, &mut objects).await?;

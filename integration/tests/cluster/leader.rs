@@ -1,5 +1,5 @@
-//! The metadata service's leader dies while everybody writes: writes resume, nothing acknowledged is lost, and
-//! a conditional write that was in flight is told of its own win.
+//! Kills the metadata leader under write load. Writes must resume, no acknowledged write may be lost, and a
+//! conditional write that was in flight and succeeded must be reported as a success.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,56 +15,59 @@ use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{Plan, Traffic};
 use ullage_integration::{seed, settle, validate};
 
-/// What the writers write.
+/// The bucket for the background traffic.
 const BUCKET: &str = "leader";
-/// What is written on condition.
-const CLAIMS: &str = "claims";
-/// How soon writes must resume after the leader's death.
-const RESUMED_WITHIN: Duration = Duration::from_secs(5);
+/// The bucket for conditional writes.
+const CONDITIONAL_BUCKET: &str = "claims";
+/// How soon writes must resume after the leader is killed.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Writes that make a new key each, on condition that it is not there. Nobody else writes these keys, so each
-/// must end with its own win.
-struct Claims {
+/// A task that creates new keys with `If-None-Match: *`. No other client writes these keys, so every write
+/// must succeed.
+struct ConditionalWriter {
     stop: Arc<AtomicBool>,
-    claimant: JoinHandle<anyhow::Result<Vec<(String, Content)>>>,
+    task: JoinHandle<anyhow::Result<Vec<(String, Content)>>>,
 }
 
-impl Claims {
+impl ConditionalWriter {
     fn start(s3: &S3, seed: u64, name: String) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (s3, until) = (s3.clone(), Arc::clone(&stop));
-        let claimant = tokio::spawn(async move {
-            let mut won = Vec::new();
+        let task = tokio::spawn(async move {
+            let mut written = Vec::new();
             while !until.load(Ordering::Relaxed) {
-                let key = format!("{name}/{:05}", won.len());
-                // In turn in the FAT itself and at vendors.
-                let length = if won.len() % 2 == 0 { 700 } else { 40_000 };
+                let key = format!("{name}/{:05}", written.len());
+                // Alternate between inline objects and objects stored on vendors.
+                let length = if written.len() % 2 == 0 { 700 } else { 40_000 };
                 let content = Content::new(seed, &key, length);
-                claim(&s3, &key, content).await?;
-                won.push((key, content));
+                conditional_put(&s3, &key, content).await?;
+                written.push((key, content));
             }
-            Ok(won)
+            Ok(written)
         });
-        Self { stop, claimant }
+        Self { stop, task }
     }
 
     async fn finish(self) -> anyhow::Result<Vec<(String, Content)>> {
         self.stop.store(true, Ordering::Relaxed);
-        self.claimant.await.context("join a claimant")?
+        self.task.await.context("join the conditional writer")?
     }
 }
 
-/// One conditional write. An answer that says "try again" is taken at its word; one that leaves the outcome
-/// open is none: the gateway can find out, and must.
-async fn claim(s3: &S3, key: &str, content: Content) -> anyhow::Result<()> {
-    let request = Request::object("PUT", CLAIMS, key).headers(&[("if-none-match", "*")]);
+/// Performs one conditional write, retrying after a 503. A response that leaves the outcome unknown is a
+/// failure, because the gateway can and must determine the outcome.
+async fn conditional_put(s3: &S3, key: &str, content: Content) -> anyhow::Result<()> {
+    let request = Request::object("PUT", CONDITIONAL_BUCKET, key).headers(&[("if-none-match", "*")]);
     let end = Instant::now() + Duration::from_secs(30);
     loop {
-        let answer = s3.send(&request, Body::Content(content)).await?;
-        match answer.status() {
+        let response = s3.send(&request, Body::Content(content)).await?;
+        match response.status() {
             200 => return Ok(()),
             503 if Instant::now() < end => tokio::time::sleep(Duration::from_millis(50)).await,
-            status => anyhow::bail!("{key}: its only writer was told {status}: {}", answer.text()),
+            status => anyhow::bail!(
+                "{key}: the only writer of this key received {status}: {}",
+                response.text()
+            ),
         }
     }
 }
@@ -76,21 +79,25 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
     let mut cluster = Cluster::start_default().await?;
     let clients = [cluster.s3(0), cluster.s3(1)];
     clients[0].create_bucket(BUCKET).await?;
-    clients[0].create_bucket(CLAIMS).await?;
+    clients[0].create_bucket(CONDITIONAL_BUCKET).await?;
     let plan = Plan {
         writers: 4,
         ..Plan::varied(BUCKET, seed)
     };
     let mut history = History::default();
-    let mut claimed = Vec::new();
+    let mut conditional_objects = Vec::new();
     let mut resumed = Vec::new();
     for round in 0..rounds {
         let traffic = Traffic::start(&clients[0], &plan, round, &history);
-        let claims: Vec<_> = (0..2)
-            .map(|index| Claims::start(&clients[index], seed, format!("{round}-{index}")))
+        let conditional_writers: Vec<_> = (0..2)
+            .map(|index| ConditionalWriter::start(&clients[index], seed, format!("{round}-{index}")))
             .collect();
         settle::until(Duration::from_secs(30), async || {
-            ensure!(traffic.acknowledged() >= 20, "only {}", traffic.acknowledged());
+            ensure!(
+                traffic.acknowledged() >= 20,
+                "only {} operations were acknowledged",
+                traffic.acknowledged()
+            );
             Ok(())
         })
         .await?;
@@ -99,20 +106,30 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
         let killed = Instant::now();
         let key = format!("resumed/{round}");
         let content = Content::new(seed, &key, 100);
-        settle::until(RESUMED_WITHIN, async || {
-            clients[1].put(CLAIMS, &key, Body::Content(content)).await
+        settle::until(RESUME_TIMEOUT, async || {
+            clients[1]
+                .put(CONDITIONAL_BUCKET, &key, Body::Content(content))
+                .await
         })
         .await
-        .with_context(|| format!("round {round}: writes do not resume"))?;
+        .with_context(|| format!("round {round}: writes did not resume"))?;
         resumed.push(killed.elapsed());
         let before = traffic.acknowledged();
         settle::until(Duration::from_secs(30), async || {
-            ensure!(traffic.acknowledged() >= before + 20, "the writers do not go on");
+            ensure!(
+                traffic.acknowledged() >= before + 20,
+                "the writers are not making progress"
+            );
             Ok(())
         })
         .await?;
-        for claims in claims {
-            claimed.extend(claims.finish().await.with_context(|| format!("round {round}"))?);
+        for conditional_writers in conditional_writers {
+            conditional_objects.extend(
+                conditional_writers
+                    .finish()
+                    .await
+                    .with_context(|| format!("round {round}"))?,
+            );
         }
         history = traffic.finish().await?;
         cluster.metads[leader].restart().await?;
@@ -123,12 +140,15 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
     resumed.sort();
     println!("{rounds} leaders killed, writes resumed after {resumed:?}");
     ensure!(
-        resumed.iter().all(|took| *took <= RESUMED_WITHIN),
+        resumed.iter().all(|took| *took <= RESUME_TIMEOUT),
         "writes resumed after {resumed:?}"
     );
-    for (key, content) in &claimed {
-        clients[0].check(CLAIMS, key, *content).await?;
+    for (key, content) in &conditional_objects {
+        clients[0].check(CONDITIONAL_BUCKET, key, *content).await?;
     }
-    println!("{} conditional writes, all told of their own win", claimed.len());
+    println!(
+        "{} conditional writes, all reported as successful",
+        conditional_objects.len()
+    );
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! Clusters of separate processes: one module for each thing that they show (docs/internals/testing.md).
+//! Tests on clusters of separate processes, with one module for each topic (docs/internals/testing.md).
 //!
-//! All of them are one binary: a binary for each would link the same crates again and again.
+//! They are all in one binary, because separate binaries would link the same crates many times.
 
-/// Tests start in the order of their names. These take long, and would otherwise run alone at the end.
+/// Tests start in alphabetical order. These are slow, and would otherwise run alone at the end.
 #[path = "."]
 mod ahead {
     mod health;
@@ -13,40 +13,40 @@ mod ahead {
 
 mod alerts;
 mod audits;
+mod auto_promotion;
 mod backup;
 mod checkout;
-mod choice;
+mod class_constraints;
 mod clocks;
 mod controls;
 mod device_faults;
+mod end_to_end;
 mod example;
 mod findings;
 mod gateway;
-mod gentle_end;
+mod graceful_shutdown;
 mod health_docs;
 mod identities;
 mod join_key;
 mod kek_rotation;
 mod leader;
-mod main_job;
 mod monitoring;
 mod network;
 mod operations;
 mod partition;
-mod past;
 mod paths;
 mod placement;
+mod placement_history;
 mod prices;
 mod races;
 mod rebalancing;
+mod repair;
 mod reservation_failover;
 mod reservation_rules;
 mod restart;
 mod scrubs;
-mod seats;
 mod shared_disks;
 mod tenant_limits;
 mod unreachable;
-mod upkeep;
 mod vendor_names;
 mod vendor_returns;

@@ -1,4 +1,5 @@
-//! Partitions: whoever is cut off from the majority serves no stale read and no write; one-way too.
+//! Network partitions, including one-way ones: a node that is cut off from the majority serves no stale reads
+//! and accepts no writes.
 
 use std::time::Duration;
 
@@ -12,12 +13,12 @@ use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "partitions";
 /// How soon the majority must serve writes again.
-const RESUMED_WITHIN: Duration = Duration::from_secs(10);
-/// How long the cut-off side is asked; what it has not said by then it does not say.
-const ASKED_FOR: Duration = Duration::from_secs(8);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long to wait for the minority side. A request without a response by then counts as not served.
+const MINORITY_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Asks the gateway that reaches the minority only; whatever it answers must not be old, and no write.
-async fn minority_is_silent(
+/// Checks that the gateway that reaches only the minority serves no read and accepts no write.
+async fn assert_minority_serves_nothing(
     cut_off: &S3,
     seed: u64,
     key: &str,
@@ -27,20 +28,23 @@ async fn minority_is_silent(
     let content = Content::new(seed, &format!("lost#{round}"), 300);
     let lost = format!("minority/{round}");
     let (read, write) = tokio::join!(
-        tokio::time::timeout(ASKED_FOR, cut_off.get(BUCKET, key)),
-        tokio::time::timeout(ASKED_FOR, cut_off.put(BUCKET, &lost, Body::Content(content))),
+        tokio::time::timeout(MINORITY_TIMEOUT, cut_off.get(BUCKET, key)),
+        tokio::time::timeout(
+            MINORITY_TIMEOUT,
+            cut_off.put(BUCKET, &lost, Body::Content(content))
+        ),
     );
-    if let Ok(Ok(answer)) = read
-        && answer.status() == 200
+    if let Ok(Ok(response)) = read
+        && response.status() == 200
     {
         ensure!(
-            old.check(0, &answer.body).is_err(),
-            "round {round}: the minority served what the majority had replaced"
+            old.check(0, &response.body).is_err(),
+            "round {round}: the minority served an object that the majority had overwritten"
         );
         anyhow::bail!("round {round}: the minority served a read");
     }
-    if let Ok(Ok(answer)) = write {
-        anyhow::bail!("round {round}: the minority took a write: {answer:?}");
+    if let Ok(Ok(response)) = write {
+        anyhow::bail!("round {round}: the minority accepted a write: {response:?}");
     }
     Ok(())
 }
@@ -49,14 +53,14 @@ fn host(cluster: &Cluster, metad: usize) -> Host {
     cluster.metads[metad].host.clone()
 }
 
-/// The metadata nodes but `one`.
-fn others(one: usize) -> [usize; 2] {
-    [(one + 1) % 3, (one + 2) % 3]
+/// Returns the indexes of the metadata nodes other than `index`.
+fn other_nodes(index: usize) -> [usize; 2] {
+    [(index + 1) % 3, (index + 2) % 3]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_is_cut_off_serves_neither_old_reads_nor_writes() -> anyhow::Result<()> {
-    let name = "whoever_is_cut_off_serves_neither_old_reads_nor_writes";
+async fn minority_partition_serves_no_stale_reads_and_no_writes() -> anyhow::Result<()> {
+    let name = "minority_partition_serves_no_stale_reads_and_no_writes";
     let seed = seed::announce(name);
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(name, &reason);
@@ -67,8 +71,8 @@ async fn whoever_is_cut_off_serves_neither_old_reads_nor_writes() -> anyhow::Res
         ..Plan::default()
     })
     .await?;
-    let (free, cut_off) = (cluster.s3(0), cluster.s3(1));
-    free.create_bucket(BUCKET).await?;
+    let (connected, cut_off) = (cluster.s3(0), cluster.s3(1));
+    connected.create_bucket(BUCKET).await?;
     let rounds = [
         (true, Direction::Both),
         (true, Direction::Out),
@@ -76,47 +80,62 @@ async fn whoever_is_cut_off_serves_neither_old_reads_nor_writes() -> anyhow::Res
         (false, Direction::Both),
         (false, Direction::Out),
     ];
-    for (round, (of_leader, direction)) in rounds.into_iter().enumerate() {
-        let described = || format!("round {round}: leader {of_leader}, {direction:?}");
+    for (round, (isolate_leader, direction)) in rounds.into_iter().enumerate() {
+        let describe_round = || format!("round {round}: leader isolated: {isolate_leader}, {direction:?}");
         let leader = cluster.wait_for_leader(0).await?;
-        let alone = if of_leader { leader } else { others(leader)[0] };
+        let isolated = if isolate_leader {
+            leader
+        } else {
+            other_nodes(leader)[0]
+        };
         let key = format!("key/{round}");
         let old = Content::new(seed, &format!("{key}#old"), 2000);
-        free.put(BUCKET, &key, Body::Content(old)).await?;
-        cut_off.check(BUCKET, &key, old).await.with_context(described)?;
+        connected.put(BUCKET, &key, Body::Content(old)).await?;
+        cut_off
+            .check(BUCKET, &key, old)
+            .await
+            .with_context(describe_round)?;
 
-        for other in others(alone) {
-            host(&cluster, alone).cut(&host(&cluster, other), direction)?;
-            // The second gateway reaches none but the lonely node.
+        for other in other_nodes(isolated) {
+            host(&cluster, isolated).cut(&host(&cluster, other), direction)?;
+            // The second gateway can reach only the isolated node.
             cluster.gateways[1]
                 .host
                 .cut(&host(&cluster, other), Direction::Both)?;
         }
         let new = Content::new(seed, &format!("{key}#new"), 2000);
-        settle::until(RESUMED_WITHIN, async || {
-            free.put(BUCKET, &key, Body::Content(new)).await
+        settle::until(RECOVERY_TIMEOUT, async || {
+            connected.put(BUCKET, &key, Body::Content(new)).await
         })
         .await
-        .with_context(described)?;
-        free.check(BUCKET, &key, new).await.with_context(described)?;
-        // A follower that is cut off one way may still be heard; then what it says must be new.
-        if direction == Direction::Both || of_leader {
-            minority_is_silent(&cut_off, seed, &key, old, round)
+        .with_context(describe_round)?;
+        connected
+            .check(BUCKET, &key, new)
+            .await
+            .with_context(describe_round)?;
+        // A follower that is cut off in one direction may still be able to serve reads, which must then be
+        // current.
+        if direction == Direction::Both || isolate_leader {
+            assert_minority_serves_nothing(&cut_off, seed, &key, old, round)
                 .await
-                .with_context(described)?;
+                .with_context(describe_round)?;
         }
-        host(&cluster, alone).heal()?;
+        host(&cluster, isolated).heal()?;
         cluster.gateways[1].host.heal()?;
         settle::until(settle::deadline(), async || {
             cut_off.check(BUCKET, &key, new).await
         })
         .await
-        .with_context(described)?;
+        .with_context(describe_round)?;
         let lost = format!("minority/{round}");
-        let there = free
+        let head = connected
             .send(&Request::object("HEAD", BUCKET, &lost), Body::Empty)
             .await?;
-        println!("{}; the unacknowledged write: {}", described(), there.status());
+        println!(
+            "{}; HEAD of the unacknowledged write: {}",
+            describe_round(),
+            head.status()
+        );
         cluster.wait_for_leader(0).await?;
     }
     cluster.wait_for_vendors(cluster.agents.len()).await?;

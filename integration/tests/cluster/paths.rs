@@ -1,9 +1,10 @@
-//! Paths as gateways measure them: hops, slow lines, and how often the uplink carries a body.
+//! Gateways measure their paths to vendors. These tests cover hop counts, slow links, and how many times a
+//! body crosses the gateway's uplink.
 
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Limit, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, BandwidthLimit, Cluster, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::{seed, settle};
@@ -11,7 +12,7 @@ use ullage_integration::{seed, settle};
 const BUCKET: &str = "paths";
 const MIB: u64 = 1 << 20;
 
-/// A cluster in namespaces, or none where they cannot be had.
+/// Starts a cluster in network namespaces. Returns `None` if namespaces are unavailable.
 async fn cluster(name: &str, plan: Plan) -> anyhow::Result<Option<Cluster>> {
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(name, &reason);
@@ -25,16 +26,19 @@ async fn cluster(name: &str, plan: Plan) -> anyhow::Result<Option<Cluster>> {
     Ok(Some(Cluster::start(plan).await?))
 }
 
-/// The row of a vendor by its name in the harness.
+/// Returns the gateway's path to the agent with this index.
 fn path_of(cluster: &Cluster, agent: usize) -> anyhow::Result<ullage_integration::admin_json::PathRow> {
     let admin = cluster.admin(0);
     let vendors = admin.vendors()?;
     let vendor = vendors
         .iter()
         .find(|vendor| vendor.name == cluster.agents[agent].name);
-    let vendor = vendor.context("it is no vendor")?.vendor.clone();
+    let vendor = vendor
+        .context("the agent is not listed as a vendor")?
+        .vendor
+        .clone();
     let path = admin.paths()?.into_iter().find(|path| path.vendor == vendor);
-    path.context("no path to it is known")
+    path.context("the gateway has no path to the vendor")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -67,8 +71,8 @@ async fn hops_are_counted() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_line_changes_the_choice() -> anyhow::Result<()> {
-    let name = "a_slow_line_changes_the_choice";
+async fn vendor_on_slow_link_receives_fewer_copies() -> anyhow::Result<()> {
+    let name = "vendor_on_slow_link_receives_fewer_copies";
     let seed = seed::announce(name);
     let plan = Plan {
         agents: vec![AgentPlan::default(); 4],
@@ -94,7 +98,7 @@ async fn a_slow_line_changes_the_choice() -> anyhow::Result<()> {
     let slow = vendors
         .iter()
         .find(|vendor| vendor.name == cluster.agents[0].name);
-    let slow = slow.context("the slow vendor is none")?.vendor.0.clone();
+    let slow = slow.context("the slow vendor is not listed")?.vendor.0.clone();
     for index in 0..8 {
         let key = format!("before/{index}");
         s3.put(BUCKET, &key, Body::Content(Content::new(seed, &key, 8 * MIB)))
@@ -105,10 +109,10 @@ async fn a_slow_line_changes_the_choice() -> anyhow::Result<()> {
         before > 0,
         "the vendor got none of {all} copies while it was fast"
     );
-    cluster.agents[0].host.limit(Some(Limit {
+    cluster.agents[0].host.limit(Some(BandwidthLimit {
         bytes_per_second: 200_000,
     }))?;
-    // Traffic until the slow line has been noticed.
+    // Generate traffic until the gateway has noticed the slow link.
     for index in 0..4 {
         let key = format!("learn/{index}");
         s3.put(BUCKET, &key, Body::Content(Content::new(seed, &key, 8 * MIB)))
@@ -132,14 +136,14 @@ async fn a_slow_line_changes_the_choice() -> anyhow::Result<()> {
     );
     ensure!(
         after * 2 < before,
-        "{after} copies on the slow line, {before} before it was slow"
+        "the vendor got {after} copies with a slow link, and {before} before"
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_uplink_carries_a_body_once() -> anyhow::Result<()> {
-    let name = "the_uplink_carries_a_body_once";
+async fn gateway_sends_each_body_over_its_uplink_once() -> anyhow::Result<()> {
+    let name = "gateway_sends_each_body_over_its_uplink_once";
     let seed = seed::announce(name);
     let plan = Plan {
         copies: 3,
@@ -165,6 +169,9 @@ async fn the_uplink_carries_a_body_once() -> anyhow::Result<()> {
     #[allow(clippy::cast_precision_loss)]
     let ratio = sent as f64 / bodies as f64;
     println!("{sent} bytes sent for {bodies} bytes in three copies: {ratio:.3}");
-    ensure!(ratio <= 1.1, "the gateway sent {ratio:.3} times the bodies");
+    ensure!(
+        ratio <= 1.1,
+        "the gateway sent {ratio:.3} times the size of the bodies"
+    );
     Ok(())
 }

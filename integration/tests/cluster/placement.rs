@@ -1,5 +1,5 @@
-//! Placement by class on a cluster of processes whose vendors differ in zone, price, device class and number
-//! of devices: every chunk lies where its class allows, whichever rule it is, and as many objects as are put.
+//! Placement by class, on a cluster whose vendors differ in zone, price, device class and number of devices.
+//! Every chunk of every object must be stored where the rule of its class allows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,10 @@ use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "cellar";
-/// A chunk and a bit.
+/// Slightly more than one chunk.
 const BYTES: u64 = (4 << 20) + 17;
-/// Objects of each class: enough that a rule which is kept by chance only is broken once.
+/// Objects per class. There are enough that a rule which is only satisfied by chance is violated at least
+/// once.
 const OBJECTS: u32 = 12;
 
 /// Zone, device class, devices, price.
@@ -23,11 +24,11 @@ const VENDORS: [(&str, &str, u32, u64); 5] = [
     ("a", "ssd", 2, 1),
     ("b", "hdd", 2, 1),
     ("b", "ssd", 1, 9),
-    // In no zone: it may keep copies, but counts for none.
+    // This vendor has no zone. It may store copies, but they do not count towards any zone.
     ("", "ssd", 2, 1),
 ];
 
-/// A class: its name, its rule as the command line has it, and where its copies may lie.
+/// A class's name, its rule as command line arguments, and a predicate for valid placements.
 type Class = (
     &'static str,
     &'static [&'static str],
@@ -69,7 +70,7 @@ const CLASSES: [Class; 6] = [
     ),
 ];
 
-/// Distinct zones of vendors.
+/// Returns the number of distinct zones of these vendors.
 fn zones(vendors: &[usize]) -> usize {
     let zones = vendors.iter().map(|at| VENDORS[*at].0);
     zones
@@ -94,14 +95,14 @@ fn plan() -> Plan {
     }
 }
 
-/// The vendors' places in [`VENDORS`] by their ids.
-fn places(cluster: &Cluster) -> anyhow::Result<BTreeMap<Id, usize>> {
+/// Maps each vendor's id to its index in [`VENDORS`].
+fn vendor_indexes(cluster: &Cluster) -> anyhow::Result<BTreeMap<Id, usize>> {
     let rows = cluster.admin(0).vendors()?;
-    let place = |(at, node): (usize, &ullage_integration::cluster::Node)| {
+    let entry = |(at, node): (usize, &ullage_integration::cluster::Node)| {
         let row = rows.iter().find(|row| row.name == node.name);
         Ok((row.context("a vendor is not listed")?.vendor.clone(), at))
     };
-    cluster.agents.iter().enumerate().map(place).collect()
+    cluster.agents.iter().enumerate().map(entry).collect()
 }
 
 async fn put(s3: &S3, class: &str, key: &str, content: Content) -> anyhow::Result<()> {
@@ -112,13 +113,13 @@ async fn put(s3: &S3, class: &str, key: &str, content: Content) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_chunk_lies_where_its_class_allows() -> anyhow::Result<()> {
-    let seed = seed::announce("every_chunk_lies_where_its_class_allows");
+async fn every_chunk_is_placed_according_to_its_class() -> anyhow::Result<()> {
+    let seed = seed::announce("every_chunk_is_placed_according_to_its_class");
     let cluster = Cluster::start(plan()).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    let places = places(&cluster)?;
+    let indexes = vendor_indexes(&cluster)?;
     s3.create_bucket(BUCKET).await?.expect(200)?;
-    for (class, rule, lies_well) in CLASSES {
+    for (class, rule, is_valid_placement) in CLASSES {
         admin.run(&[&["class", "set", class], rule].concat())?;
         for number in 0..OBJECTS {
             let key = format!("{class}-{number}");
@@ -130,11 +131,11 @@ async fn every_chunk_lies_where_its_class_allows() -> anyhow::Result<()> {
             for chunk in &object.chunks {
                 let copies = chunk.copies.iter();
                 let vendors: Option<Vec<usize>> =
-                    copies.map(|copy| places.get(&copy.vendor).copied()).collect();
-                let vendors = vendors.context("a copy at an unknown vendor")?;
+                    copies.map(|copy| indexes.get(&copy.vendor).copied()).collect();
+                let vendors = vendors.context("a copy is at an unknown vendor")?;
                 ensure!(
-                    lies_well(&vendors, chunk),
-                    "{class}: {chunk:?} lies at {vendors:?}"
+                    is_valid_placement(&vendors, chunk),
+                    "{class}: {chunk:?} is stored at {vendors:?}"
                 );
             }
         }
@@ -142,11 +143,11 @@ async fn every_chunk_lies_where_its_class_allows() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Two zones are asked for and one is gone: refused, by the rule's name in the gateway's log; the zone comes
-/// back: stored again.
+/// The class requires two zones and one is offline. Writes are rejected, and the gateway's log names the
+/// class. They succeed again when the zone returns.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_zone_that_is_gone_is_named_and_missed_until_it_returns() -> anyhow::Result<()> {
-    let seed = seed::announce("a_zone_that_is_gone_is_named_and_missed_until_it_returns");
+async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<()> {
+    let seed = seed::announce("writes_are_rejected_while_required_zone_is_offline");
     let mut cluster = Cluster::start(plan()).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     s3.create_bucket(BUCKET).await?.expect(200)?;
@@ -156,12 +157,17 @@ async fn a_zone_that_is_gone_is_named_and_missed_until_it_returns() -> anyhow::R
     for at in [2, 3] {
         cluster.agents[at].kill()?;
     }
-    let refused = settle::until(settle::deadline(), async || {
+    let rejected = settle::until(settle::deadline(), async || {
         let headers = [("x-amz-storage-class", "SPREAD")];
         let request = Request::object("PUT", BUCKET, "during").headers(&headers);
-        let answer = s3.send(&request, Body::Content(content("during"))).await?;
-        ensure!(answer.status() != 200, "stored in one zone");
-        ensure!(answer.status() == 503, "{}: {}", answer.status(), answer.text());
+        let response = s3.send(&request, Body::Content(content("during"))).await?;
+        ensure!(response.status() != 200, "the object was stored in only one zone");
+        ensure!(
+            response.status() == 503,
+            "{}: {}",
+            response.status(),
+            response.text()
+        );
         let log = cluster.gateways[0].daemon.log()?;
         ensure!(
             log.contains("2 vendors away, too few left for class SPREAD"),
@@ -169,7 +175,7 @@ async fn a_zone_that_is_gone_is_named_and_missed_until_it_returns() -> anyhow::R
         );
         Ok(())
     });
-    refused.await?;
+    rejected.await?;
     for at in [2, 3] {
         cluster.agents[at].restart().await?;
     }

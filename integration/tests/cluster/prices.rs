@@ -1,6 +1,6 @@
 //! A vendor's price increase waits for the operator's approval, also when the vendor rejoins a restored cluster.
 
-use crate::controls::{has_line, is_refused, succeeds};
+use crate::controls::{expect_rejection, has_line, succeeds};
 use anyhow::{Context as _, ensure};
 use serde_json::json;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::settle;
 
-const WITHIN: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 const HUGE: u64 = 1_000_000_000_000_000;
 
 fn agent() -> AgentPlan {
@@ -48,7 +48,7 @@ async fn expect(
     (price, requested): (u64, Option<u64>),
     finding: Option<&str>,
 ) -> anyhow::Result<()> {
-    settle::until(WITHIN, async || {
+    settle::until(TIMEOUT, async || {
         let vendors = succeeds(admin, "vendor list").await?;
         let mut vendors = vendors.as_array().into_iter().flatten();
         let vendor = vendors.find(|it| it["name"] == name).context("not listed")?;
@@ -62,16 +62,16 @@ async fn expect(
             (Some(found), Some(text)) => found.cause.contains(text),
             (found, text) => found.is_none() && text.is_none(),
         };
-        ensure!(matches, "{found:?} instead of {finding:?}");
+        ensure!(matches, "found {found:?}, expected {finding:?}");
         Ok(())
     })
     .await
 }
 
-/// The prices of all lines of the settlement.
+/// Returns the price of every line of the settlement.
 async fn billed(admin: &Admin) -> anyhow::Result<Vec<u64>> {
     let settlement = succeeds(admin, "settlement").await?;
-    let lines = settlement.as_array().context("no accounts")?;
+    let lines = settlement.as_array().context("the settlement is not a list")?;
     Ok(lines
         .iter()
         .filter_map(|line| line["price_micro"].as_u64())
@@ -79,7 +79,7 @@ async fn billed(admin: &Admin) -> anyhow::Result<Vec<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
+async fn price_increase_waits_for_approval() -> anyhow::Result<()> {
     let mut cluster = start().await?;
     let (admin, s3, name) = (cluster.admin(0), cluster.s3(0), "vendor-1");
     ensure!(succeeds(&admin, "vendor price-approval").await?["required"] == true);
@@ -91,7 +91,7 @@ async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
     has_line(&admin.run(&["vendor", "list"])?, &[name, "10 (requests 20)"])?;
     // The class allows the old price only.
     let content = Content::new(1, "key", 100_000);
-    settle::until(WITHIN, async || {
+    settle::until(TIMEOUT, async || {
         s3.put("cellar", "key", Body::Content(content)).await
     })
     .await?;
@@ -104,14 +104,14 @@ async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
         Some("until the increase is approved"),
     )
     .await?;
-    is_refused(&admin, "vendor approve-price vendor-1", "more than once").await?;
-    is_refused(&admin, "vendor approve-price vendor-1 --price 20", "not 20").await?;
+    expect_rejection(&admin, "vendor approve-price vendor-1", "more than once").await?;
+    expect_rejection(&admin, "vendor approve-price vendor-1 --price 20", "not 20").await?;
 
     restart_with(&mut cluster, 10).await?;
     expect(&admin, name, (10, None), None).await?;
-    is_refused(&admin, "vendor approve-price vendor-1", "no price increase").await?;
+    expect_rejection(&admin, "vendor approve-price vendor-1", "no price increase").await?;
     // The first line of the settlement may not have been written yet.
-    let prices = settle::until(WITHIN, async || {
+    let prices = settle::until(TIMEOUT, async || {
         let prices = billed(&admin).await?;
         ensure!(!prices.is_empty(), "nothing has been billed");
         Ok(prices)
@@ -122,7 +122,7 @@ async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
     restart_with(&mut cluster, 12).await?;
     succeeds(&admin, "vendor approve-price vendor-1 --price 12").await?;
     expect(&admin, name, (12, None), None).await?;
-    settle::until(WITHIN, async || {
+    settle::until(TIMEOUT, async || {
         let prices = billed(&admin).await?;
         ensure!(prices.contains(&10) && prices.contains(&12), "{prices:?}");
         Ok(())
@@ -151,11 +151,11 @@ async fn an_increase_waits_for_approval() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_that_rejoins_after_a_restore_needs_approval() -> anyhow::Result<()> {
+async fn vendor_rejoining_after_restore_needs_price_approval() -> anyhow::Result<()> {
     let mut cluster = start().await?;
     let admin = cluster.admin(0);
-    let folder = tempfile::tempdir()?;
-    let backup = folder.path().join("backup").display().to_string();
+    let directory = tempfile::tempdir()?;
+    let backup = directory.path().join("backup").display().to_string();
     admin.run(&["backup", &backup])?;
     let added = cluster.add_agent(&agent())?;
     cluster.agents[added].restart().await?;

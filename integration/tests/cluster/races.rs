@@ -1,4 +1,5 @@
-//! Two gateways at once: conditional writes have one winner, and the last bytes are sold once.
+//! Races between two gateways: a conditional write has exactly one winner, and the last free space is
+//! allocated only once.
 
 use std::collections::BTreeMap;
 
@@ -12,8 +13,8 @@ use ullage_integration::{seed, settle};
 const BUCKET: &str = "races";
 const MIB: u64 = 1 << 20;
 
-/// One conditional write; its status.
-async fn claim(
+/// Sends one conditional write and returns its status.
+async fn conditional_put(
     s3: S3,
     key: String,
     headers: Vec<(&'static str, String)>,
@@ -28,15 +29,15 @@ async fn claim(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
-    let seed = seed::announce("a_conditional_write_has_exactly_one_winner");
+async fn conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
+    let seed = seed::announce("conditional_write_has_exactly_one_winner");
     let rounds = seed::number_from_env("ULLAGE_TEST_RACES", 1000);
     let cluster = Cluster::start_default().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     for round in 0..rounds {
         let key = format!("race/{:03}", round % 100);
         let first = round < 100;
-        // Each key is made once, then replaced again and again on condition of what it was.
+        // Each key is created once, and then overwritten repeatedly on condition of its current ETag.
         let condition = if first {
             ("if-none-match", "*".to_owned())
         } else {
@@ -51,7 +52,8 @@ async fn a_conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
                 Content::new(
                     seed,
                     &format!("{key}#{round}.{racer}"),
-                    // Never as long as what it replaces: bodies can be equal by chance, and then the ETag would stay.
+                    // The length always differs from that of the previous body. Otherwise the bodies could be
+                    // equal by chance, and the ETag would not change.
                     round / 100 + if round % 3 == 0 { 9000 } else { 90 },
                 )
             })
@@ -61,7 +63,12 @@ async fn a_conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
             .enumerate()
             .map(|(racer, content)| {
                 let condition = vec![condition.clone()];
-                tokio::spawn(claim(cluster.s3(racer % 2), key.clone(), condition, *content))
+                tokio::spawn(conditional_put(
+                    cluster.s3(racer % 2),
+                    key.clone(),
+                    condition,
+                    *content,
+                ))
             })
             .collect();
         let mut statuses = Vec::new();
@@ -80,17 +87,17 @@ async fn a_conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
             .await
             .with_context(|| format!("round {round}"))?;
     }
-    a_quota_is_not_passed_together(&cluster, seed).await
+    concurrent_writes_respect_quota(&cluster, seed).await
 }
 
-/// Writes through both gateways at once fill a bucket up to its quota, exactly, and not further.
-async fn a_quota_is_not_passed_together(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
+/// Concurrent writes through both gateways fill a bucket exactly up to its quota, and no further.
+async fn concurrent_writes_respect_quota(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
     const BUCKET: &str = "quota";
     const BYTES: u64 = 9000;
-    const FIT: usize = 3;
+    const FITTING_OBJECTS: usize = 3;
     let (admin, s3) = (cluster.admin(1), cluster.s3(0));
     s3.create_bucket(BUCKET).await?;
-    let bytes = (BYTES * (FIT as u64 + 1) - 1).to_string();
+    let bytes = (BYTES * (FITTING_OBJECTS as u64 + 1) - 1).to_string();
     admin.run(&["bucket", "quota", BUCKET, "--bytes", &bytes])?;
     let racers: Vec<_> = (0..8)
         .map(|racer| {
@@ -98,8 +105,8 @@ async fn a_quota_is_not_passed_together(cluster: &Cluster, seed: u64) -> anyhow:
             tokio::spawn(async move {
                 let content = Content::new(seed, &key, BYTES);
                 let request = Request::object("PUT", BUCKET, &key);
-                let answer = s3.send(&request, Body::Content(content)).await?;
-                anyhow::Ok((answer.status(), answer.element("Code"), key))
+                let response = s3.send(&request, Body::Content(content)).await?;
+                anyhow::Ok((response.status(), response.element("Code"), key))
             })
         })
         .collect();
@@ -111,46 +118,49 @@ async fn a_quota_is_not_passed_together(cluster: &Cluster, seed: u64) -> anyhow:
             other => anyhow::bail!("{other:?}"),
         }
     }
-    ensure!(stored.len() == FIT, "{stored:?} of {FIT}");
-    let shown = admin.bucket(BUCKET)?;
     ensure!(
-        (shown.versions, shown.bytes) == (FIT as u64, BYTES * FIT as u64),
-        "{shown:?}"
+        stored.len() == FITTING_OBJECTS,
+        "stored {stored:?}, expected {FITTING_OBJECTS} objects"
     );
-    // What is deleted makes room again.
+    let bucket_info = admin.bucket(BUCKET)?;
+    ensure!(
+        (bucket_info.versions, bucket_info.bytes) == (FITTING_OBJECTS as u64, BYTES * FITTING_OBJECTS as u64),
+        "{bucket_info:?}"
+    );
+    // Deleting an object frees quota.
     s3.delete(BUCKET, &stored[0]).await?;
     let again = Content::new(seed, "again", BYTES);
     cluster.s3(1).put(BUCKET, "again", Body::Content(again)).await?;
     let table = admin.run(&["bucket", "list"])?;
     ensure!(
         table.contains(BUCKET) && table.contains(&bytes),
-        "the table for people:\n{table}"
+        "unexpected `bucket list` output:\n{table}"
     );
     Ok(())
 }
 
-/// Puts objects until told that the store is full; what was stored.
+/// Puts objects until the store reports that it is full. Returns the stored objects.
 async fn fill(s3: S3, seed: u64, gateway: usize, bytes: u64) -> anyhow::Result<BTreeMap<String, Content>> {
     let mut stored = BTreeMap::new();
     loop {
         let key = format!("fill/{gateway}/{:04}", stored.len());
         let content = Content::new(seed, &key, bytes);
-        let answer = s3
+        let response = s3
             .send(&Request::object("PUT", BUCKET, &key), Body::Content(content))
             .await?;
-        match answer.status() {
+        match response.status() {
             200 => {
                 stored.insert(key, content);
             }
             507 => return Ok(stored),
-            status => anyhow::bail!("{key}: {status}: {}", answer.text()),
+            status => anyhow::bail!("{key}: {status}: {}", response.text()),
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_last_bytes_are_sold_once_and_all_of_them() -> anyhow::Result<()> {
-    let seed = seed::announce("the_last_bytes_are_sold_once_and_all_of_them");
+async fn concurrent_gateways_fill_store_without_overcommitting() -> anyhow::Result<()> {
+    let seed = seed::announce("concurrent_gateways_fill_store_without_overcommitting");
     let plan = Plan {
         agents: vec![
             AgentPlan {
@@ -164,7 +174,7 @@ async fn the_last_bytes_are_sold_once_and_all_of_them() -> anyhow::Result<()> {
     };
     let cluster = Cluster::start(plan).await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
-    // A move holds space at two vendors for a moment, which would come back after the store was found full.
+    // A move briefly holds space at two vendors. That space would be freed after the store was reported full.
     cluster.admin(0).run(&["rebalance", "pause"])?;
     let bytes = 5 * MIB;
     let fillers: Vec<_> = (0..2)
@@ -176,13 +186,14 @@ async fn the_last_bytes_are_sold_once_and_all_of_them() -> anyhow::Result<()> {
     }
     let status = cluster.admin(0).status()?;
     println!("{} objects stored, then {status:?}", stored.len());
-    // Who was told "full" was told so rightly: room that leases were holding back would show now.
+    // Check that the store really was full. Any space that leases were holding back would become available
+    // now.
     for gateway in 0..2 {
         let more = fill(cluster.s3(gateway), seed, gateway + 2, bytes).await?;
         println!("gateway {gateway}: {} more", more.len());
         ensure!(
             more.len() <= 2,
-            "called full, and then there was room for {} objects more",
+            "the store reported that it was full, but accepted {} more objects",
             more.len()
         );
         stored.extend(more);
@@ -192,7 +203,7 @@ async fn the_last_bytes_are_sold_once_and_all_of_them() -> anyhow::Result<()> {
     }
     ensure!(
         cluster.s3(0).list_keys(BUCKET, "").await?.len() == stored.len(),
-        "a refused object shows"
+        "a rejected object is listed"
     );
     for key in stored.keys() {
         cluster.s3(0).delete(BUCKET, key).await?;

@@ -1,4 +1,5 @@
-//! Rebalancing fills a new vendor within the rules of each class, and the operator can pause and limit it and repair.
+//! Rebalancing fills a new vendor within the rules of each class. The operator can pause and rate-limit both
+//! rebalancing and repair.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,15 +11,15 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{patient, seed, settle};
+use ullage_integration::{retry, seed, settle};
 
 const BUCKET: &str = "cellar";
 const MIB: u64 = 1 << 20;
 /// The limit that the tests set, in bytes per second. Every object is one chunk of 1 MiB.
 const RATE: u64 = 2 * MIB;
-/// How long a state must last to count as stable: several turns of the leader's moves task.
+/// How long a state must last to count as stable: several iterations of the leader's moves task.
 const STABLE: Duration = Duration::from_secs(3);
-/// Classes that must keep their copies off the new vendor, each for another reason.
+/// Classes that must keep their copies off the new vendor, each for a different reason.
 const PINNED: [(&str, [&str; 2]); 5] = [
     ("REGION", ["--regions", "here"]),
     ("ZONES", ["--zones", "2"]),
@@ -27,7 +28,7 @@ const PINNED: [(&str, [&str; 2]); 5] = [
     ("LATENCY", ["--max-latency", "10s"]),
 ];
 
-/// `repair status` or `rebalance status`.
+/// The output of `repair status` or `rebalance status`.
 #[derive(Debug, PartialEq, Eq, Deserialize)]
 struct Moves {
     paused: bool,
@@ -36,7 +37,7 @@ struct Moves {
     moved_copies: u64,
 }
 
-/// Runs a command until it succeeds: the leader may change at any time.
+/// Retries a command until it succeeds, because the leader may change at any time.
 async fn run(admin: &Admin, arguments: &[&str]) -> anyhow::Result<String> {
     settle::until(settle::deadline(), async || admin.run(arguments)).await
 }
@@ -72,7 +73,7 @@ async fn store(
         let key = format!("{class}/{number}");
         let content = Content::new(seed, &key, MIB);
         let request = Request::object("PUT", BUCKET, &key).headers(&headers);
-        patient::send(&s3, &request, Body::Content(content))
+        retry::send(&s3, &request, Body::Content(content))
             .await?
             .0
             .expect(200)?;
@@ -81,7 +82,7 @@ async fn store(
     Ok(objects)
 }
 
-/// The vendors with a good copy of an object.
+/// Returns the vendors that have a good copy of an object.
 async fn holders(admin: &Admin, key: &str) -> anyhow::Result<BTreeSet<Id>> {
     let object = settle::until(settle::deadline(), async || admin.fat_show(BUCKET, key)).await?;
     let copies = object.chunks.into_iter().flat_map(|chunk| chunk.copies);
@@ -91,13 +92,13 @@ async fn holders(admin: &Admin, key: &str) -> anyhow::Result<BTreeSet<Id>> {
         .collect())
 }
 
-/// The id of a vendor, and how many objects' copies it holds.
+/// Returns a vendor's id and the number of copies that it holds.
 async fn vendor(admin: &Admin, name: &str) -> anyhow::Result<(Id, u64)> {
     let vendors = settle::until(settle::deadline(), async || admin.vendors()).await?;
     let row = vendors
         .into_iter()
         .find(|row| row.name == name)
-        .context("an unknown vendor")?;
+        .context("unknown vendor")?;
     Ok((row.vendor, row.room.used / MIB))
 }
 
@@ -130,7 +131,7 @@ async fn resume_within_limit(
 fn plan(metads: usize, vendors: usize) -> Plan {
     let agent = AgentPlan {
         devices: 1,
-        // 192 MiB of it are usable.
+        // 192 MiB of this is usable.
         device_capacity: 320 * MIB,
         ..AgentPlan::default()
     };
@@ -144,8 +145,8 @@ fn plan(metads: usize, vendors: usize) -> Plan {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow::Result<()> {
-    let seed = seed::announce("a_new_vendor_is_filled_within_the_class_rules_and_the_limit");
+async fn rebalancing_fills_new_vendor_within_class_rules_and_rate_limit() -> anyhow::Result<()> {
+    let seed = seed::announce("rebalancing_fills_new_vendor_within_class_rules_and_rate_limit");
     let mut cluster = Cluster::start(plan(3, 2)).await?;
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
@@ -172,7 +173,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         device_capacity: 4096 * MIB,
         device_class: "hdd".to_owned(),
         region: "there".to_owned(),
-        // A vendor without a zone does not count as one.
+        // A vendor without a zone does not count towards the number of zones.
         zone: Some(String::new()),
         price: 10,
         ..AgentPlan::default()
@@ -197,17 +198,18 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
     })
     .await?;
     for name in ["vendor-1", "vendor-2"] {
-        ensure!(vendor(&admin, name).await?.1 < 54, "{name} has given nothing");
+        ensure!(vendor(&admin, name).await?.1 < 54, "no copy has moved off {name}");
     }
     wait_for_finding(&admin, "rebalancing_paused", None).await?;
     run(&admin, &["rebalance", "limit", "none"]).await?;
-    // The pinned copies keep vendor-2 more than ten points fuller than the new vendor, so every movable chunk must go.
+    // The pinned copies keep vendor-2 more than ten percentage points fuller than the new vendor, so every
+    // movable chunk must move.
     for (key, _) in &movable {
         settle::until(settle::deadline(), async || {
             let holders = holders(&admin, key).await?;
             ensure!(
                 holders.len() == 2 && holders.contains(&new),
-                "{key} is at {holders:?}"
+                "{key} is stored at {holders:?}"
             );
             Ok(())
         })
@@ -218,7 +220,7 @@ async fn a_new_vendor_is_filled_within_the_class_rules_and_the_limit() -> anyhow
         tokio::time::sleep(STABLE).await;
         ensure!(
             before.in_flight == 0 && moves(&admin, "rebalance").await? == before,
-            "still moving"
+            "copies are still moving"
         );
         Ok(before)
     })
@@ -304,7 +306,7 @@ async fn repair_obeys_its_pause_and_limit_but_not_those_of_rebalancing() -> anyh
         "repair limit changed",
         "rebalance paused",
     ] {
-        ensure!(log.contains(line), "no audit line {line:?}");
+        ensure!(log.contains(line), "the audit log has no line with {line:?}");
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! When a vendor cannot take writes any more, for whatever reason, its part of a reservation moves to another vendor. Where
-//! it cannot move, the list and the error both say that the reservation is short.
+//! When a vendor cannot accept writes, for whatever reason, its part of a reservation moves to another
+//! vendor. If it cannot move, both the reservation list and the S3 error report that the reservation is short
+//! of space.
 
 use anyhow::ensure;
 use ullage_integration::admin_json::{Admin, Reservation};
@@ -21,7 +22,7 @@ const FAILING: &str = "vendor-1";
 /// The smallest vendor, so it holds none at first.
 const SPARE: &str = "vendor-3";
 
-/// Stores one chunk, and retries for as long as the response tells it to.
+/// Stores one chunk, retrying while the response is a retryable error.
 pub(super) async fn put(s3: &S3, key: &str, headers: &[(&str, &str)]) -> anyhow::Result<Response> {
     let request = Request::object("PUT", BUCKET, key).headers(headers);
     settle::until(settle::deadline(), async || {
@@ -41,37 +42,37 @@ pub(super) fn holds(reservation: &Reservation, vendor: &str) -> bool {
 pub(super) async fn wait_until(
     admin: &Admin,
     name: &str,
-    is_so: impl Fn(&Reservation) -> bool,
+    predicate: impl Fn(&Reservation) -> bool,
 ) -> anyhow::Result<Reservation> {
     settle::until(settle::deadline(), async || {
-        let shown = admin.reservation(&["reserve", "show", name])?;
-        ensure!(is_so(&shown), "{shown:?}");
-        Ok(shown)
+        let reservation = admin.reservation(&["reserve", "show", name])?;
+        ensure!(predicate(&reservation), "{reservation:?}");
+        Ok(reservation)
     })
     .await
 }
 
-/// A reservation at two vendors, of which the gateway holds a lease.
-struct Reserved {
+/// A reservation at two vendors, from which the gateway holds a lease.
+struct TestReservation {
     s3: S3,
     admin: Admin,
     name: String,
     stored: u64,
 }
 
-impl Reserved {
+impl TestReservation {
     /// Also waits until the failing vendor has recovered from the previous fault.
-    async fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
+    async fn create(cluster: &Cluster) -> anyhow::Result<Self> {
         let admin = cluster.admin(0);
         let size = (CHUNKS * MIB).to_string();
         let name = settle::until(settle::deadline(), async || {
-            let made = admin.reservation(&["reserve", "create", "--size", &size, "--for", "1h"])?;
-            let is_as_planned = holds(&made, FAILING) && !holds(&made, SPARE);
+            let created = admin.reservation(&["reserve", "create", "--size", &size, "--for", "1h"])?;
+            let is_as_planned = holds(&created, FAILING) && !holds(&created, SPARE);
             if !is_as_planned {
-                admin.run(&["reserve", "return", &made.reservation])?;
+                admin.run(&["reserve", "return", &created.reservation])?;
             }
-            ensure!(is_as_planned, "{made:?}");
-            Ok(made.reservation)
+            ensure!(is_as_planned, "{created:?}");
+            Ok(created.reservation)
         })
         .await?;
         let (s3, stored) = (cluster.s3(0), 0);
@@ -94,8 +95,9 @@ impl Reserved {
         Ok(())
     }
 
-    /// After a fault: the next write is not rejected, the space moves, and everything that was reserved fits.
-    async fn fails_over(mut self, fault: &str) -> anyhow::Result<()> {
+    /// Checks that after a fault the next write is not rejected, the reserved space moves, and the full
+    /// reserved amount can be stored.
+    async fn assert_fails_over(mut self, fault: &str) -> anyhow::Result<()> {
         println!("{fault}");
         self.store_up_to(self.stored + 1).await?;
         wait_until(&self.admin, &self.name, |it| {
@@ -107,8 +109,9 @@ impl Reserved {
         Ok(())
     }
 
-    /// After a fault while the spare vendor is in maintenance: the reservation is short until that ends.
-    async fn stays_short_until_the_spare_returns(self, cluster: &Cluster) -> anyhow::Result<()> {
+    /// Checks that after a fault, while the spare vendor is in maintenance, the reservation is short until
+    /// the maintenance ends.
+    async fn assert_short_until_spare_returns(self, cluster: &Cluster) -> anyhow::Result<()> {
         let short = wait_until(&self.admin, &self.name, |it| it.state == "short" && it.left == 0).await?;
         ensure!(short.used + short.short == short.bytes, "{short:?}");
         let headers = [(HEADER, self.name.as_str())];
@@ -135,7 +138,7 @@ impl Reserved {
         })
         .await?;
         self.admin.run(&["vendor", "cancel", SPARE])?;
-        self.fails_over("the spare vendor is back").await
+        self.assert_fails_over("the spare vendor is back").await
     }
 }
 
@@ -159,9 +162,9 @@ fn prepare() -> anyhow::Result<Cluster> {
     })
 }
 
-fn set_class(admin: &Admin, bounds: &[&str]) -> anyhow::Result<()> {
+fn set_class(admin: &Admin, constraints: &[&str]) -> anyhow::Result<()> {
     let rule = ["class", "set", "STANDARD", "--copies", "2", "--chunk", "1MiB"];
-    admin.run(&[&rule[..], bounds].concat()).map(drop)
+    admin.run(&[&rule[..], constraints].concat()).map(drop)
 }
 
 async fn start(cluster: &mut Cluster) -> anyhow::Result<Admin> {
@@ -173,65 +176,71 @@ async fn start(cluster: &mut Cluster) -> anyhow::Result<Admin> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn space_moves_from_a_vendor_that_dies_or_leaves() -> anyhow::Result<()> {
+async fn reserved_space_moves_off_vendor_that_dies_or_leaves() -> anyhow::Result<()> {
     let mut cluster = prepare()?;
     let admin = start(&mut cluster).await?;
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     cluster.agents[0].kill()?;
-    reserved.fails_over("killed").await?;
+    reserved.assert_fails_over("killed").await?;
     cluster.agents[0].restart().await?;
 
     for plan in [&["maintenance", FAILING, "--for", "1h"][..], &["drain", FAILING]] {
-        let reserved = Reserved::begin(&cluster).await?;
+        let reserved = TestReservation::create(&cluster).await?;
         admin.run(&[&["vendor"], plan].concat())?;
-        reserved.fails_over(plan[0]).await?;
+        reserved.assert_fails_over(plan[0]).await?;
         admin.run(&["vendor", "cancel", FAILING])?;
     }
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     set_class(&admin, &["--regions", "here"])?;
-    reserved.fails_over("the class excludes its region").await?;
+    reserved
+        .assert_fails_over("the class excludes its region")
+        .await?;
     set_class(&admin, &["--max-price", "5"])?;
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     cluster.agents[0].kill()?;
-    reserved.stays_short_until_the_spare_returns(&cluster).await
+    reserved.assert_short_until_spare_returns(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn space_moves_from_a_vendor_that_still_sends_heartbeats() -> anyhow::Result<()> {
+async fn reserved_space_moves_off_unusable_vendor_that_still_sends_heartbeats() -> anyhow::Result<()> {
     let mut cluster = prepare()?;
     let admin = start(&mut cluster).await?;
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     let device = cluster.devices(0).remove(0);
     std::fs::rename(&device, device.with_extension("gone"))?;
-    reserved.fails_over("its device is gone").await?;
+    reserved.assert_fails_over("its device is gone").await?;
     std::fs::rename(device.with_extension("gone"), &device)?;
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     let agent = &mut cluster.agents[0];
     let advertise = |address| format!("advertise = \"{address}\"");
     agent.kill()?;
     agent.edit_settings(&advertise(agent.address), &advertise(agent.host.at(9329)))?;
     agent.restart().await?;
-    // The restart alone may make it stale for a moment, so wait for the cause that lasts.
+    // The restart alone may make the vendor stale for a moment, so wait for the permanent cause.
     settle::until(settle::deadline(), async || {
         ensure!(
             admin.status()?.finding("vendor_unreachable").is_some(),
-            "it counts as reachable"
+            "the vendor is still considered reachable"
         );
         Ok(())
     })
     .await?;
-    reserved.stays_short_until_the_spare_returns(&cluster).await
+    reserved.assert_short_until_spare_returns(&cluster).await
 }
 
-/// Moves the device of the failing vendor to a file system of 512 MiB. Returns that, with the directory of its image.
-fn own_disk(cluster: &Cluster, test: &str) -> anyhow::Result<Option<(LoopFileSystem, tempfile::TempDir)>> {
+/// Moves the failing vendor's device to a 512 MiB file system. Returns the file system and the directory that
+/// holds its image.
+fn move_to_loop_disk(
+    cluster: &Cluster,
+    test: &str,
+) -> anyhow::Result<Option<(LoopFileSystem, tempfile::TempDir)>> {
     if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
         skip(test, &reason);
         return Ok(None);
@@ -246,25 +255,30 @@ fn own_disk(cluster: &Cluster, test: &str) -> anyhow::Result<Option<(LoopFileSys
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn space_moves_from_a_disk_that_its_owner_fills() -> anyhow::Result<()> {
+async fn reserved_space_moves_off_disk_that_its_owner_fills() -> anyhow::Result<()> {
     let cluster = prepare()?;
-    let Some(disk) = own_disk(&cluster, "space_moves_from_a_disk_that_its_owner_fills")? else {
+    let Some(disk) = move_to_loop_disk(&cluster, "reserved_space_moves_off_disk_that_its_owner_fills")?
+    else {
         return Ok(());
     };
     // Declared after the disk, so that the vendor stops before the disk is unmounted.
     let mut cluster = cluster;
     let admin = start(&mut cluster).await?;
 
-    let reserved = Reserved::begin(&cluster).await?;
+    let reserved = TestReservation::create(&cluster).await?;
     admin.run(&["vendor", "maintenance", SPARE, "--for", "1h"])?;
     disk.0.fill(MIB / 2)?;
-    reserved.stays_short_until_the_spare_returns(&cluster).await
+    reserved.assert_short_until_spare_returns(&cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Result<()> {
+async fn reserved_space_moves_off_failed_device_while_another_works() -> anyhow::Result<()> {
     let cluster = prepare()?;
-    let Some(disk) = own_disk(&cluster, "space_moves_from_a_failed_device_beside_a_working_one")? else {
+    let Some(disk) = move_to_loop_disk(
+        &cluster,
+        "reserved_space_moves_off_failed_device_while_another_works",
+    )?
+    else {
         return Ok(());
     };
     // Declared after the disk, so that the vendor stops before the disk is unmounted.
@@ -284,13 +298,13 @@ async fn space_moves_from_a_failed_device_beside_a_working_one() -> anyhow::Resu
     // The vendor notices the failure when it writes.
     settle::until(settle::deadline(), async || {
         put(&cluster.s3(0), "probe", &[]).await?;
-        let shown = admin.reservation(&["reserve", "show", &name])?;
-        // Of the working device, 64 MiB are usable.
-        let mut parts = shown.vendors.iter();
+        let reservation = admin.reservation(&["reserve", "show", &name])?;
+        // The working device has 64 MiB of usable space.
+        let mut parts = reservation.vendors.iter();
         let is_released = parts.all(|part| part.name != FAILING || part.reserved <= 64 * MIB);
         ensure!(
-            is_released && shown.state == "short" && shown.left > 0,
-            "{shown:?}"
+            is_released && reservation.state == "short" && reservation.left > 0,
+            "{reservation:?}"
         );
         Ok(())
     })

@@ -1,4 +1,5 @@
-//! The rules of docs/using-s3/reservations.md that need no fault: who may do what, what counts as used, and which vendors qualify.
+//! The rules of docs/using-s3/reservations.md that can be tested without a fault: permissions, what counts as used
+//! space, and which vendors are eligible.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use super::reservation_failover::{BUCKET, HEADER, MIB, holds, put, wait_until};
 /// The largest vendor, but too expensive for STANDARD and far from the gateway.
 const REMOTE: &str = "vendor-3";
 
-fn rejected(response: &Response, status: u16, text: &str) -> anyhow::Result<()> {
+fn expect_response(response: &Response, status: u16, text: &str) -> anyhow::Result<()> {
     let is_expected = response.status() == status && response.text().contains(text);
     ensure!(is_expected, "expected {status} {text}: {}", response.text());
     Ok(())
@@ -41,7 +42,7 @@ fn client(cluster: &Cluster, kind: &str, name: &str, options: &[&str]) -> anyhow
     Ok(S3::new(cluster.gateways[0].address, keys))
 }
 
-/// A request to the reservation API on the S3 port.
+/// Sends a request to the reservation API on the S3 port.
 async fn request(s3: &S3, method: &str, parameters: &[(&str, &str)]) -> anyhow::Result<Response> {
     let query = [&[("ullage-reservation", "")], parameters].concat();
     s3.send(&Request::object(method, "", "").query(&query), Body::Empty)
@@ -77,7 +78,7 @@ async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
         metads: 1,
         agents: vec![local.clone(), local, remote],
         gateways: 1,
-        // A vendor that is late on a loaded machine must not make a reservation fail.
+        // A late heartbeat on a loaded machine must not make a reservation fail.
         metad_settings: "vendors.stale_ms = 50000".to_owned(),
         ..Plan::default()
     })
@@ -98,52 +99,52 @@ async fn reservations_follow_the_documented_rules() -> anyhow::Result<()> {
     cluster.s3(0).create_bucket(BUCKET).await?;
     let anna = client(&cluster, "user", "anna", &[])?;
 
-    only_the_owner_and_root_have_access(&cluster, &anna).await?;
-    only_stored_chunks_use_it_up(&admin, &anna).await?;
-    an_upload_stays_in_it_until_it_ends(&admin, &anna).await?;
-    limits_bind_users_but_not_root(&cluster, &anna).await?;
-    price_and_latency_bound_its_vendors(&admin).await
+    check_only_owner_and_root_have_access(&cluster, &anna).await?;
+    check_only_stored_chunks_consume_reservation(&admin, &anna).await?;
+    check_upload_uses_reservation_until_it_ends(&admin, &anna).await?;
+    check_limits_apply_to_users_but_not_root(&cluster, &anna).await?;
+    check_price_and_latency_constrain_vendors(&admin).await
 }
 
-async fn only_the_owner_and_root_have_access(cluster: &Cluster, anna: &S3) -> anyhow::Result<()> {
+async fn check_only_owner_and_root_have_access(cluster: &Cluster, anna: &S3) -> anyhow::Result<()> {
     let bert = client(cluster, "user", "bert", &[])?;
     let reader = client(cluster, "user", "reader", &["--policy", "readonly"])?;
-    rejected(&reserve(&reader, "1MiB").await?, 403, "AccessDenied")?;
+    expect_response(&reserve(&reader, "1MiB").await?, 403, "AccessDenied")?;
     let name = id(reserve(anna, "4MiB").await?)?;
-    for (s3, sees_it) in [(anna, true), (&cluster.s3(0), true), (&bert, false)] {
+    for (s3, is_visible) in [(anna, true), (&cluster.s3(0), true), (&bert, false)] {
         let list = request(s3, "GET", &[]).await?.expect(200)?.text();
-        ensure!(list.contains(&name) == sees_it, "{list}");
+        ensure!(list.contains(&name) == is_visible, "{list}");
     }
     let one = [("id", name.as_str())];
     for method in ["GET", "DELETE"] {
-        rejected(&request(&bert, method, &one).await?, 403, "AccessDenied")?;
+        expect_response(&request(&bert, method, &one).await?, 403, "AccessDenied")?;
     }
-    rejected(
+    expect_response(
         &put(&bert, "foreign", &[(HEADER, &name)]).await?,
         403,
         "AccessDenied",
     )?;
     let other_class = put(anna, "class", &[(HEADER, &name), ("x-amz-storage-class", "ANY")]).await?;
-    rejected(&other_class, 400, "InvalidStorageClass")?;
-    rejected(&other_class, 400, "storage class STANDARD")?;
+    expect_response(&other_class, 400, "InvalidStorageClass")?;
+    expect_response(&other_class, 400, "storage class STANDARD")?;
 
     let extend = async |time| request(anna, "POST", &[("for", time), ("id", &name)]).await;
     let until = extend("30d").await?.expect(200)?.element("Until");
     ensure!(
         extend("1h").await?.expect(200)?.element("Until") == until,
-        "the end has moved"
+        "a shorter extension changed the expiry time"
     );
-    rejected(&extend("367d").await?, 400, "366 days")?;
+    expect_response(&extend("367d").await?, 400, "366 days")?;
     request(anna, "DELETE", &one).await?.expect(204)?;
-    rejected(&request(anna, "GET", &one).await?, 200, "returned")?;
+    expect_response(&request(anna, "GET", &one).await?, 200, "returned")?;
 
     for _ in 0..100 {
         reserve(&bert, "1").await?.expect(200)?;
     }
-    rejected(&reserve(&bert, "1").await?, 400, "100 reservations")
+    expect_response(&reserve(&bert, "1").await?, 400, "100 reservations")
 }
 
-async fn only_stored_chunks_use_it_up(admin: &Admin, anna: &S3) -> anyhow::Result<()> {
+async fn check_only_stored_chunks_consume_reservation(admin: &Admin, anna: &S3) -> anyhow::Result<()> {
     let name = create(admin, "3MiB", &["--user", "anna"])?.reservation;
     let headers = [(HEADER, name.as_str())];
     let small = Request::object("PUT", BUCKET, "small").headers(&headers);
@@ -152,10 +153,10 @@ async fn only_stored_chunks_use_it_up(admin: &Admin, anna: &S3) -> anyhow::Resul
         .expect(200)?;
     ensure!(
         admin.reservation(&["reserve", "show", &name])?.used == 0,
-        "an inline object took space"
+        "an inline object used reserved space"
     );
 
-    // Each write replaces the one before it, which gives nothing back.
+    // Each write overwrites the previous one, which does not return space to the reservation.
     let mut stored = 0;
     let used_up = loop {
         let response = put(anna, "overwritten", &headers).await?;
@@ -164,10 +165,10 @@ async fn only_stored_chunks_use_it_up(admin: &Admin, anna: &S3) -> anyhow::Resul
         }
         stored += 1;
     };
-    rejected(&used_up, 403, "ReservationUsedUp")?;
+    expect_response(&used_up, 403, "ReservationUsedUp")?;
     ensure!(
         (4..=5).contains(&stored),
-        "{stored} chunks fit into 3 and the margin of 2"
+        "{stored} chunks were stored in a reservation of 3 with a margin of 2"
     );
     wait_until(admin, &name, |it| it.state == "used up" && it.used == it.bytes).await?;
     admin.run(&["reserve", "return", &name])?;
@@ -175,7 +176,7 @@ async fn only_stored_chunks_use_it_up(admin: &Admin, anna: &S3) -> anyhow::Resul
         .await
 }
 
-async fn an_upload_stays_in_it_until_it_ends(admin: &Admin, anna: &S3) -> anyhow::Result<()> {
+async fn check_upload_uses_reservation_until_it_ends(admin: &Admin, anna: &S3) -> anyhow::Result<()> {
     let name = create(admin, "16MiB", &["--user", "anna"])?.reservation;
     let headers = [(HEADER, name.as_str())];
     let begin = Request::object("POST", BUCKET, "parts")
@@ -189,7 +190,7 @@ async fn an_upload_stays_in_it_until_it_ends(admin: &Admin, anna: &S3) -> anyhow
         let request = Request::object("PUT", BUCKET, "parts").query(&query);
         let body = Body::Content(content.part(offset, 5 * MIB));
         anyhow::Ok(
-            ullage_integration::patient::send(anna, &request, body)
+            ullage_integration::retry::send(anna, &request, body)
                 .await?
                 .0
                 .expect(200)?
@@ -205,13 +206,13 @@ async fn an_upload_stays_in_it_until_it_ends(admin: &Admin, anna: &S3) -> anyhow
     anna.check(BUCKET, "parts", content).await
 }
 
-async fn limits_bind_users_but_not_root(cluster: &Cluster, anna: &S3) -> anyhow::Result<()> {
+async fn check_limits_apply_to_users_but_not_root(cluster: &Cluster, anna: &S3) -> anyhow::Result<()> {
     let admin = cluster.admin(0);
-    let exceeded = |response: Response| rejected(&response, 403, "ReservationLimitExceeded");
+    let exceeded = |response: Response| expect_response(&response, 403, "ReservationLimitExceeded");
     admin.run(&["reserve", "limit", "10MiB", "--user", "anna"])?;
     let name = id(reserve(anna, "6MiB").await?)?;
     exceeded(reserve(anna, "6MiB").await?)?;
-    // What root reserves for her counts towards her own requests.
+    // Space that root reserves for the user counts towards the limit on the user's own requests.
     create(&admin, "20MiB", &["--user", "anna"])?;
     exceeded(reserve(anna, "1MiB").await?)?;
     exceeded(request(anna, "POST", &[("for", "2d"), ("id", &name)]).await?)?;
@@ -227,9 +228,9 @@ async fn limits_bind_users_but_not_root(cluster: &Cluster, anna: &S3) -> anyhow:
     exceeded(reserve(&acme, "6MiB").await?)
 }
 
-async fn price_and_latency_bound_its_vendors(admin: &Admin) -> anyhow::Result<()> {
-    let unbounded = create(admin, "8MiB", &["--class", "ANY"])?;
-    ensure!(holds(&unbounded, REMOTE), "{unbounded:?}");
+async fn check_price_and_latency_constrain_vendors(admin: &Admin) -> anyhow::Result<()> {
+    let unconstrained = create(admin, "8MiB", &["--class", "ANY"])?;
+    ensure!(holds(&unconstrained, REMOTE), "{unconstrained:?}");
     let cheap = create(admin, "8MiB", &["--class", "ANY", "--max-price", "5"])?;
     ensure!(!holds(&cheap, REMOTE), "{cheap:?}");
     admin.run(&["class", "set", "NEAR", "--copies", "2", "--max-latency", "400ms"])?;

@@ -1,4 +1,4 @@
-//! Everything dies at once; everything is restarted one by one under load.
+//! Restarts under load: all processes are killed at once, or restarted one by one.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use ullage_integration::history::History;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{Plan, Traffic};
-use ullage_integration::{patient, seed, settle, validate};
+use ullage_integration::{retry, seed, settle, validate};
 
 const BUCKET: &str = "restarts";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_killed_at_once_comes_back_with_everything_acknowledged() -> anyhow::Result<()> {
-    let seed = seed::announce("everything_killed_at_once_comes_back_with_everything_acknowledged");
+async fn acknowledged_writes_survive_killing_all_processes() -> anyhow::Result<()> {
+    let seed = seed::announce("acknowledged_writes_survive_killing_all_processes");
     let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ALL_ROUNDS", 5);
     let mut cluster = Cluster::start_default().await?;
     let s3 = cluster.s3(0);
@@ -27,7 +27,11 @@ async fn everything_killed_at_once_comes_back_with_everything_acknowledged() -> 
     for round in 0..rounds {
         let traffic = Traffic::start(&s3, &plan, round, &history);
         settle::until(Duration::from_secs(60), async || {
-            ensure!(traffic.acknowledged() >= 60, "only {}", traffic.acknowledged());
+            ensure!(
+                traffic.acknowledged() >= 60,
+                "only {} writes were acknowledged",
+                traffic.acknowledged()
+            );
             Ok(())
         })
         .await?;
@@ -35,67 +39,70 @@ async fn everything_killed_at_once_comes_back_with_everything_acknowledged() -> 
         history = traffic.finish().await?;
         cluster.restart_all().await?;
         cluster.wait_for_vendors(cluster.agents.len()).await?;
-        let seen = validate::check(&cluster.s3(1), BUCKET, &mut history).await;
+        let summary = validate::check(&cluster.s3(1), BUCKET, &mut history).await;
         println!(
             "round {round}: {:?}",
-            seen.with_context(|| format!("round {round}"))?
+            summary.with_context(|| format!("round {round}"))?
         );
     }
     cluster.settle(0).await
 }
 
-/// Writes, reads back and deletes until told to stop, as SDKs do; an error is one that their retry did not
-/// cover.
-async fn work(
+/// Writes, reads back and deletes objects until `stop` is set, retrying as SDKs do. Returns an error only if
+/// the retries did not cover a failure.
+async fn run_worker(
     s3: S3,
     seed: u64,
     name: usize,
     stop: Arc<AtomicBool>,
-    all_done: Arc<AtomicU64>,
+    total_done: Arc<AtomicU64>,
 ) -> anyhow::Result<()> {
     let mut done = 0;
     while !stop.load(Ordering::Relaxed) {
         let key = format!("worker-{name}/{:05}", done % 50);
         let length = [100, 5000, 300_000, 5 << 20][usize::try_from(done % 4)?];
         let content = Content::new(seed, &format!("{key}#{done}"), length);
-        patient::put(&s3, BUCKET, &key, Body::Content(content)).await?;
-        let (answer, _) = patient::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
-        let answer = answer.expect(200)?;
+        retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
+        let (response, _) = retry::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
+        let response = response.expect(200)?;
         ensure!(
-            answer.body.len() as u64 == length && content.check(0, &answer.body).is_ok(),
-            "{key}: read back as something else"
+            response.body.len() as u64 == length && content.check(0, &response.body).is_ok(),
+            "{key}: the data read differs from the data written"
         );
         if done % 7 == 0 {
-            let (answer, _) =
-                patient::send(&s3, &Request::object("DELETE", BUCKET, &key), Body::Empty).await?;
-            answer.expect(204)?;
+            let (response, _) =
+                retry::send(&s3, &Request::object("DELETE", BUCKET, &key), Body::Empty).await?;
+            response.expect(204)?;
         }
         done += 1;
-        all_done.fetch_add(1, Ordering::Relaxed);
+        total_done.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
 }
 
-/// Waits for some more objects, so that the next restart meets requests however slow the machine is.
-async fn go_on(done: &AtomicU64) -> anyhow::Result<()> {
-    let wanted = done.load(Ordering::Relaxed) + 8;
+/// Waits for a few more objects, so that the next restart overlaps with requests however slow the machine is.
+async fn wait_for_progress(done: &AtomicU64) -> anyhow::Result<()> {
+    let target = done.load(Ordering::Relaxed) + 8;
     settle::until(settle::deadline(), async || {
-        ensure!(done.load(Ordering::Relaxed) >= wanted, "the workers do not go on");
+        ensure!(
+            done.load(Ordering::Relaxed) >= target,
+            "the workers are not making progress"
+        );
         Ok(())
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()> {
-    let seed = seed::announce("a_rolling_restart_is_covered_by_ordinary_retries");
+async fn client_retries_cover_rolling_restart() -> anyhow::Result<()> {
+    let seed = seed::announce("client_retries_cover_rolling_restart");
     let mut cluster = Cluster::start_default().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let done = Arc::new(AtomicU64::new(0));
     let workers: Vec<_> = (0..6)
         .map(|name| {
-            tokio::spawn(work(
+            tokio::spawn(run_worker(
                 cluster.s3(name % 2),
                 seed,
                 name,
@@ -105,7 +112,7 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
         })
         .collect();
     for index in 0..cluster.metads.len() {
-        go_on(&done).await?;
+        wait_for_progress(&done).await?;
         cluster.metads[index]
             .stop()
             .await
@@ -114,7 +121,7 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
         cluster.wait_for_leader(0).await?;
     }
     for index in 0..cluster.agents.len() {
-        go_on(&done).await?;
+        wait_for_progress(&done).await?;
         cluster.agents[index]
             .stop()
             .await
@@ -124,8 +131,8 @@ async fn a_rolling_restart_is_covered_by_ordinary_retries() -> anyhow::Result<()
     }
     stop.store(true, Ordering::Relaxed);
     for worker in workers {
-        worker.await?.context("a request that retries did not cover")?;
+        worker.await?.context("a request failed despite retries")?;
     }
-    println!("{done:?} objects written and read meanwhile");
+    println!("{done:?} objects were written and read during the restarts");
     cluster.settle(0).await
 }

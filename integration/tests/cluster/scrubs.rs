@@ -1,4 +1,5 @@
-//! Urgent scrubs: found damage starts one, `vendor scrub` requests one, and both read from the medium.
+//! Urgent scrubs start when damage is detected or when `vendor scrub` requests one. Both kinds read from the
+//! medium, not from the page cache.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -10,16 +11,17 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::faults::{FileSystem, LoopFileSystem, flip_bit, ruin, written_blocks};
+use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::process::read_sparse;
-use ullage_integration::{layout, patient, seed, settle};
+use ullage_integration::{layout, retry, seed, settle};
 use ullage_model::health::Code;
 
 const BUCKET: &str = "scrubbed";
 const OBJECTS: u64 = 12;
 const BLOCK_BYTES: usize = 4096;
-/// At this rate the first copy takes 10 minutes, so a scrub stays as it is until the agent restarts with [`FAST`].
+/// At this rate the first copy takes 10 minutes, so a scrub makes no progress until the agent restarts with
+/// [`FAST`].
 const SLOW: &str = "urgent_scrub_rate = 100\n";
 const FAST: &str = "urgent_scrub_rate = \"64MiB\"\n";
 
@@ -44,20 +46,21 @@ async fn store(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
     s3.create_bucket(BUCKET).await?;
     for number in 0..OBJECTS {
         let key = format!("object-{number}");
-        patient::put(&s3, BUCKET, &key, Body::Content(Content::new(seed, &key, 60_000))).await?;
+        retry::put(&s3, BUCKET, &key, Body::Content(Content::new(seed, &key, 60_000))).await?;
     }
     cluster.admin(0).wait_until_healthy(settle::deadline()).await
 }
 
-/// The agent is not killed, because it would then rebuild its index without the ruined records, and not read them.
+/// Stops the agent gracefully. A killed agent would rebuild its index without the corrupted records, and
+/// would never read them.
 async fn restart_with(node: &mut Node, old: &str, new: &str) -> anyhow::Result<()> {
     node.stop().await?;
     node.edit_settings(old, new)?;
     node.restart().await
 }
 
-/// Runs `vendor scrub --wait` for the first vendor, and returns how many copies it read and found damaged. The request
-/// is repeated if it fails, but the wait must succeed at once.
+/// Runs `vendor scrub --wait` for the first vendor, and returns how many copies it read and how many were
+/// damaged. The request is retried if it fails, but the wait must succeed on the first attempt.
 fn scrub_and_wait(admin: &Admin) -> anyhow::Result<(u64, u64)> {
     for _ in 0..60 {
         let output = admin.output(&["--json", "vendor", "scrub", "vendor-1", "--wait"])?;
@@ -112,7 +115,7 @@ fn damage_below_the_cache(image: &Path, segment: &Path) -> anyhow::Result<()> {
     let block = &content[start..start + BLOCK_BYTES];
     for (offset, bytes) in read_sparse(image)? {
         if let Some(index) = bytes.chunks(BLOCK_BYTES).position(|candidate| candidate == block) {
-            // At most one of the two can be in a record's header.
+            // At most one of the two flipped bits can be in a record's header.
             let at = offset + (index * BLOCK_BYTES) as u64;
             flip_bit(image, at + 1000, 0)?;
             return flip_bit(image, at + 3000, 0);
@@ -148,7 +151,7 @@ async fn vendor_scrub_finds_damage_below_a_warm_page_cache() -> anyhow::Result<(
     damage_below_the_cache(disk.image(), &segments[0])?;
     let (_, damaged) = scrub_and_wait(&admin)?;
     ensure!(damaged > 0, "the scrub read the page cache");
-    // The finding clears, so the damage that the scrub found has not started one scrub after another.
+    // The finding clears, which shows that the detected damage did not trigger an endless series of scrubs.
     admin.wait_until_healthy(settle::deadline()).await?;
 
     cluster.agents[1].kill()?;
@@ -172,7 +175,7 @@ async fn scrubs_survive_restarts_and_leader_changes() -> anyhow::Result<()> {
     let admin = cluster.admin(0);
     let mut random = seed::generator(seed, 1);
     for segment in layout::segment_files(&cluster.devices(0)[0]) {
-        ruin(&segment, &mut random)?;
+        corrupt_all_frames(&segment, &mut random)?;
     }
     // A proof makes both vendors read their copies of this one object. A GET might use only the intact one.
     settle::until(settle::deadline(), async || {
@@ -225,7 +228,7 @@ async fn scrubs_survive_restarts_and_leader_changes() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damaged_records_found_at_a_start_are_repaired_before_the_store_is_healthy() -> anyhow::Result<()> {
+async fn damaged_records_found_at_startup_are_repaired_before_store_is_healthy() -> anyhow::Result<()> {
     let seed = seed::announce("damaged_records_found_at_a_start");
     let mut cluster = Cluster::start(plan(1, "")).await?;
     store(&cluster, seed).await?;

@@ -1,4 +1,5 @@
-//! Devices on file systems that their owners also use: free space follows the file system, and the owner comes first.
+//! Devices on file systems that their owners also use. A vendor's free space tracks the file system's, and
+//! the owner's data has priority.
 
 use std::fs::File;
 use std::path::PathBuf;
@@ -18,12 +19,12 @@ use ullage_integration::{seed, settle};
 
 const MIB: u64 = 1 << 20;
 const BUCKET: &str = "shared";
-/// Shorter than the life of an idle gateway's lease, which offloading must not wait for.
-const LIMIT: Duration = Duration::from_secs(100);
+/// Shorter than the TTL of an idle gateway's lease, which offloading must not wait for.
+const TIMEOUT: Duration = Duration::from_secs(100);
 const KEEP_FREE: u64 = 128 * MIB;
 const BELOW_KEEP_FREE: &str = "device_below_keep_free";
 
-/// A file system, and a file of its owner there.
+/// A file system that also holds a file of its owner.
 struct SharedDisk {
     owners_file: File,
     owners_bytes: u64,
@@ -47,7 +48,7 @@ impl SharedDisk {
         }))
     }
 
-    /// The flags for a vendor with these devices on this file system, without a `capacity`.
+    /// Returns the flags for a vendor with these devices on this file system, without a `capacity`.
     fn devices(&self, names: &[&str]) -> Vec<String> {
         let paths = names.iter().map(|name| self.file_system.path().join(name));
         let flag = |path: PathBuf| format!("--device={},keep_free={KEEP_FREE}", path.display());
@@ -98,8 +99,8 @@ fn json(admin: &Admin, arguments: &[&str]) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<()> {
-    const TEST: &str = "the_owner_can_fill_the_disk_while_copies_move_away";
+async fn owner_can_fill_disk_while_copies_are_offloaded() -> anyhow::Result<()> {
+    const TEST: &str = "owner_can_fill_disk_while_copies_are_offloaded";
     const OBJECTS: u64 = 24;
     const OBJECT_BYTES: u64 = 4 * MIB;
     const STEP: u64 = 4 * MIB;
@@ -114,21 +115,21 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
     cluster.agents[0].arguments = disk.devices(&["device"]);
     cluster.start_all().await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    settle::until(LIMIT, async || admin.run(&["rebalance", "pause"])).await?;
+    settle::until(TIMEOUT, async || admin.run(&["rebalance", "pause"])).await?;
     s3.create_bucket(BUCKET).await?;
     let content = |number: u64| Content::new(seed, &number.to_string(), OBJECT_BYTES);
     for number in 0..OBJECTS {
         let key = number.to_string();
-        settle::until(LIMIT, async || {
+        settle::until(TIMEOUT, async || {
             s3.put(BUCKET, &key, Body::Content(content(number))).await
         })
         .await?;
     }
-    admin.wait_until_well(LIMIT).await?;
+    admin.wait_until_replicated(TIMEOUT).await?;
 
-    // Both vendors have a copy of everything, so nothing can move yet and the finding stays.
+    // Both vendors have a copy of everything, so nothing can move yet and the finding persists.
     disk.owner_appends(disk.free()? - KEEP_FREE + STEP)?;
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let status = admin.status()?;
         let finding = status.finding(BELOW_KEEP_FREE).context("no finding")?;
         ensure!(finding.subject.name == cluster.agents[0].name, "{finding:?}");
@@ -159,7 +160,7 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
             progress = Instant::now();
         }
         ensure!(
-            progress.elapsed() < LIMIT,
+            progress.elapsed() < TIMEOUT,
             "the vendor leaves only {free} bytes free"
         );
         let number = read % OBJECTS;
@@ -167,27 +168,27 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
         read += 1;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let vendors = admin.vendors()?;
-        let room = &vendors
+        let space = &vendors
             .iter()
             .find(|it| it.name == cluster.agents[0].name)
             .context("no such vendor")?
             .room;
-        ensure!(room.used + room.erasing + room.free == 0, "{room:?}");
+        ensure!(space.used + space.erasing + space.free == 0, "{space:?}");
         Ok(())
     })
     .await?;
-    admin.wait_until_well(LIMIT).await?;
+    admin.wait_until_replicated(TIMEOUT).await?;
 
     // The first two vendors held the only copies, so this reads what was offloaded.
     cluster.agents[1].kill()?;
     for number in 0..OBJECTS {
         let key = number.to_string();
-        settle::until(LIMIT, async || s3.check(BUCKET, &key, content(number)).await).await?;
+        settle::until(TIMEOUT, async || s3.check(BUCKET, &key, content(number)).await).await?;
     }
     disk.owner_deletes_all()?;
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let status = admin.status()?;
         ensure!(status.finding(BELOW_KEEP_FREE).is_none(), "{status:?}");
         s3.put(BUCKET, "accepted", Body::Content(content(0))).await
@@ -196,17 +197,20 @@ async fn the_owner_can_fill_the_disk_while_copies_move_away() -> anyhow::Result<
     Ok(())
 }
 
-/// Waits until status, the vendors' devices and every metadata node's metrics show the free space of `disk` once.
+/// Waits until `status`, the vendors' devices and every metadata node's metrics report the free space of
+/// `disk`, counted only once.
 async fn expect_free_space_of(disk: &SharedDisk, cluster: &Cluster) -> anyhow::Result<u64> {
     let admin = cluster.admin(0);
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         // Each device keeps two segments for compaction.
-        let most = disk.free()? - KEEP_FREE;
-        let expected = most - 320 * MIB..=most;
+        let max_free = disk.free()? - KEEP_FREE;
+        let expected = max_free - 320 * MIB..=max_free;
         let status = json(&admin, &["status"])?;
-        let free = status["room"]["free"].as_u64().context("no free space")?;
+        let free = status["room"]["free"]
+            .as_u64()
+            .context("status does not report free space")?;
         ensure!(expected.contains(&free), "expected {expected:?}: {status}");
-        ensure!(status["room"]["capacity"].as_u64() <= Some(most), "{status}");
+        ensure!(status["room"]["capacity"].as_u64() <= Some(max_free), "{status}");
         let vendors = json(&admin, &["vendor", "list"])?;
         let devices = vendors
             .as_array()
@@ -214,19 +218,22 @@ async fn expect_free_space_of(disk: &SharedDisk, cluster: &Cluster) -> anyhow::R
             .flatten()
             .filter_map(|it| it["devices"].as_array())
             .flatten();
-        let of_devices: u64 = devices.filter_map(|it| it["free"].as_u64()).sum();
-        ensure!(expected.contains(&of_devices), "expected {expected:?}: {vendors}");
+        let device_total: u64 = devices.filter_map(|it| it["free"].as_u64()).sum();
+        ensure!(
+            expected.contains(&device_total),
+            "expected {expected:?}: {vendors}"
+        );
         for node in &cluster.metads {
             let page = node.daemon.metrics().await?;
             let lines = page
                 .lines()
                 .filter(|it| it.starts_with("ullage_metad_room_bytes{") && it.contains("state=\"free\""));
-            let of_metrics: u64 = lines
+            let metric_total: u64 = lines
                 .filter_map(|it| it.rsplit(' ').next()?.parse::<u64>().ok())
                 .sum();
             ensure!(
-                expected.contains(&of_metrics),
-                "expected {expected:?}, {} exports {of_metrics}",
+                expected.contains(&metric_total),
+                "expected {expected:?}, {} exports {metric_total}",
                 node.name
             );
         }
@@ -256,7 +263,7 @@ async fn free_space_follows_the_file_system_and_counts_once() -> anyhow::Result<
     let free = expect_free_space_of(&disk, &cluster).await?;
     // Either vendor alone has space for this much, but not both.
     let too_much = (free / 4 * 3).to_string();
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let fitting = json(&admin, &["fat", "what-if", "--bytes", &(free / 4).to_string()])?;
         ensure!(fitting["short_bytes"] == 0, "{fitting}");
         let short = json(&admin, &["fat", "what-if", "--bytes", &too_much])?;
@@ -271,7 +278,7 @@ async fn free_space_follows_the_file_system_and_counts_once() -> anyhow::Result<
     // A dead vendor has no free space, and the other one may use the whole file system.
     disk.owner_deletes_all()?;
     cluster.agents[1].kill()?;
-    settle::until(LIMIT, async || {
+    settle::until(TIMEOUT, async || {
         let vendors = admin.vendors()?;
         let dead = vendors
             .iter()

@@ -1,4 +1,5 @@
-//! A tenant's quota and reservation limit hold across gateways, and they and the last use of its key survive a restart.
+//! A tenant's quota and reservation limit are enforced across gateways. Both survive a restart, as does the
+//! record of when its access key was last used.
 
 use anyhow::{Context as _, ensure};
 use std::net::SocketAddr;
@@ -33,16 +34,16 @@ async fn reserve(s3: &S3, bytes: u64) -> anyhow::Result<Response> {
         .await
 }
 
-fn ensure_rejected(answer: &Response, code: &str) -> anyhow::Result<()> {
+fn ensure_rejected(response: &Response, code: &str) -> anyhow::Result<()> {
     ensure!(
-        answer.status() == 403 && answer.element("Code").as_deref() == Some(code),
+        response.status() == 403 && response.element("Code").as_deref() == Some(code),
         "{}",
-        answer.text()
+        response.text()
     );
     Ok(())
 }
 
-/// When `access_key` was last used, and for which service.
+/// Returns when `access_key` was last used, and for which service.
 async fn last_use(
     gateway: SocketAddr,
     keys: &Credentials,
@@ -78,8 +79,8 @@ async fn last_use(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tenant_cannot_take_all_space() -> anyhow::Result<()> {
-    let seed = seed::announce("a_tenant_cannot_take_all_space");
+async fn tenant_cannot_take_all_space() -> anyhow::Result<()> {
+    let seed = seed::announce("tenant_cannot_take_all_space");
     let mut cluster = Cluster::start_default().await?;
     let admin = cluster.admin(0);
     let keys = |name: &str| Credentials {
@@ -114,7 +115,7 @@ async fn a_tenant_cannot_take_all_space() -> anyhow::Result<()> {
     ])?;
     let clients = [0, 1].map(|gateway| S3::new(cluster.gateways[gateway].address, ann.clone()));
 
-    // The default limit leaves half of the free space to the others. The class STANDARD has two copies.
+    // The default limit leaves half of the free space to other tenants. The class STANDARD has two copies.
     ensure!(
         admin
             .run(&["reserve", "limit"])?
@@ -151,15 +152,17 @@ async fn a_tenant_cannot_take_all_space() -> anyhow::Result<()> {
         s3.send(&Request::object("PUT", buckets[racer / 2 % 2], &key), body)
             .await
     };
-    let answers = futures::future::try_join_all((0..8).map(|racer| put(&clients[racer % 2], racer))).await?;
-    let (stored, rejected): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status() == 200);
+    let responses =
+        futures::future::try_join_all((0..8).map(|racer| put(&clients[racer % 2], racer))).await?;
+    let (stored, rejected): (Vec<_>, Vec<_>) =
+        responses.iter().partition(|response| response.status() == 200);
     ensure!(
         stored.len() == OBJECTS_THAT_FIT,
         "{} objects were stored",
         stored.len()
     );
-    for answer in rejected {
-        ensure_rejected(answer, "QuotaExceeded")?;
+    for response in rejected {
+        ensure_rejected(response, "QuotaExceeded")?;
     }
     let table = admin.run(&["account", "list"])?;
     ensure!(table.contains(&quota) && table.contains("27000"), "{table}");
@@ -185,7 +188,7 @@ async fn a_tenant_cannot_take_all_space() -> anyhow::Result<()> {
     std::fs::write(&document, DOCUMENT)?;
     let apply = [
         "apply",
-        document.path().to_str().context("a path that is not UTF-8")?,
+        document.path().to_str().context("the path is not valid UTF-8")?,
     ];
     admin.run(&apply)?;
     ensure!(admin.run(&apply)?.contains("Nothing to change"));

@@ -7,14 +7,14 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Direction, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::{patient, seed, settle};
+use ullage_integration::{retry, seed, settle};
 use ullage_model::health::Code;
 
 const BUCKET: &str = "filtered";
 /// A vendor that became healthy by mistake would not be declared lost again for 4 s, which polling notices.
 const SETTINGS: &str = "vendors.stale_ms = 10000\nvendors.dead_ms = 12000\nvendors.give_up_ms = 16000";
 
-/// The names of the vendors that are reported as unreachable.
+/// Returns the names of the vendors that are reported as unreachable.
 fn unreachable(admin: &Admin) -> anyhow::Result<Vec<String>> {
     let findings = admin.findings()?.into_iter();
     let findings = findings.filter(|finding| finding.code == Code::VendorUnreachable.name());
@@ -28,7 +28,7 @@ fn is_declared_lost(admin: &Admin, name: &str) -> anyhow::Result<bool> {
     Ok(vendor.context("no such vendor")?["plan"] == "given up")
 }
 
-/// Waits until `condition` holds, and fails if the vendor stops counting as lost before that.
+/// Waits until `condition` holds. Fails if the vendor is no longer declared lost before then.
 async fn stays_lost_until(
     admin: &Admin,
     name: &str,
@@ -50,8 +50,8 @@ async fn stays_lost_until(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_filtered_vendor_is_treated_as_offline_until_a_gateway_reaches_it() -> anyhow::Result<()> {
-    let test = "a_filtered_vendor_is_treated_as_offline_until_a_gateway_reaches_it";
+async fn firewalled_vendor_is_offline_until_a_gateway_reaches_it() -> anyhow::Result<()> {
+    let test = "firewalled_vendor_is_offline_until_a_gateway_reaches_it";
     let seed = seed::announce(test);
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(test, &reason);
@@ -71,12 +71,12 @@ async fn a_filtered_vendor_is_treated_as_offline_until_a_gateway_reaches_it() ->
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     s3.create_bucket(BUCKET).await?;
     let content = Content::new(seed, "object", 60_000);
-    patient::put(&s3, BUCKET, "object", Body::Content(content)).await?;
+    retry::put(&s3, BUCKET, "object", Body::Content(content)).await?;
     let name = settle::until(settle::deadline(), async || admin.fullest_vendor())
         .await?
         .name;
     let filtered = cluster.agent_named(&name)?;
-    // Another vendor is hidden from one gateway only, which is no reason to take it out of service.
+    // Another vendor is unreachable from only one gateway, which is no reason to take it out of service.
     let other = &cluster.agents[(filtered + 1) % 3];
     other.host.cut(&cluster.gateways[1].host, Direction::Both)?;
     for gateway in &cluster.gateways {
@@ -96,12 +96,15 @@ async fn a_filtered_vendor_is_treated_as_offline_until_a_gateway_reaches_it() ->
         let log = cluster.agents[filtered].daemon.log()?;
         ensure!(
             log.contains(Code::VendorUnreachable.name()),
-            "not in the vendor's log"
+            "the finding is not in the vendor's log"
         );
         let table = admin.run(&["vendor", "list"])?;
         let row = table.lines().find(|row| row.contains(&address));
         ensure!(row.is_some_and(|row| row.contains("unreachable")), "{table}");
-        ensure!(is_declared_lost(&admin, &name)?, "it is not declared lost");
+        ensure!(
+            is_declared_lost(&admin, &name)?,
+            "the vendor is not declared lost"
+        );
         Ok(())
     })
     .await?;

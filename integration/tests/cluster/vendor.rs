@@ -1,5 +1,6 @@
-//! A vendor dies, is stopped or becomes unreachable in the middle of an upload: the upload succeeds on others,
-//! and when the vendor is back, what it holds of it is closed and erased.
+//! A vendor is killed, is paused or becomes unreachable during an upload. The upload succeeds on other
+//! vendors. When the vendor returns, its lease is closed and the copies that it holds of the upload are
+//! deleted.
 
 use std::time::{Duration, Instant};
 
@@ -15,16 +16,15 @@ use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "vendors";
 const MIB: u64 = 1 << 20;
-/// Long enough to be under way when the vendor fails.
+/// Large enough that the upload is still in progress when the vendor fails.
 const OBJECT_BYTES: u64 = 96 * MIB;
-/// Uploads under way at a time.
+/// The number of concurrent uploads.
 const UPLOADS: usize = 3;
-/// Garbage and index that a vendor may have beyond two segments of each device.
-const BOUND_BYTES: u64 = 64 * MIB;
-/// How long an upload may take that has to find another vendor.
-const UPLOADED_WITHIN: Duration = Duration::from_secs(50);
+/// The allowance for garbage and index data, in addition to two segments per device.
+const OVERHEAD_BYTES: u64 = 64 * MIB;
+/// How long an upload may take if it has to fail over to another vendor.
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(50);
 
-/// How a vendor fails.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Failure {
     Killed,
@@ -36,13 +36,13 @@ fn fail(cluster: &mut Cluster, vendor: usize, failure: Failure) -> anyhow::Resul
     match failure {
         Failure::Killed => cluster.agents[vendor].kill(),
         Failure::Stopped => cluster.agents[vendor].pause(),
-        Failure::Unreachable => everybody_else(cluster, vendor)
+        Failure::Unreachable => other_hosts(cluster, vendor)
             .iter()
             .try_for_each(|other| cluster.agents[vendor].host.cut(other, Direction::Both)),
     }
 }
 
-async fn bring_back(cluster: &mut Cluster, vendor: usize, failure: Failure) -> anyhow::Result<()> {
+async fn recover(cluster: &mut Cluster, vendor: usize, failure: Failure) -> anyhow::Result<()> {
     match failure {
         Failure::Killed => cluster.agents[vendor].restart().await,
         Failure::Stopped => cluster.agents[vendor].resume(),
@@ -50,14 +50,14 @@ async fn bring_back(cluster: &mut Cluster, vendor: usize, failure: Failure) -> a
     }
 }
 
-fn everybody_else(cluster: &Cluster, vendor: usize) -> Vec<ullage_integration::cluster::Host> {
+fn other_hosts(cluster: &Cluster, vendor: usize) -> Vec<ullage_integration::cluster::Host> {
     let agents = cluster.agents.iter().enumerate();
     let others = agents.filter(|(index, _)| *index != vendor).map(|(_, node)| node);
     let all = cluster.metads.iter().chain(&cluster.gateways).chain(others);
     all.map(|node| node.host.clone()).collect()
 }
 
-fn held(cluster: &Cluster, vendor: usize) -> u64 {
+fn vendor_disk_bytes(cluster: &Cluster, vendor: usize) -> u64 {
     cluster
         .devices(vendor)
         .iter()
@@ -65,9 +65,14 @@ fn held(cluster: &Cluster, vendor: usize) -> u64 {
         .sum()
 }
 
-async fn upload_past(cluster: &mut Cluster, s3: &S3, seed: u64, failure: Failure) -> anyhow::Result<()> {
+async fn upload_through_failure(
+    cluster: &mut Cluster,
+    s3: &S3,
+    seed: u64,
+    failure: Failure,
+) -> anyhow::Result<()> {
     let before: Vec<u64> = (0..cluster.agents.len())
-        .map(|vendor| held(cluster, vendor))
+        .map(|vendor| vendor_disk_bytes(cluster, vendor))
         .collect();
     let contents: Vec<(String, Content)> = (0..UPLOADS)
         .map(|index| {
@@ -83,30 +88,31 @@ async fn upload_past(cluster: &mut Cluster, s3: &S3, seed: u64, failure: Failure
             tokio::spawn(async move { s3.put(BUCKET, &key, Body::Content(content)).await })
         })
         .collect();
-    // The first one that has taken a good part of a chunk or two is in the middle of all uploads.
+    // The first vendor that has received about two chunks is in the middle of the uploads.
     let victim = settle::until(Duration::from_secs(30), async || {
-        let busy = (0..before.len()).find(|vendor| held(cluster, *vendor) > before[*vendor] + 9 * MIB);
-        busy.context("no vendor has taken anything")
+        let busy =
+            (0..before.len()).find(|vendor| vendor_disk_bytes(cluster, *vendor) > before[*vendor] + 9 * MIB);
+        busy.context("no vendor has received enough data")
     })
     .await?;
     ensure!(
         uploads.iter().any(|upload| !upload.is_finished()),
-        "the uploads were over too soon"
+        "the uploads finished before the fault was injected"
     );
     fail(cluster, victim, failure)?;
     for upload in uploads {
-        tokio::time::timeout(UPLOADED_WITHIN, upload)
+        tokio::time::timeout(UPLOAD_TIMEOUT, upload)
             .await
-            .with_context(|| format!("{failure:?}: an upload hangs"))?
-            .context("join an upload")?
+            .with_context(|| format!("{failure:?}: an upload timed out"))?
+            .context("join the upload task")?
             .with_context(|| format!("{failure:?}: an upload failed"))?;
     }
     for (key, content) in &contents {
         s3.check(BUCKET, key, *content)
             .await
-            .with_context(|| format!("{key}, while a vendor is away"))?;
+            .with_context(|| format!("{key}, while a vendor is offline"))?;
     }
-    bring_back(cluster, victim, failure).await?;
+    recover(cluster, victim, failure).await?;
     cluster.wait_for_vendors(cluster.agents.len()).await?;
     cluster
         .settle(0)
@@ -120,12 +126,12 @@ async fn upload_past(cluster: &mut Cluster, s3: &S3, seed: u64, failure: Failure
     let devices: usize = (0..cluster.agents.len())
         .map(|vendor| cluster.devices(vendor).len())
         .sum();
-    let bound = devices as u64 * 2 * 64 * MIB + BOUND_BYTES;
+    let limit = devices as u64 * 2 * 64 * MIB + OVERHEAD_BYTES;
     settle::until(settle::deadline(), async || {
         let bytes = cluster.device_bytes();
         ensure!(
-            bytes <= bound,
-            "{bytes} bytes on the devices with nothing stored, {bound} allowed"
+            bytes <= limit,
+            "the devices hold {bytes} bytes with no objects stored; the limit is {limit}"
         );
         Ok(())
     })
@@ -133,18 +139,18 @@ async fn upload_past(cluster: &mut Cluster, s3: &S3, seed: u64, failure: Failure
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_outlives_a_killed_and_a_stopped_vendor() -> anyhow::Result<()> {
-    let seed = seed::announce("an_upload_outlives_a_killed_and_a_stopped_vendor");
+async fn upload_survives_killed_or_paused_vendor() -> anyhow::Result<()> {
+    let seed = seed::announce("upload_survives_killed_or_paused_vendor");
     let mut cluster = Cluster::start_default().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    upload_past(&mut cluster, &s3, seed, Failure::Killed).await?;
-    upload_past(&mut cluster, &s3, seed, Failure::Stopped).await
+    upload_through_failure(&mut cluster, &s3, seed, Failure::Killed).await?;
+    upload_through_failure(&mut cluster, &s3, seed, Failure::Stopped).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_outlives_a_vendor_that_becomes_unreachable() -> anyhow::Result<()> {
-    let name = "an_upload_outlives_a_vendor_that_becomes_unreachable";
+async fn upload_survives_unreachable_vendor() -> anyhow::Result<()> {
+    let name = "upload_survives_unreachable_vendor";
     let seed = seed::announce(name);
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(name, &reason);
@@ -158,14 +164,15 @@ async fn an_upload_outlives_a_vendor_that_becomes_unreachable() -> anyhow::Resul
     let mut cluster = Cluster::start(plan).await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    upload_past(&mut cluster, &s3, seed, Failure::Unreachable).await
+    upload_through_failure(&mut cluster, &s3, seed, Failure::Unreachable).await
 }
 
-/// Prints how long the slowest request took. The goal on an idle machine is 5 s; the bound allows for a busy one.
+/// Prints how long the slowest request took. The goal on an idle machine is 5 s; the limit allows for a busy
+/// one.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()> {
+async fn frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()> {
     const OBJECTS: usize = 8;
-    const BOUND: Duration = Duration::from_secs(20);
+    const MAX_LATENCY: Duration = Duration::from_secs(20);
     let cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
@@ -199,7 +206,7 @@ async fn a_frozen_vendor_delays_requests_by_a_few_seconds() -> anyhow::Result<()
     for (method, times) in [("PUT", puts), ("GET", gets)] {
         let slowest = times.into_iter().max().unwrap_or_default();
         println!("the slowest {method} took {slowest:.2?}");
-        ensure!(slowest < BOUND, "a {method} took {slowest:?}");
+        ensure!(slowest < MAX_LATENCY, "a {method} took {slowest:?}");
     }
     cluster.agents[0].resume()
 }

@@ -1,13 +1,13 @@
-//! Logs and the admin API's errors show a vendor's name beside its id.
+//! Logs and admin API errors show a vendor's name next to its id.
 
-use crate::controls::{has_line, is_refused, succeeds};
+use crate::controls::{expect_rejection, has_line, succeeds};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use std::time::Duration;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::settle;
 
-const WITHIN: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 
 fn variable(name: &str, value: &str) -> (String, String) {
     (name.to_owned(), value.to_owned())
@@ -29,16 +29,16 @@ async fn logs_and_errors_name_the_vendor() -> anyhow::Result<()> {
         .environment
         .push(variable("ULLAGE_LOG_FORMAT", "json"));
     cluster.start_all().await?;
-    let (admin, named) = (cluster.admin(0), "vendor=vendor-1 (oak)");
-    has_line(&cluster.agents[0].daemon.log()?, &["registered", named])?;
-    is_refused(
+    let (admin, vendor_field) = (cluster.admin(0), "vendor=vendor-1 (oak)");
+    has_line(&cluster.agents[0].daemon.log()?, &["registered", vendor_field])?;
+    expect_rejection(
         &admin,
         "vendor approve-price oak",
         "vendor-1 (oak) has no price increase",
     )
     .await?;
 
-    // A line in JSON keeps its values.
+    // In JSON logs the field values are unchanged, and the names are listed separately.
     succeeds(&admin, "vendor approve-price oak --price 0").await?;
     let log = cluster.gateways[0].daemon.log()?;
     let line = log.lines().find(|line| line.contains("vendor price approval"));
@@ -48,13 +48,16 @@ async fn logs_and_errors_name_the_vendor() -> anyhow::Result<()> {
         "{line}"
     );
 
-    // A metadata node that has never heard from the vendor takes the name from the FAT.
+    // A metadata node that has never received a heartbeat from the vendor reads its name from the FAT.
     cluster.agents[0].kill()?;
     cluster.metads[0].kill()?;
     let logged = cluster.metads[0].daemon.log()?.len();
     cluster.metads[0].restart().await?;
-    settle::until(WITHIN, async || {
-        has_line(&cluster.metads[0].daemon.log()?[logged..], &["WARN", named])
+    settle::until(TIMEOUT, async || {
+        has_line(
+            &cluster.metads[0].daemon.log()?[logged..],
+            &["WARN", vendor_field],
+        )
     })
     .await
 }

@@ -1,4 +1,5 @@
-//! Vendors that lose their volumes and come back under their names, and vendors that are told to end at the same time.
+//! Vendors that lose their volumes and rejoin under the same name, and vendors that receive SIGTERM at the
+//! same time.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -7,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
-use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{patient, seed, settle};
+use ullage_integration::{retry, seed, settle};
 
 const BUCKET: &str = "returns";
-/// A chunk and a bit.
+/// Slightly more than one chunk.
 const BYTES: u64 = (4 << 20) + 17;
-/// How long chunks may take to be whole again.
-const WHOLE_WITHIN: Duration = Duration::from_secs(120);
+/// How long chunks may take to be fully replicated again.
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn plan(agents: usize, copies: u32, metad_settings: &str) -> Plan {
     Plan {
@@ -53,9 +54,9 @@ async fn check(s3: &S3, stored: &[(String, Content)]) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_without_its_data_directory_comes_back_by_its_devices() -> anyhow::Result<()> {
-    let seed = seed::announce("a_vendor_without_its_data_directory_comes_back_by_its_devices");
-    // One copy: whatever is read comes from the vendor that was lost.
+async fn vendor_recovers_lost_data_directory_from_its_devices() -> anyhow::Result<()> {
+    let seed = seed::announce("vendor_recovers_lost_data_directory_from_its_devices");
+    // With only one copy, every read must come from the vendor that lost its data directory.
     let mut cluster = Cluster::start(plan(1, 1, "")).await?;
     let stored = store(&cluster.s3(0), seed, 6).await?;
     let before = cluster.admin(0).vendors()?;
@@ -78,8 +79,9 @@ async fn a_vendor_without_its_data_directory_comes_back_by_its_devices() -> anyh
         let page = cluster.metads[0].daemon.metrics().await?;
         let version = format!("version=\"{}\"", env!("CARGO_PKG_VERSION"));
         let mut lines = page.lines();
-        let told = lines.any(|line| line.starts_with("ullage_metad_vendor_info{") && line.contains(&version));
-        ensure!(told, "the metrics do not say the release");
+        let has_version =
+            lines.any(|line| line.starts_with("ullage_metad_vendor_info{") && line.contains(&version));
+        ensure!(has_version, "the metrics do not report the vendor's version");
         Ok(())
     })
     .await?;
@@ -87,9 +89,9 @@ async fn a_vendor_without_its_data_directory_comes_back_by_its_devices() -> anyh
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Result<()> {
-    let seed = seed::announce("a_vendor_that_lost_everything_comes_back_under_its_name");
-    let mut cluster = Cluster::start(plan(3, 2, IMPATIENT)).await?;
+async fn vendor_that_lost_all_disks_rejoins_under_same_name() -> anyhow::Result<()> {
+    let seed = seed::announce("vendor_that_lost_all_disks_rejoins_under_same_name");
+    let mut cluster = Cluster::start(plan(3, 2, SHORT_VENDOR_TIMEOUTS)).await?;
     let admin = cluster.admin(0);
     let stored = store(&cluster.s3(0), seed, 6).await?;
     cluster.agents[1].kill()?;
@@ -104,7 +106,8 @@ async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Re
     let token = admin.invite_vendor()?;
     std::fs::write(agent.directory.join("join-token"), token)?;
 
-    // As long as the old one has the name, it says what to do: look for the disks first.
+    // While the old vendor still has the name, the agent's error says what to do, starting with mounting the
+    // disks.
     cluster.agents[1].spawn()?;
     let status = cluster.agents[1].daemon.wait_exit(ready_deadline()).await?;
     let log = cluster.agents[1].daemon.log_tail();
@@ -117,9 +120,12 @@ async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Re
     }
     cluster.agents[1].restart().await?;
     cluster.wait_for_vendors(3).await?;
-    ensure!(admin.vendors()?.len() == 3, "another vendor came");
+    ensure!(
+        admin.vendors()?.len() == 3,
+        "the agent registered as a new vendor"
+    );
 
-    // They are lost.
+    // Now the disks really are lost.
     cluster.agents[1].kill()?;
     std::fs::remove_dir_all(cluster.agents[1].data())?;
     for device in &devices {
@@ -127,33 +133,41 @@ async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Re
         std::fs::create_dir(device)?;
     }
 
-    settle::until(WHOLE_WITHIN, async || {
+    settle::until(REPAIR_TIMEOUT, async || {
         admin.run(&["vendor", "remove", "vendor-2"]).map(drop)
     })
     .await?;
     cluster.agents[1].restart().await?;
     cluster.wait_for_vendors(3).await?;
     let vendors = admin.vendors()?;
-    let named = vendors.iter().filter(|row| row.name == "vendor-2");
-    ensure!(named.count() == 2, "JSON has both: {vendors:?}");
+    let same_name = vendors.iter().filter(|row| row.name == "vendor-2");
+    ensure!(
+        same_name.count() == 2,
+        "the JSON output should list both the old and the new vendor: {vendors:?}"
+    );
     let table = admin.run(&["vendor", "list"])?;
     ensure!(table.matches(" vendor-2 ").count() == 1, "{table}");
     let table = admin.run(&["vendor", "list", "--all"])?;
     ensure!(table.matches(" vendor-2 ").count() == 2, "{table}");
-    admin.wait_until_well(WHOLE_WITHIN).await?;
+    admin.wait_until_replicated(REPAIR_TIMEOUT).await?;
     check(&cluster.s3(0), &stored).await?;
 
-    // The name means the new one.
+    // The name now refers to the new vendor.
     admin.run(&["vendor", "drain", "vendor-2"])?;
     let vendors = admin.vendors()?;
     let drained = vendors.iter().find(|row| row.plan == "drain");
     ensure!(drained.is_some_and(|row| row.state == "alive"), "{vendors:?}");
-    let refused = admin.run(&["vendor", "check-empty", "vendor-", "--from", "1"]);
-    let refused = format!("{:#}", refused.err().context("the others have copies")?);
-    ensure!(refused.contains("vendor drain vendor-1"), "{refused}");
+    let rejection = admin.run(&["vendor", "check-empty", "vendor-", "--from", "1"]);
+    let rejection = format!(
+        "{:#}",
+        rejection
+            .err()
+            .context("check-empty succeeded although the vendors hold copies")?
+    );
+    ensure!(rejection.contains("vendor drain vendor-1"), "{rejection}");
     admin.run(&["vendor", "check-empty", "vendor-", "--from", "4"])?;
 
-    // One that was removed is told what it needs, with its data directory or without.
+    // A removed vendor's agent reports what it needs to rejoin, with or without its data directory.
     cluster.agents[2].kill()?;
     admin.run(&["vendor", "remove", "vendor-3", "--force"])?;
     let devices = cluster.devices(2);
@@ -173,8 +187,9 @@ async fn a_vendor_that_lost_everything_comes_back_under_its_name() -> anyhow::Re
     Ok(())
 }
 
-/// Stores and reads until told to stop, as SDKs do; an error is one that their retry did not cover.
-async fn work(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::Result<u64> {
+/// Writes and reads objects until `stop` is set, retrying as SDKs do. Returns an error only if the retries
+/// did not cover a failure.
+async fn run_worker(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::Result<u64> {
     let mut done = 0;
     while !stop.load(Ordering::Relaxed) {
         let key = format!("worker-{name}/{}", done % 20);
@@ -183,11 +198,11 @@ async fn work(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::
             &format!("{key}#{done}"),
             [5000, 300_000, BYTES][(done % 3) as usize],
         );
-        patient::put(&s3, BUCKET, &key, Body::Content(content)).await?;
-        let (answer, _) = patient::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
+        retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
+        let (response, _) = retry::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
         ensure!(
-            content.check(0, &answer.expect(200)?.body).is_ok(),
-            "{key} is another"
+            content.check(0, &response.expect(200)?.body).is_ok(),
+            "{key}: the data read differs from the data written"
         );
         done += 1;
     }
@@ -195,32 +210,35 @@ async fn work(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<()> {
-    let seed = seed::announce("vendors_told_to_end_at_once_go_one_after_the_other");
+async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Result<()> {
+    let seed = seed::announce("vendors_stop_one_at_a_time_after_simultaneous_sigterm");
     let mut plan = plan(3, 2, "");
     for agent in &mut plan.agents {
-        // However busy this machine is, patience ends no vendor.
+        // The shutdown timeout must not expire, however busy this machine is.
         agent.settings = "shutdown_patience_s = 300\n".to_owned();
     }
     let mut cluster = Cluster::start(plan).await?;
     let stored = store(&cluster.s3(0), seed, 6).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let workers: Vec<_> = (0..4)
-        .map(|name| tokio::spawn(work(cluster.s3(0), seed, name, Arc::clone(&stop))))
+        .map(|name| tokio::spawn(run_worker(cluster.s3(0), seed, name, Arc::clone(&stop))))
         .collect();
 
     for agent in &cluster.agents[..2] {
         agent.daemon.signal(Signal::TERM)?;
     }
-    // One ends, the other goes on until the first is back.
-    let told = Instant::now();
+    // One vendor stops. The other keeps running until the first is back.
+    let signalled = Instant::now();
     let first = 'ended: loop {
         for at in 0..2 {
             if cluster.agents[at].daemon.has_exited()? {
                 break 'ended at;
             }
         }
-        ensure!(told.elapsed() < ready_deadline(), "neither ends");
+        ensure!(
+            signalled.elapsed() < ready_deadline(),
+            "neither vendor has stopped"
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     };
     let second = 1 - first;
@@ -228,20 +246,23 @@ async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<
     ensure!(status.success(), "{status}");
     check(&cluster.s3(0), &stored)
         .await
-        .context("while one is away")?;
+        .context("while the first vendor is offline")?;
     let (name, admin) = (&cluster.agents[second].name, cluster.admin(0));
-    // It says so with a heartbeat of its own, which the first has not waited for.
+    // The second vendor reports that it is stopping in its own heartbeat, which the first did not wait for.
     settle::until(ready_deadline(), async || {
-        let shown = admin.run(&["vendor", "list"])?;
-        let row = shown.lines().find(|line| line.contains(name.as_str()));
-        ensure!(row.is_some_and(|row| row.contains("stopping")), "{shown}");
-        let shown = admin.run(&["status"])?;
-        let row = shown.lines().find(|line| line.starts_with("leaving"));
-        ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{shown}");
+        let output = admin.run(&["vendor", "list"])?;
+        let row = output.lines().find(|line| line.contains(name.as_str()));
+        ensure!(row.is_some_and(|row| row.contains("stopping")), "{output}");
+        let output = admin.run(&["status"])?;
+        let row = output.lines().find(|line| line.starts_with("leaving"));
+        ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{output}");
         Ok(())
     })
     .await?;
-    ensure!(!cluster.agents[second].daemon.has_exited()?, "it did not wait");
+    ensure!(
+        !cluster.agents[second].daemon.has_exited()?,
+        "the second vendor did not wait for the first"
+    );
 
     cluster.agents[first].restart().await?;
     let status = cluster.agents[second].daemon.wait_exit(ready_deadline()).await?;
@@ -253,13 +274,13 @@ async fn vendors_told_to_end_at_once_go_one_after_the_other() -> anyhow::Result<
     );
     check(&cluster.s3(0), &stored)
         .await
-        .context("while the other is away")?;
+        .context("while the second vendor is offline")?;
     cluster.agents[second].restart().await?;
     cluster.wait_for_vendors(3).await?;
     stop.store(true, Ordering::Relaxed);
     for worker in workers {
         let done = worker.await?.context("a request failed")?;
-        ensure!(done > 0, "a worker did nothing");
+        ensure!(done > 0, "a worker completed no requests");
     }
     Ok(())
 }

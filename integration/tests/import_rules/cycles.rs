@@ -102,7 +102,7 @@ fn find_in(files: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn reports_a_planted_cycle_with_its_files() {
+fn reports_cycle_with_its_files() {
     let cycles = find_in(&[
         ("a/mod.rs", "mod inner;"),
         ("a/inner.rs", "use crate::{leaf::{self, Leaf}, b::B};"),
@@ -114,7 +114,7 @@ fn reports_a_planted_cycle_with_its_files() {
 }
 
 #[test]
-fn reports_a_cycle_between_nested_folders() {
+fn reports_cycle_between_nested_folders() {
     let cycles = find_in(&[
         ("a/x/mod.rs", ""),
         ("a/x/one.rs", "use super::super::y::Y;"),

@@ -32,7 +32,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway", "integration"]),
 ];
 
-/// What pure code must not name: I/O, threads, clocks and randomness.
+/// Names that pure code must not use: I/O, threads, clocks and randomness.
 const SIDE_EFFECTS: &[&str] = &[
     "tokio",
     "hyper",
@@ -85,7 +85,7 @@ fn no_crate_has_an_import_cycle() {
 }
 
 #[test]
-fn the_model_and_the_admin_api_use_few_libraries() {
+fn model_and_admin_api_use_only_allowed_libraries() {
     for krate in workspace() {
         let allowed: &[&str] = match krate.folder.as_str() {
             "model" => &["blake3", "bytes", "postcard", "serde", "thiserror"],
@@ -99,17 +99,17 @@ fn the_model_and_the_admin_api_use_few_libraries() {
 #[test]
 fn pure_crates_have_no_side_effects() {
     for krate in ["model", "protocol", "s3/policy", "s3/select"] {
-        only_in(krate, &[], SIDE_EFFECTS);
+        assert_only_in(krate, &[], SIDE_EFFECTS);
     }
-    only_in("s3/protocol", &["md5::tests"], SIDE_EFFECTS);
-    only_in("admin-api", &["contract_tests"], SIDE_EFFECTS);
+    assert_only_in("s3/protocol", &["md5::tests"], SIDE_EFFECTS);
+    assert_only_in("admin-api", &["contract_tests"], SIDE_EFFECTS);
 }
 
 /// Replicas must compute identical bytes, so hash order is excluded too.
 #[test]
-fn the_model_and_the_protocol_use_no_hash_order_or_system_types() {
+fn model_and_protocol_use_no_hash_order_or_system_types() {
     for krate in ["model", "protocol"] {
-        only_in(
+        assert_only_in(
             krate,
             &[],
             &["HashMap", "HashSet", "SystemTime", "std::net", "http"],
@@ -118,7 +118,7 @@ fn the_model_and_the_protocol_use_no_hash_order_or_system_types() {
 }
 
 #[test]
-fn the_model_is_layered() {
+fn model_is_layered() {
     assert_layers(
         "model",
         &[
@@ -132,7 +132,7 @@ fn the_model_is_layered() {
 
 /// One crate decides which peers are trusted and how connections are made.
 #[test]
-fn only_the_transport_does_tls() {
+fn only_transport_uses_tls_libraries() {
     let tls = ["rustls", "tokio-rustls", "rcgen", "x509-parser"];
     for krate in workspace() {
         let found: Vec<_> = krate
@@ -146,16 +146,16 @@ fn only_the_transport_does_tls() {
             krate.folder
         );
     }
-    only_in("transport", &["authority"], &["rcgen"]);
+    assert_only_in("transport", &["authority"], &["rcgen"]);
 }
 
 /// The simulator replaces the network and the clocks, and must replay a seed exactly.
 #[test]
-fn the_transport_and_the_agent_can_be_simulated() {
-    only_in("transport", &["network", "client::tests"], &["tokio::net", "nix"]);
-    only_in("transport", &[], &["std::thread", "std::time::Instant"]);
-    only_in("vendor-agent", &["environment"], &["SystemTime::now"]);
-    only_in(
+fn transport_and_agent_can_be_simulated() {
+    assert_only_in("transport", &["network", "client::tests"], &["tokio::net", "nix"]);
+    assert_only_in("transport", &[], &["std::thread", "std::time::Instant"]);
+    assert_only_in("vendor-agent", &["environment"], &["SystemTime::now"]);
+    assert_only_in(
         "vendor-agent",
         &["storage::device::directory"],
         &["HashMap", "HashSet"],
@@ -163,10 +163,10 @@ fn the_transport_and_the_agent_can_be_simulated() {
 }
 
 #[test]
-fn metad_keeps_raft_store_and_http_apart() {
-    only_in("metad", &["raft"], &["openraft"]);
-    only_in("metad", &["store"], &["rocksdb"]);
-    only_in("metad", &["http"], &["axum"]);
+fn metad_confines_raft_store_and_http_libraries_to_their_modules() {
+    assert_only_in("metad", &["raft"], &["openraft"]);
+    assert_only_in("metad", &["store"], &["rocksdb"]);
+    assert_only_in("metad", &["http"], &["axum"]);
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn metad_is_layered() {
 }
 
 #[test]
-fn the_gateway_is_layered() {
+fn gateway_is_layered() {
     assert_layers(
         "gateway",
         &[
@@ -204,18 +204,18 @@ fn the_gateway_is_layered() {
         ],
     );
     // Unlike `assert_layers`, these rules also cover tests.
-    only_in(
+    assert_only_in(
         "gateway",
         &["data", "workers", "api", "http", "run"],
         &["crate::data"],
     );
-    only_in("gateway", &["api", "http", "run"], &["crate::api"]);
-    only_in("gateway", &["api::admin", "http", "run"], &["crate::api::admin"]);
-    only_in("gateway", &["http", "run"], &["crate::http"]);
+    assert_only_in("gateway", &["api", "http", "run"], &["crate::api"]);
+    assert_only_in("gateway", &["api::admin", "http", "run"], &["crate::api::admin"]);
+    assert_only_in("gateway", &["http", "run"], &["crate::http"]);
 }
 
 #[test]
-fn the_gateways_put_and_get_do_not_use_s3_or_http() {
+fn gateway_put_and_get_do_not_use_s3_or_http() {
     let mut sources = Source::read_crate("gateway");
     sources.retain(|source| source.is_in(&["data::put", "data::get"]));
     let found = uses_of(
@@ -233,7 +233,7 @@ fn the_gateways_put_and_get_do_not_use_s3_or_http() {
 }
 
 #[test]
-fn the_agent_is_layered() {
+fn agent_is_layered() {
     assert_layers(
         "vendor-agent",
         &[
@@ -251,14 +251,14 @@ fn the_agent_is_layered() {
 }
 
 #[test]
-fn only_devices_and_the_local_fat_touch_disks() {
+fn only_devices_and_local_fat_access_disks() {
     // `enrol` reads the join token, which belongs to the configuration.
-    only_in(
+    assert_only_in(
         "vendor-agent",
         &["storage::device", "storage::local_fat", "membership::enrol"],
         &["std::fs", "std::os::unix::fs", "rustix::fs", "tokio::fs"],
     );
-    only_in("vendor-agent", &["storage::local_fat"], &["rocksdb"]);
+    assert_only_in("vendor-agent", &["storage::local_fat"], &["rocksdb"]);
 }
 
 /// A crate of the workspace with its normal dependencies.
@@ -328,7 +328,7 @@ fn assert_subset(krate: &str, dependencies: &[String], allowed: &[&str]) {
 }
 
 /// Requires that no file of the crate outside `modules` uses any of `names`, even in its tests.
-fn only_in(krate: &str, modules: &[&str], names: &[&str]) {
+fn assert_only_in(krate: &str, modules: &[&str], names: &[&str]) {
     let mut sources = Source::read_crate(krate);
     sources.retain(|source| !source.is_in(modules));
     let found = uses_of(&sources, names);
@@ -341,7 +341,7 @@ fn only_in(krate: &str, modules: &[&str], names: &[&str]) {
 fn uses_of(sources: &[Source], names: &[&str]) -> Vec<String> {
     let mut found = Vec::new();
     for source in sources {
-        for name in names.iter().filter(|name| source.names(name)) {
+        for name in names.iter().filter(|name| source.mentions(name)) {
             found.push(format!("{} uses {name}", source.file));
         }
     }

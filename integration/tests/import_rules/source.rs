@@ -1,5 +1,6 @@
-//! Finds the paths that a Rust source file names, such as `std::fs::File`. This is a tokenizer and not a compiler: it expands
-//! `use` trees and resolves `crate::` and `super::`, but does not follow re-exports or aliases.
+//! Finds the paths that a Rust source file refers to, such as `std::fs::File`. This is a tokenizer and not a
+//! compiler: it expands `use` trees and resolves `crate::` and `super::`, but does not follow re-exports or
+//! aliases.
 
 use std::iter::Peekable;
 
@@ -44,7 +45,7 @@ impl Source {
         if matches!(file, "lib.rs" | "main.rs") || file.ends_with("/mod.rs") {
             module.pop();
         }
-        let code = code_of(text);
+        let code = strip_comments_and_strings(text);
         let (product, tests) = code.split_at(start_of_tests(&code));
         let mut paths = paths_in(product);
         let imports = paths.iter().filter_map(|path| resolve(&module, path)).collect();
@@ -68,9 +69,9 @@ impl Source {
         modules.iter().any(|module| starts_with(&self.module, module))
     }
 
-    /// Whether the file names a crate or module (`std::fs`), which must begin a path, or a type (`SystemTime::now`), which may
-    /// be anywhere in one.
-    pub fn names(&self, name: &str) -> bool {
+    /// Returns whether the file refers to `name`. A crate or module (`std::fs`) must be at the start of a
+    /// path, while a type (`SystemTime::now`) may be anywhere in one.
+    pub fn mentions(&self, name: &str) -> bool {
         let is_type = name.starts_with(char::is_uppercase);
         self.paths
             .iter()
@@ -174,7 +175,7 @@ fn tokens_of(code: &str) -> Vec<&str> {
 }
 
 /// Returns the text without its comments and strings.
-fn code_of(text: &str) -> String {
+fn strip_comments_and_strings(text: &str) -> String {
     let bytes = text.as_bytes();
     let mut code = Vec::with_capacity(bytes.len());
     let mut at = 0;
@@ -186,10 +187,10 @@ fn code_of(text: &str) -> String {
             rest.windows(2)
                 .position(|pair| pair == b"*/")
                 .map_or(rest.len(), |end| end + 2)
-        } else if let Some(length) = raw_string(rest, bytes[..at].last().copied()) {
+        } else if let Some(length) = raw_string_length(rest, bytes[..at].last().copied()) {
             length
         } else if rest[0] == b'"' {
-            quoted(rest)
+            string_length(rest)
         } else if rest.starts_with(b"'\"'") {
             3
         } else {
@@ -204,7 +205,7 @@ fn code_of(text: &str) -> String {
     String::from_utf8_lossy(&code).into_owned()
 }
 
-fn quoted(rest: &[u8]) -> usize {
+fn string_length(rest: &[u8]) -> usize {
     let mut at = 1;
     while at < rest.len() && rest[at] != b'"' {
         at += if rest[at] == b'\\' { 2 } else { 1 };
@@ -212,7 +213,7 @@ fn quoted(rest: &[u8]) -> usize {
     (at + 1).min(rest.len())
 }
 
-fn raw_string(rest: &[u8], before: Option<u8>) -> Option<usize> {
+fn raw_string_length(rest: &[u8], before: Option<u8>) -> Option<usize> {
     if rest[0] != b'r' || before.is_some_and(is_word) && before != Some(b'b') {
         return None;
     }
@@ -237,19 +238,20 @@ fn is_word(byte: u8) -> bool {
 fn ignores_comments_strings_and_variables() {
     let text = "use openraft::Raft; // rocksdb::DB\n/* axum:: */ let s = \"tokio::x\\\"\"; let http = 1; r#\"std::fs\"#; b'\"'; rand::random();";
     let source = Source::parse("lib.rs", text);
-    assert!(source.names("openraft") && source.names("rand"));
+    assert!(source.mentions("openraft") && source.mentions("rand"));
     for absent in ["rocksdb", "axum", "tokio", "http", "std::fs"] {
-        assert!(!source.names(absent), "{absent} was found");
+        assert!(!source.mentions(absent), "{absent} was found");
     }
 }
 
 #[test]
 fn matches_whole_names_in_paths_and_use_trees() {
-    let names = |text: &str, name: &str| Source::parse("lib.rs", text).names(name);
-    assert!(names("let x: std::fs::File;", "std::fs") && !names("my_std::fsx", "std::fs"));
-    assert!(names("use {openraft, x};", "openraft") && !names("my_openraft::x()", "openraft"));
-    assert!(names("use std::{io::{self, Read as _}, fs};", "std::fs"));
+    let mentions = |text: &str, name: &str| Source::parse("lib.rs", text).mentions(name);
+    assert!(mentions("let x: std::fs::File;", "std::fs") && !mentions("my_std::fsx", "std::fs"));
+    assert!(mentions("use {openraft, x};", "openraft") && !mentions("my_openraft::x()", "openraft"));
+    assert!(mentions("use std::{io::{self, Read as _}, fs};", "std::fs"));
     assert!(
-        names("std::time::SystemTime::now()", "SystemTime::now") && names("let x: HashMap<A, B>;", "HashMap")
+        mentions("std::time::SystemTime::now()", "SystemTime::now")
+            && mentions("let x: HashMap<A, B>;", "HashMap")
     );
 }

@@ -1,4 +1,5 @@
-//! Vendors on the open internet: slow lines, NAT, owners' limits and limited trust, on real processes.
+//! Vendors on the open internet, tested with real processes: slow links, NAT, owners' traffic limits and
+//! limited trust.
 
 mod limits;
 mod links;

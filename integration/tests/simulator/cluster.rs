@@ -1,15 +1,15 @@
-//! The whole cluster: three metadata nodes, four vendors, two gateways with their clients, started as processes are
-//! and killed as they are.
+//! The whole-cluster scenario: three metadata nodes, four vendors, and two gateways with their clients. They
+//! are started and killed like real processes.
 
 use crate::driver::Scenario;
-use crate::gateway::{self, GatewayHome};
+use crate::gateway::{self, GatewayHost};
 use crate::history::History;
-use crate::metad::{self, MetadHome};
+use crate::metad::{self, MetadHost};
 use crate::plan::{GATEWAYS, Host, METADS, Plan, VENDORS};
+use crate::progress::{Milestone, Progress};
 use crate::raft::disk_of;
 use crate::register::all_rows;
-use crate::stage::{Mark, Stage};
-use crate::vendor::{self, VendorHome};
+use crate::vendor::{self, VendorHost};
 use anyhow::{Context, ensure};
 use std::path::Path;
 use std::sync::Arc;
@@ -19,123 +19,131 @@ use ullage_model::fat::query;
 use ullage_model::invariants;
 use ullage_model::store::Read;
 
-/// The scenario.
 pub struct ClusterScenario {
-    metads: Vec<MetadHome>,
-    vendors: Vec<VendorHome>,
-    gateways: Vec<GatewayHome>,
-    stage: Stage,
+    metads: Vec<MetadHost>,
+    vendors: Vec<VendorHost>,
+    gateways: Vec<GatewayHost>,
+    progress: Progress,
 }
 
 impl ClusterScenario {
-    /// Everything empty; files lie in `scratch`.
-    pub fn new(plan: &Plan, stage: &Stage, history: &History, scratch: &Path) -> Self {
+    /// Creates an empty cluster whose files are stored in `scratch`.
+    pub fn new(plan: &Plan, progress: &Progress, history: &History, scratch: &Path) -> Self {
         let plan = Arc::new(plan.clone());
-        let metads = (0..METADS).map(|number| MetadHome::new(number, &plan, disk_of(&plan, number, scratch)));
-        let vendors = (0..VENDORS).map(|number| VendorHome::new(number, &plan, scratch));
-        let gateways = (0..GATEWAYS).map(|number| GatewayHome::new(number, &plan, stage, history, scratch));
+        let metads = (0..METADS).map(|number| MetadHost::new(number, &plan, disk_of(&plan, number, scratch)));
+        let vendors = (0..VENDORS).map(|number| VendorHost::new(number, &plan, scratch));
+        let gateways =
+            (0..GATEWAYS).map(|number| GatewayHost::new(number, &plan, progress, history, scratch));
         Self {
             metads: metads.collect(),
             vendors: vendors.collect(),
             gateways: gateways.collect(),
-            stage: stage.clone(),
+            progress: progress.clone(),
         }
     }
 }
 
-/// Once faults are over, every chunk gets its copies back, if the cluster has come to keep them up.
+/// Checks that every chunk is fully replicated again after the faults. At a format level that supports
+/// repair, the placement scan must also have finished.
 fn check_copies(rows: &impl Read) -> anyhow::Result<()> {
     let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-    let (counts, survey) = (query::chunk_counts(rows)?, query::placement_scan(rows)?);
+    let (counts, placement_scan) = (query::chunk_counts(rows)?, query::placement_scan(rows)?);
     ensure!(
-        level < REPAIR_LEVEL || survey.is_none(),
-        "not all chunks are counted"
+        level < REPAIR_LEVEL || placement_scan.is_none(),
+        "the placement scan has not counted all chunks yet"
     );
     let missing = counts.lost + counts.last + counts.degraded;
-    ensure!(missing == 0, "{missing} chunks lack a copy: {counts:?}");
+    ensure!(
+        missing == 0,
+        "{missing} chunks are lost or under-replicated: {counts:?}"
+    );
     Ok(())
 }
 
 impl Scenario for ClusterScenario {
     fn start(&mut self, sim: &mut Sim<'_>) {
-        for home in &self.metads {
-            let home = home.clone();
-            sim.host(Host::Metad(home.number).to_string(), move || {
-                let home = home.clone();
-                async move { metad::run(home).await.map_err(Into::into) }
+        for host in &self.metads {
+            let host = host.clone();
+            sim.host(Host::Metad(host.number).to_string(), move || {
+                let host = host.clone();
+                async move { metad::run(host).await.map_err(Into::into) }
             });
         }
-        for home in &self.vendors {
-            let home = home.clone();
-            sim.host(Host::Vendor(home.number).to_string(), move || {
-                let home = home.clone();
-                async move { vendor::run(home).await.map_err(Into::into) }
+        for host in &self.vendors {
+            let host = host.clone();
+            sim.host(Host::Vendor(host.number).to_string(), move || {
+                let host = host.clone();
+                async move { vendor::run(host).await.map_err(Into::into) }
             });
         }
-        for home in &self.gateways {
-            let home = home.clone();
-            sim.host(Host::Gateway(home.number).to_string(), move || {
-                let home = home.clone();
-                async move { gateway::run(home).await.map_err(Into::into) }
+        for host in &self.gateways {
+            let host = host.clone();
+            sim.host(Host::Gateway(host.number).to_string(), move || {
+                let host = host.clone();
+                async move { gateway::run(host).await.map_err(Into::into) }
             });
         }
     }
 
-    fn crashed(&mut self, host: Host) {
+    fn on_crash(&mut self, host: Host) {
         match host {
             Host::Metad(number) => self.metads[number].disk.crash(),
             Host::Vendor(number) => self.vendors[number].crash(),
-            // A gateway keeps nothing.
+            // A gateway has no persistent state.
             Host::Gateway(_) => {}
         }
     }
 
-    fn lost_device(&mut self, vendor: usize) {
+    fn on_device_loss(&mut self, vendor: usize) {
         self.vendors[vendor].lose_device();
     }
 
-    fn works(&self) -> bool {
-        self.stage.all_reached(Mark::Works)
+    fn is_ready(&self) -> bool {
+        self.progress.all_reached(Milestone::Ready)
     }
 
-    fn works_again(&self) -> bool {
-        self.stage.all_reached(Mark::WorksAgain)
+    fn has_recovered(&self) -> bool {
+        self.progress.all_reached(Milestone::Recovered)
     }
 
-    fn has_read(&self) -> bool {
-        self.stage.all_reached(Mark::HasRead)
+    fn has_read_all_keys(&self) -> bool {
+        self.progress.all_reached(Milestone::ReadAllKeys)
     }
 
     fn verify(&mut self) -> anyhow::Result<()> {
         let mut states = Vec::new();
-        for home in &self.metads {
-            let number = home.number;
-            let metad = home
+        for host in &self.metads {
+            let number = host.number;
+            let metad = host
                 .metad()
-                .with_context(|| format!("metad-{number} does not run"))?;
+                .with_context(|| format!("metad-{number} is not running"))?;
             ensure!(metad.is_live(), "metad-{number} has failed");
             let (index, state) = metad.applied();
             let state = state.snapshot();
-            invariants::check(&state).with_context(|| format!("the table of metad-{number} at {index}"))?;
-            check_copies(&state).with_context(|| format!("the table of metad-{number} at {index}"))?;
+            invariants::check(&state)
+                .with_context(|| format!("the state of metad-{number} at index {index}"))?;
+            check_copies(&state).with_context(|| format!("the state of metad-{number} at index {index}"))?;
             states.push((index, all_rows(&state)?));
         }
         let (first, rows) = &states[0];
         for (number, (index, other)) in states.iter().enumerate().skip(1) {
             ensure!(
                 index == first,
-                "metad-{number} has applied {index}, metad-0 {first}"
+                "metad-{number} has applied index {index}, but metad-0 has applied {first}"
             );
-            ensure!(other == rows, "metad-{number} and metad-0 differ at {first}");
+            ensure!(
+                other == rows,
+                "metad-{number} and metad-0 differ at index {first}"
+            );
         }
         Ok(())
     }
 
     fn describe(&self) -> String {
         let mut text = String::new();
-        for home in &self.metads {
-            let metad = home.metad().map(|metad| (metad.is_ready(), metad.status()));
-            text.push_str(&format!("metad-{}: {metad:?}\n", home.number));
+        for host in &self.metads {
+            let metad = host.metad().map(|metad| (metad.is_ready(), metad.status()));
+            text.push_str(&format!("metad-{}: {metad:?}\n", host.number));
         }
         text
     }

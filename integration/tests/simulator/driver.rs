@@ -1,10 +1,10 @@
-//! Drives a run: steps the simulated time, makes and undoes faults when they are due, and sees to it that each phase
-//! ends. Knows nothing of the services.
+//! Drives a run: advances simulated time, injects and clears faults on schedule, and enforces a timeout on
+//! each phase. The driver knows nothing about the services.
 
 use crate::history::History;
 use crate::plan::{Event, FAULTS_MS, Fault, Host, Plan};
-use crate::stage::{Phase, Stage};
-use crate::{expected, system_clock, watch};
+use crate::progress::{Phase, Progress};
+use crate::{expected, monitor, system_clock};
 use anyhow::{Context, bail};
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
@@ -12,51 +12,47 @@ use turmoil::Sim;
 
 /// One step of simulated time.
 pub const TICK: Duration = Duration::from_millis(5);
-/// How long a phase may take that waits for something, in ms.
-const PHASE_MS: u64 = 180_000;
-/// How long nothing happens before replicas are compared, in ms.
+/// The timeout of a phase that waits for a condition, in ms.
+const PHASE_TIMEOUT_MS: u64 = 180_000;
+/// How long the cluster stays idle before the replicas are compared, in ms.
 const QUIET_MS: u64 = 3_000;
 
-/// What a run simulates: hosts, and what a crash does to them.
+/// The hosts that a run simulates, and the effect of a crash on them.
 pub trait Scenario {
     /// Registers the hosts.
     fn start(&mut self, sim: &mut Sim<'_>);
-    /// A host has crashed: what it had not made durable is lost.
-    fn crashed(&mut self, host: Host);
-    /// A vendor that has crashed loses a device.
-    fn lost_device(&mut self, vendor: usize);
-    /// Whether the cluster works, before anything goes wrong.
-    fn works(&self) -> bool;
-    /// Whether it works again for every client.
-    fn works_again(&self) -> bool;
-    /// Whether everything was read.
-    fn has_read(&self) -> bool;
-    /// Checks replicas and vendors when nothing goes on any more. Called within the simulation's time.
-    ///
-    /// # Errors
-    /// What does not hold.
+    /// Called after a host has crashed, to discard the data that it had not made durable.
+    fn on_crash(&mut self, host: Host);
+    /// Removes a device from a vendor that has crashed.
+    fn on_device_loss(&mut self, vendor: usize);
+    /// Returns whether the cluster has become operational, before any fault is injected.
+    fn is_ready(&self) -> bool;
+    /// Returns whether the cluster works again for every client.
+    fn has_recovered(&self) -> bool;
+    fn has_read_all_keys(&self) -> bool;
+    /// Checks the replicas and vendors once the cluster is idle. Called while the simulated clock is in
+    /// effect.
     fn verify(&mut self) -> anyhow::Result<()>;
-    /// Where everybody is, for whoever looks at a run that does not go on.
+    /// Describes the state of the hosts, for debugging a run that is stuck.
     fn describe(&self) -> String;
 }
 
-/// A run under way.
+/// A run in progress.
 pub struct Driver<'a, S> {
     sim: Sim<'a>,
     plan: Plan,
-    stage: Stage,
+    progress: Progress,
     history: History,
     scenario: S,
-    /// Hosts that are down, by how many faults want them so.
+    /// For each host, the number of active faults that keep it down.
     down: BTreeMap<Host, u32>,
-    /// Faults under way with the time of their end.
-    under_way: Vec<(u64, Fault)>,
+    /// The active faults, each with its end time.
+    active_faults: Vec<(u64, Fault)>,
     verbose: bool,
 }
 
 impl<S: Scenario> Driver<'_, S> {
-    /// A run of `plan`.
-    pub fn new(plan: Plan, stage: Stage, history: History, mut scenario: S, verbose: bool) -> Self {
+    pub fn new(plan: Plan, progress: Progress, history: History, mut scenario: S, verbose: bool) -> Self {
         let mut sim = turmoil::Builder::new()
             .rng_seed(plan.seed)
             .epoch(SystemTime::UNIX_EPOCH + system_clock::EPOCH)
@@ -73,58 +69,55 @@ impl<S: Scenario> Driver<'_, S> {
         Self {
             sim,
             plan,
-            stage,
+            progress,
             history,
             scenario,
             down: BTreeMap::new(),
-            under_way: Vec::new(),
+            active_faults: Vec::new(),
             verbose,
         }
     }
 
-    /// Runs it to its end.
-    ///
-    /// # Errors
-    /// What went wrong, and when.
+    /// Runs the simulation to completion. An error states what failed and at which simulated time.
     pub fn run(&mut self) -> anyhow::Result<()> {
-        let done = self.phases();
-        done.with_context(|| {
+        let result = self.run_phases();
+        result.with_context(|| {
             format!(
-                "at {:.3} s, {:?}\n{}last troubles:\n  {}",
+                "at {:.3} s, {:?}\n{}recent failures:\n  {}",
                 self.sim.elapsed().as_secs_f64(),
-                self.stage.phase(),
+                self.progress.phase(),
                 self.scenario.describe(),
-                self.stage.troubles().join("\n  ")
+                self.progress.recent_failures().join("\n  ")
             )
         })
     }
 
-    fn phases(&mut self) -> anyhow::Result<()> {
-        self.until("the cluster works", S::works)?;
-        self.stage.enter(Phase::Faults);
+    fn run_phases(&mut self) -> anyhow::Result<()> {
+        self.run_until("the cluster is ready", S::is_ready)?;
+        self.progress.enter(Phase::Faults);
         let faults_began = self.sim.elapsed();
-        self.faults()?;
+        self.run_faults()?;
         self.heal();
-        self.stage.enter(Phase::Healed);
-        self.until("the healed cluster works again", S::works_again)?;
-        self.stage.enter(Phase::Reading);
-        self.until("every key is read", S::has_read)?;
-        // Until then vendors may have been on their way back.
-        watch::forgive(|error| expected::is_unreachable_chunk(&self.plan, faults_began, error));
+        self.progress.enter(Phase::Healed);
+        self.run_until("the cluster has recovered", S::has_recovered)?;
+        self.progress.enter(Phase::Reading);
+        self.run_until("every key has been read", S::has_read_all_keys)?;
+        // Up to this point, vendors may still have been reconnecting.
+        monitor::discard_errors(|error| expected::is_unreachable_chunk(&self.plan, faults_began, error));
         if let Err((key, violation)) = self.history.check() {
             bail!("{key} is not linearizable: {violation}");
         }
-        self.stage.enter(Phase::Quiet);
+        self.progress.enter(Phase::Quiet);
         let quiet = self.now() + QUIET_MS;
         while self.now() < quiet {
             self.step()?;
         }
-        self.verified()
+        self.verify_with_retries()
     }
 
-    /// Verifies, and again for a while: replicas may still be catching up.
-    fn verified(&mut self) -> anyhow::Result<()> {
-        let deadline = self.now() + PHASE_MS;
+    /// Retries the verification until the phase times out, because replicas may still be catching up.
+    fn verify_with_retries(&mut self) -> anyhow::Result<()> {
+        let deadline = self.now() + PHASE_TIMEOUT_MS;
         loop {
             match self.scenario.verify() {
                 Ok(()) => return Ok(()),
@@ -147,47 +140,50 @@ impl<S: Scenario> Driver<'_, S> {
         self.history.set_now(self.now());
         system_clock::set(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
-            bail!("a host ended: {error}");
+            bail!("a host exited: {error}");
         }
         Ok(())
     }
 
-    fn until(&mut self, what: &str, reached: impl Fn(&S) -> bool) -> anyhow::Result<()> {
-        let deadline = self.now() + PHASE_MS;
+    fn run_until(&mut self, description: &str, reached: impl Fn(&S) -> bool) -> anyhow::Result<()> {
+        let deadline = self.now() + PHASE_TIMEOUT_MS;
         while !reached(&self.scenario) {
             if self.now() >= deadline {
-                bail!("waited {} s until {what}", PHASE_MS / 1000);
+                bail!(
+                    "timed out after {} s waiting until {description}",
+                    PHASE_TIMEOUT_MS / 1000
+                );
             }
             self.step()?;
         }
-        self.say(what);
+        self.log(description);
         Ok(())
     }
 
-    fn faults(&mut self) -> anyhow::Result<()> {
+    fn run_faults(&mut self) -> anyhow::Result<()> {
         let begin = self.now();
         let mut events: Vec<Event> = self.plan.events.clone();
         events.reverse();
         loop {
             let now = self.now() - begin;
             while let Some(event) = events.pop_if(|event| event.at_ms <= now) {
-                self.make(&event.fault);
-                self.under_way
-                    .push((begin + event.at_ms + event.lasts_ms, event.fault));
+                self.inject(&event.fault);
+                self.active_faults
+                    .push((begin + event.at_ms + event.duration_ms, event.fault));
             }
             let due: Vec<Fault> = {
                 let now = self.now();
-                let (due, left) = std::mem::take(&mut self.under_way)
+                let (due, left) = std::mem::take(&mut self.active_faults)
                     .into_iter()
                     .partition(|(end, _)| *end <= now);
-                self.under_way = left;
+                self.active_faults = left;
                 Vec::from_iter::<Vec<(u64, Fault)>>(due)
                     .into_iter()
                     .map(|(_, fault)| fault)
                     .collect()
             };
             for fault in due {
-                self.undo(&fault);
+                self.clear(&fault);
             }
             if now >= FAULTS_MS {
                 return Ok(());
@@ -197,38 +193,42 @@ impl<S: Scenario> Driver<'_, S> {
     }
 
     fn heal(&mut self) {
-        for (_, fault) in std::mem::take(&mut self.under_way) {
-            self.undo(&fault);
+        for (_, fault) in std::mem::take(&mut self.active_faults) {
+            self.clear(&fault);
         }
-        self.repair();
-        self.say("everything is whole again");
+        self.repair_links();
+        self.log("all faults cleared");
     }
 
-    fn make(&mut self, fault: &Fault) {
-        self.say(&format!("{fault:?}"));
+    fn inject(&mut self, fault: &Fault) {
+        self.log(&format!("{fault:?}"));
         match fault {
             Fault::Crash(hosts) => self.crash(hosts),
-            Fault::Partition(one, other) => each(one, other, |one, other| self.sim.partition(one, other)),
-            Fault::OneWay(from, to) => each(from, to, |from, to| self.sim.partition_oneway(from, to)),
-            Fault::Hold(one, other) => each(one, other, |one, other| self.sim.hold(one, other)),
+            Fault::Partition(one, other) => {
+                for_each_pair(one, other, |one, other| self.sim.partition(one, other))
+            }
+            Fault::OneWay(from, to) => {
+                for_each_pair(from, to, |from, to| self.sim.partition_oneway(from, to))
+            }
+            Fault::Hold(one, other) => for_each_pair(one, other, |one, other| self.sim.hold(one, other)),
             Fault::Slow(ms) => self.sim.set_max_message_latency(Duration::from_millis(*ms)),
             Fault::Loss(one_in) => self.sim.set_fail_rate(1.0 / f64::from(*one_in)),
             Fault::Death(vendor) => self.crash(&[Host::Vendor(*vendor)]),
             Fault::DeviceLoss(vendor) => {
                 self.crash(&[Host::Vendor(*vendor)]);
-                self.scenario.lost_device(*vendor);
+                self.scenario.on_device_loss(*vendor);
             }
         }
     }
 
-    fn undo(&mut self, fault: &Fault) {
-        self.say(&format!("over: {fault:?}"));
+    fn clear(&mut self, fault: &Fault) {
+        self.log(&format!("cleared: {fault:?}"));
         match fault {
             Fault::Crash(hosts) => self.restart(hosts),
             Fault::DeviceLoss(vendor) => self.restart(&[Host::Vendor(*vendor)]),
             Fault::Death(_) => {}
             Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) => {
-                self.relink();
+                self.reapply_link_faults();
             }
             Fault::Slow(_) => {
                 let usual = Duration::from_millis(self.plan.latency_ms);
@@ -238,25 +238,25 @@ impl<S: Scenario> Driver<'_, S> {
         }
     }
 
-    /// Starts hosts again that nothing else keeps down.
+    /// Restarts those of `hosts` that no other fault keeps down.
     fn restart(&mut self, hosts: &[Host]) {
         for &host in hosts {
-            let wanted = self.down.entry(host).or_default();
-            *wanted = wanted.saturating_sub(1);
-            if *wanted == 0 {
+            let fault_count = self.down.entry(host).or_default();
+            *fault_count = fault_count.saturating_sub(1);
+            if *fault_count == 0 {
                 self.sim.bounce(host.to_string());
             }
         }
     }
 
-    /// A process that is killed still has its connections closed by the kernel; of a machine without power nobody
-    /// hears any more.
+    /// When a process is killed, the kernel still closes its connections. When a machine loses power (a
+    /// silent crash), its peers get no notification.
     fn crash(&mut self, hosts: &[Host]) {
         let silent = self.plan.silent_crashes;
         for &host in hosts {
-            let wanted = self.down.entry(host).or_default();
-            *wanted += 1;
-            if *wanted > 1 {
+            let fault_count = self.down.entry(host).or_default();
+            *fault_count += 1;
+            if *fault_count > 1 {
                 continue;
             }
             if silent {
@@ -267,25 +267,26 @@ impl<S: Scenario> Driver<'_, S> {
                 }
             }
             self.sim.crash(host.to_string());
-            self.scenario.crashed(host);
+            self.scenario.on_crash(host);
         }
         if silent {
-            self.relink();
+            self.reapply_link_faults();
         }
     }
 
-    /// A link has one state only: makes all whole, and whatever goes on between hosts anew.
-    fn relink(&mut self) {
-        self.repair();
-        for (_, other) in self.under_way.clone() {
+    /// A link can be in only one state, so this repairs all links and then reapplies the network faults that
+    /// are still active.
+    fn reapply_link_faults(&mut self) {
+        self.repair_links();
+        for (_, other) in self.active_faults.clone() {
             if matches!(other, Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..)) {
-                self.make(&other);
+                self.inject(&other);
             }
         }
     }
 
-    /// Makes every link whole; what was held is delivered.
-    fn repair(&mut self) {
+    /// Repairs every link and delivers the messages that were held.
+    fn repair_links(&mut self) {
         let hosts = self.plan.shape.hosts();
         for (at, one) in hosts.iter().enumerate() {
             for other in &hosts[at + 1..] {
@@ -295,9 +296,9 @@ impl<S: Scenario> Driver<'_, S> {
         }
     }
 
-    fn say(&self, what: &str) {
+    fn log(&self, message: &str) {
         if self.verbose {
-            println!("{:>9.3} ---- {what}", self.sim.elapsed().as_secs_f64());
+            println!("{:>9.3} ---- {message}", self.sim.elapsed().as_secs_f64());
         }
     }
 }
@@ -307,7 +308,7 @@ fn delay_slow_vendors(sim: &Sim<'_>, plan: &Plan) {
     let one_way_ms = |host: Host| match host {
         Host::Vendor(number) => plan.connectivity[number]
             .slow
-            .map_or(0, |line| line.round_trip_ms / 2),
+            .map_or(0, |link| link.round_trip_ms / 2),
         Host::Metad(_) | Host::Gateway(_) => 0,
     };
     let hosts = plan.shape.hosts();
@@ -321,7 +322,7 @@ fn delay_slow_vendors(sim: &Sim<'_>, plan: &Plan) {
     }
 }
 
-fn each(one: &[Host], other: &[Host], mut act: impl FnMut(String, String)) {
+fn for_each_pair(one: &[Host], other: &[Host], mut act: impl FnMut(String, String)) {
     for one in one {
         for other in other {
             act(one.to_string(), other.to_string());

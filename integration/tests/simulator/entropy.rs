@@ -1,10 +1,11 @@
-//! Randomness that libraries take from the operating system behind everybody's back: the order of hash maps, the
-//! branch that `select!` polls first, `rand`'s generators. All of it comes from `getrandom`, whose place in this
-//! test binary the function below takes. AWS-LC has entropy sources of its own, which are replaced too: the
-//! length of a certificate depends on its key, and on a slow line a few bytes change the order of events.
+//! Seeds the randomness that libraries obtain implicitly from the operating system: the order of hash maps,
+//! the branch that `select!` polls first, and `rand`'s generators. All of it comes from `getrandom`, which
+//! this test binary overrides with the function below. AWS-LC has its own entropy sources, which are replaced
+//! too: the length of a certificate depends on its key, and on a slow link a few bytes change the order of
+//! events.
 //!
-//! tokio also counts its runtimes process-wide when it seeds them, so a seed is exactly repeatable only in a process
-//! of its own: see [`super::process`].
+//! tokio also uses a process-wide counter when it seeds a runtime, so a seed is exactly reproducible only in
+//! its own process. See [`super::process`].
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_void};
@@ -13,7 +14,7 @@ thread_local! {
     static STREAM: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// From now on this thread's random bytes follow from `seed`.
+/// Derives all further random bytes of this thread from `seed`.
 pub fn seed_this_thread(seed: u64) {
     STREAM.set(Some(seed));
 }
@@ -72,8 +73,8 @@ fn fill(bytes: &mut [u8], flags: u32) -> isize {
             return false;
         };
         for part in bytes.chunks_mut(8) {
-            let draw = mix(&mut state).to_le_bytes();
-            part.copy_from_slice(&draw[..part.len()]);
+            let random_bytes = mix(&mut state).to_le_bytes();
+            part.copy_from_slice(&random_bytes[..part.len()]);
         }
         stream.set(Some(state));
         true
@@ -88,17 +89,17 @@ fn fill(bytes: &mut [u8], flags: u32) -> isize {
     }
 }
 
-/// Stands in for the C library's function of this name.
+/// Overrides the C library's function of the same name.
 ///
 /// # Safety
-/// As for the C library's: `buffer` points to `length` bytes that may be written.
+/// As for the C library's function, `buffer` must point to `length` writable bytes.
 #[allow(unsafe_code)]
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, flags: u32) -> isize {
     if length == 0 {
         return 0;
     }
-    // SAFETY: the caller gives `length` writable bytes at `buffer`, by the contract of getrandom(2).
+    // SAFETY: the contract of getrandom(2) guarantees `length` writable bytes at `buffer`.
     let bytes = unsafe {
         std::ptr::write_bytes(buffer, 0, length);
         std::slice::from_raw_parts_mut(buffer, length)
@@ -112,17 +113,17 @@ mod tests {
     use std::thread;
 
     fn order(seed: u64) -> Vec<u32> {
-        let on_its_own = thread::spawn(move || {
+        let seeded_thread = thread::spawn(move || {
             super::seed_this_thread(seed);
             let map: HashMap<u32, ()> = (0..100).map(|number| (number, ())).collect();
-            let drawn: u32 = rand::random();
-            map.into_keys().chain([drawn]).collect()
+            let random_number: u32 = rand::random();
+            map.into_keys().chain([random_number]).collect()
         });
-        on_its_own.join().unwrap()
+        seeded_thread.join().unwrap()
     }
 
     #[test]
-    fn hash_order_and_random_numbers_follow_from_the_seed() {
+    fn seed_determines_hash_order_and_random_numbers() {
         assert_eq!(order(1), order(1));
         assert_ne!(order(1), order(2));
     }

@@ -1,25 +1,27 @@
-//! Which logged errors the plan's faults explain. Every other error fails the seed.
+//! Decides which logged errors are explained by the plan's faults. Any other error fails the seed.
 
+use crate::monitor::LoggedError;
 use crate::plan::{Event, Fault, GATEWAYS, Host, Plan, VENDORS};
-use crate::watch::LoggedError;
 use std::time::Duration;
 
 /// Every chunk has this many copies, so fewer unreachable vendors do not make it unreadable.
 const COPIES: usize = 2;
-/// How long a fault can still be felt after its end: dead connections must time out, and vendors must reconnect.
+/// How long a fault can still have effects after it ends: dead connections must time out, and vendors must
+/// reconnect.
 const RECOVERY: Duration = Duration::from_secs(30);
 
-/// Whether the vendor that lost a device reports just that.
+/// Returns whether `error` is a vendor's report of a device loss that the plan injected.
 pub fn is_lost_device(plan: &Plan, error: &LoggedError) -> bool {
     let hit_this_host = |event: &Event| matches!(event.fault, Fault::DeviceLoss(vendor) if error.host == Host::Vendor(vendor).to_string());
-    // It is always the first device that is taken.
+    // The simulation always removes the first device.
     error
         .text
         .contains("their copies are reported lost devices={DeviceId(1)} ")
         && plan.events.iter().any(hit_this_host)
 }
 
-/// Whether a gateway reports an unreadable chunk at a time when faults cut it off from enough vendors.
+/// Returns whether `error` is a gateway's report of an unreadable chunk, at a time when faults made enough
+/// vendors unreachable.
 pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedError) -> bool {
     let Some(gateway) = (0..GATEWAYS)
         .map(Host::Gateway)
@@ -29,7 +31,7 @@ pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedE
     };
     let in_effect = |event: &&Event| {
         let start = faults_began + Duration::from_millis(event.at_ms);
-        let end = start + Duration::from_millis(event.lasts_ms) + RECOVERY;
+        let end = start + Duration::from_millis(event.duration_ms) + RECOVERY;
         let permanent = matches!(event.fault, Fault::Death(_) | Fault::DeviceLoss(_));
         error.at >= start && (permanent || error.at <= end)
     };
@@ -58,11 +60,11 @@ fn cuts_off(plan: &Plan, fault: &Fault, gateway: Host, number: usize) -> bool {
 }
 
 #[test]
-fn forgives_only_the_host_and_the_time_that_a_fault_affects() {
-    let mut plan = Plan::of(crate::plan::Shape::Cluster, 1, None);
+fn errors_are_expected_only_on_the_affected_host_during_the_fault() {
+    let mut plan = Plan::generate(crate::plan::Shape::Cluster, 1, None);
     let event = |fault| Event {
         at_ms: 5_000,
-        lasts_ms: 1_000,
+        duration_ms: 1_000,
         fault,
     };
     let vendors = vec![Host::Vendor(0), Host::Vendor(1)];
@@ -75,14 +77,14 @@ fn forgives_only_the_host_and_the_time_that_a_fault_affects() {
         at: Duration::from_secs(at_s),
         text: text.to_owned(),
     };
-    let forgiven =
+    let is_expected =
         |host, at_s, text| is_unreachable_chunk(&plan, Duration::from_secs(2), &error(host, at_s, text));
     let unreadable = "no copy of a chunk can be read";
-    assert!(forgiven("gateway-0", 8, unreadable));
-    assert!(!forgiven("gateway-1", 8, unreadable));
-    assert!(!forgiven("gateway-0", 6, unreadable));
-    assert!(!forgiven("gateway-0", 60, unreadable));
-    assert!(!forgiven("gateway-0", 8, "a wrapped key does not open"));
+    assert!(is_expected("gateway-0", 8, unreadable));
+    assert!(!is_expected("gateway-1", 8, unreadable));
+    assert!(!is_expected("gateway-0", 6, unreadable));
+    assert!(!is_expected("gateway-0", 60, unreadable));
+    assert!(!is_expected("gateway-0", 8, "a wrapped key does not open"));
 
     let lost = "their copies are reported lost devices={DeviceId(1)} ";
     assert!(is_lost_device(&plan, &error("vendor-2", 9, lost)));

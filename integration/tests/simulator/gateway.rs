@@ -1,13 +1,13 @@
-//! A gateway as it runs in the simulation, with its clients: the data path on its session and connections. What
-//! lies in front of it, S3 over HTTP, is not simulated.
+//! A simulated gateway and its clients. It runs the data path with a real session and real connections. The
+//! S3 API over HTTP is not simulated.
 
 use crate::history::History;
 use crate::linearizability::{Action, Condition};
-use crate::metad::count;
+use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
-use crate::plan::{GATEWAYS, Host, Plan, VENDORS, part};
+use crate::plan::{GATEWAYS, Host, Plan, VENDORS, sub_generator};
+use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
-use crate::stage::{Mark, Phase, Stage};
 use crate::time::{HostClock, SeededRandomness};
 use crate::traffic::{BUCKET, Client, ROOT, body_of};
 use crate::vendor::token_path;
@@ -36,54 +36,60 @@ use ullage_protocol::enrol::{INVITE_MS_DEFAULT, InviteRequest};
 use ullage_protocol::metad::VendorInfo;
 use ullage_transport::certificate_authority::ClusterSecret;
 
-/// Where outbound-only vendors connect.
+/// The port that outbound-only vendors connect to.
 const VENDOR_PORT: u16 = 9330;
-/// Clients of each gateway.
+/// The number of clients per gateway.
 const CLIENTS: usize = 3;
-const LOOK: Duration = Duration::from_millis(100);
-/// Memory for bodies, in bytes.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The memory for request bodies, in bytes.
 const UPLOAD_MEMORY: u64 = 64 << 20;
 
-/// What a gateway needs to start, again and again.
+/// The state that a gateway needs for each start. It survives crashes.
 #[derive(Clone)]
-pub struct GatewayHome {
-    /// Which.
+pub struct GatewayHost {
     pub number: usize,
     plan: Arc<Plan>,
-    stage: Stage,
+    progress: Progress,
     history: History,
     scratch: PathBuf,
     starts: Arc<Mutex<u64>>,
 }
 
-impl GatewayHome {
-    /// Gateway `number`.
-    pub fn new(number: usize, plan: &Arc<Plan>, stage: &Stage, history: &History, scratch: &Path) -> Self {
+impl GatewayHost {
+    pub fn new(
+        number: usize,
+        plan: &Arc<Plan>,
+        progress: &Progress,
+        history: &History,
+        scratch: &Path,
+    ) -> Self {
         Self {
             number,
             plan: Arc::clone(plan),
-            stage: stage.clone(),
+            progress: progress.clone(),
             history: history.clone(),
             scratch: scratch.to_path_buf(),
             starts: Arc::default(),
         }
     }
 
-    fn trouble(&self, what: &str, error: &dyn std::fmt::Display) {
+    fn record_failure(&self, context: &str, error: &dyn std::fmt::Display) {
         let now = self.history.now_ms();
-        self.stage
-            .trouble(format!("{now} {}: {what}: {error}", Host::Gateway(self.number)));
+        self.progress.record_failure(format!(
+            "{now} {}: {context}: {error}",
+            Host::Gateway(self.number)
+        ));
     }
 }
 
-/// Runs it until it is killed.
-pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
-    let start = count(&home.starts);
-    let mut random = part(home.plan.seed, 10_000 * (home.number as u64 + 1) + start);
+/// Runs the gateway until it is killed.
+pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
+    let start = count_start(&host.starts);
+    let mut random = sub_generator(host.plan.seed, 10_000 * (host.number as u64 + 1) + start);
     let environment = Environment {
         network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
-            home.plan.drift_permille(Host::Gateway(home.number)),
+            host.plan.drift_permille(Host::Gateway(host.number)),
         )),
         random: Arc::new(SeededRandomness::new(random.next_u64())),
         registry: Registry::new(),
@@ -92,16 +98,16 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);
     let mut connected = connect(&secret, &metad_addresses(), instance.number(), &environment)?;
-    if home.plan.connectivity.iter().any(|vendor| vendor.outbound_only) {
+    if host.plan.connectivity.iter().any(|vendor| vendor.outbound_only) {
         let listen = format!("0.0.0.0:{VENDOR_PORT}");
-        let advertise = format!("{}:{VENDOR_PORT}", Host::Gateway(home.number));
+        let advertise = format!("{}:{VENDOR_PORT}", Host::Gateway(host.number));
         connected
             .open_vendor_port(&listen, &advertise, &environment)
             .await?;
     }
     tokio::spawn(connected.run_background(CancellationToken::new()));
     let parts = StoreParts {
-        name: Host::Gateway(home.number).to_string(),
+        name: Host::Gateway(host.number).to_string(),
         metad: Arc::<ullage_gateway::cluster::network::NetworkMetad>::clone(&connected.metad)
             as Arc<dyn MetadClient>,
         agents: Arc::new(connected.agents.clone()),
@@ -110,7 +116,7 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
         kek: Kek::new(&[7; 32]),
         metrics: Metrics::register(&environment.registry)?,
         config: GatewayConfig {
-            inline_bytes: if home.plan.inline { INLINE_BYTES_MAX } else { 0 },
+            inline_bytes: if host.plan.inline { INLINE_BYTES_MAX } else { 0 },
             upload_memory: UPLOAD_MEMORY,
             ..GatewayConfig::default()
         },
@@ -119,171 +125,175 @@ pub async fn run(home: GatewayHome) -> anyhow::Result<()> {
         match Store::start(parts.clone()).await {
             Ok(store) => break store,
             Err(error @ (Error::WrongKek(_) | Error::Config(_))) => return Err(error.into()),
-            Err(error) => home.trouble("no session", &error),
+            Err(error) => host.record_failure("cannot open a session", &error),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     };
-    if home.number == 0 {
-        prepare(&home, &connected, &store).await?;
+    if host.number == 0 {
+        prepare(&host, &connected, &store).await?;
     }
     let stop = Arc::new(AtomicBool::new(false));
-    let mut clients_run = false;
-    let overseer = client(&home, &store, &mut random);
+    let mut clients_started = false;
+    let checker = client(&host, &store, &mut random);
     loop {
-        match home.stage.phase() {
-            Phase::Starting => works(&home, &store, &overseer, Mark::Works(home.number)).await,
+        match host.progress.phase() {
+            Phase::Starting => {
+                check_write_and_read(&host, &store, &checker, Milestone::Ready(host.number)).await
+            }
             Phase::Faults | Phase::Healed => {
-                if !clients_run {
-                    clients_run = true;
+                if !clients_started {
+                    clients_started = true;
                     for _ in 0..CLIENTS {
-                        tokio::spawn(client(&home, &store, &mut random).run(Arc::clone(&stop)));
+                        tokio::spawn(client(&host, &store, &mut random).run(Arc::clone(&stop)));
                     }
                 }
-                if home.stage.phase() == Phase::Healed {
-                    works(&home, &store, &overseer, Mark::WorksAgain(home.number)).await;
+                if host.progress.phase() == Phase::Healed {
+                    check_write_and_read(&host, &store, &checker, Milestone::Recovered(host.number)).await;
                 }
             }
             Phase::Reading => {
                 stop.store(true, Ordering::Relaxed);
-                read_all(&home, &overseer).await;
+                read_all(&host, &checker).await;
             }
             Phase::Quiet => stop.store(true, Ordering::Relaxed),
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn client(home: &GatewayHome, store: &Store, random: &mut impl RngCore) -> Client {
-    let number = home.stage.next_client();
+fn client(host: &GatewayHost, store: &Store, random: &mut impl RngCore) -> Client {
+    let number = host.progress.next_client();
     Client {
         number,
         store: store.clone(),
-        history: home.history.clone(),
-        random: part(random.next_u64(), number as u64),
+        history: host.history.clone(),
+        random: sub_generator(random.next_u64(), number as u64),
     }
 }
 
-/// What an operator does: invites the vendors, waits for them, makes the bucket.
-async fn prepare(home: &GatewayHome, connected: &ClusterConnections, store: &Store) -> anyhow::Result<()> {
+/// Acts as the operator: invites the vendors, waits for them to join, and creates the bucket.
+async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Store) -> anyhow::Result<()> {
     for vendor in 0..VENDORS {
-        let path = token_path(&home.scratch, vendor);
+        let path = token_path(&host.scratch, vendor);
         while !path.exists() {
             let invite = InviteRequest {
                 life_ms: INVITE_MS_DEFAULT,
             };
             match connected.metad.invite(invite).await {
-                Ok(reply) => std::fs::write(&path, reply.token.to_text()).context("a token is laid out")?,
-                Err(error) => home.trouble("no invitation", &error),
+                Ok(reply) => std::fs::write(&path, reply.token.to_text()).context("write the join token")?,
+                Err(error) => host.record_failure("cannot invite a vendor", &error),
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
-    while !home.stage.reached(Mark::Prepared) {
+    while !host.progress.reached(Milestone::Prepared) {
         let healthy = |row: &&Arc<VendorInfo>| row.row.state == VendorState::Healthy;
         let view = store.view();
         let vendors = view.vendors.values().filter(healthy).count();
         if vendors < VENDORS {
-            home.trouble("vendors are missing", &format!("{vendors} are there"));
+            host.record_failure("vendors are missing", &format!("{vendors} are healthy"));
             if let Err(error) = store.refresh().await {
-                home.trouble("no view", &error);
+                host.record_failure("cannot refresh the cluster view", &error);
             }
         } else {
             let access = ullage_model::namespace::rows::BucketAccess::default();
             match store.create_bucket(ROOT, BUCKET, "us-east-1", access).await {
                 Ok(_) | Err(Error::Rejected(Rejection::BucketExists { .. })) => {
-                    if let Some(bucket) = bucket(home, store).await
-                        && versioned(home, store, &bucket).await
+                    if let Some(bucket) = bucket(host, store).await
+                        && configure_versioning(host, store, &bucket).await
                     {
-                        home.stage.reach(Mark::Prepared);
+                        host.progress.reach(Milestone::Prepared);
                     }
                 }
-                Err(error) => home.trouble("no bucket", &error),
+                Err(error) => host.record_failure("cannot create the bucket", &error),
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-/// Makes the bucket keep old versions, if the plan says so; answers whether it is as planned.
-async fn versioned(home: &GatewayHome, store: &Store, bucket: &Bucket) -> bool {
-    if !home.plan.versioned {
+/// Enables versioning on the bucket if the plan calls for it. Returns whether the bucket now matches the
+/// plan.
+async fn configure_versioning(host: &GatewayHost, store: &Store, bucket: &Bucket) -> bool {
+    if !host.plan.versioned {
         return true;
     }
     let set = store.set_versioning(ROOT, bucket_ref(bucket), Versioning::Enabled);
     match set.await {
         Ok(()) => true,
         Err(error) => {
-            home.trouble("old versions are not kept", &error);
+            host.record_failure("cannot enable versioning", &error);
             false
         }
     }
 }
 
-async fn bucket(home: &GatewayHome, store: &Store) -> Option<Arc<Bucket>> {
+async fn bucket(host: &GatewayHost, store: &Store) -> Option<Arc<Bucket>> {
     match store.settings_cache().bucket(BUCKET).await {
         Ok(bucket) => Some(bucket),
         Err(error) => {
-            home.trouble("the bucket is not found", &error);
+            host.record_failure("cannot look up the bucket", &error);
             None
         }
     }
 }
 
-/// Stores something large enough for vendors, and fetches it.
-async fn works(home: &GatewayHome, store: &Store, overseer: &Client, mark: Mark) {
-    if home.stage.reached(mark) || !home.stage.reached(Mark::Prepared) {
+/// Writes an object that is large enough to be stored on vendors, reads it back, and records the milestone if
+/// both succeed.
+async fn check_write_and_read(host: &GatewayHost, store: &Store, checker: &Client, milestone: Milestone) {
+    if host.progress.reached(milestone) || !host.progress.reached(Milestone::Prepared) {
         return;
     }
-    let Some(bucket) = bucket(home, store).await else {
+    let Some(bucket) = bucket(host, store).await else {
         return;
     };
     let value = loop {
-        let value = home.history.fresh_value();
+        let value = host.history.fresh_value();
         if body_of(value).len() > 10_000 {
             break value;
         }
     };
-    let key = format!("works-{}", home.number);
+    let key = format!("works-{}", host.number);
     let write = |done| Action::Write {
         value,
         condition: Condition::Always,
         done,
     };
-    let begun = home.history.begin(overseer.number, &key, write(None));
-    match overseer.try_put(&bucket, &key, value, Condition::Always).await {
-        Ok(()) => home.history.end(&begun, write(Some(true))),
+    let pending = host.history.begin(checker.number, &key, write(None));
+    match checker.try_put(&bucket, &key, value, Condition::Always).await {
+        Ok(()) => host.history.end(&pending, write(Some(true))),
         Err(error) => {
-            home.trouble("an object is not stored", &error);
+            host.record_failure("cannot write an object", &error);
             return;
         }
     }
-    if overseer.get(&bucket, &key, None).await {
-        home.stage.reach(mark);
+    if checker.get(&bucket, &key, None).await {
+        host.progress.reach(milestone);
     } else {
-        home.trouble("an object is not fetched", &key);
+        host.record_failure("cannot read an object back", &key);
     }
 }
 
-/// Reads every key that was ever touched.
-async fn read_all(home: &GatewayHome, overseer: &Client) {
-    if home.stage.reached(Mark::HasRead(home.number)) {
+/// Reads every key that any client has accessed.
+async fn read_all(host: &GatewayHost, checker: &Client) {
+    if host.progress.reached(Milestone::ReadAllKeys(host.number)) {
         return;
     }
-    let Some(bucket) = bucket(home, &overseer.store).await else {
+    let Some(bucket) = bucket(host, &checker.store).await else {
         return;
     };
-    let mut keys = home.history.keys();
+    let mut keys = host.history.keys();
     keys.extend((0..GATEWAYS).map(|number| format!("works-{number}")));
     for key in keys {
-        if !overseer.get(&bucket, &key, None).await {
-            home.trouble("a key is not read", &key);
+        if !checker.get(&bucket, &key, None).await {
+            host.record_failure("cannot read a key", &key);
             return;
         }
     }
-    if home.plan.versioned && !overseer.check_versions(&bucket).await {
-        home.trouble("versions are not seen", &BUCKET);
+    if host.plan.versioned && !checker.check_versions(&bucket).await {
+        host.record_failure("cannot list or read the versions", &BUCKET);
         return;
     }
-    home.stage.reach(Mark::HasRead(home.number));
+    host.progress.reach(Milestone::ReadAllKeys(host.number));
 }

@@ -1,12 +1,12 @@
-//! What all clients did and were told, in the order in which it happened. The simulation runs on one thread, so that
-//! order is one of instants: whatever knows of an answer knows of all that was done before it.
+//! Records every client operation and its result, in order. The simulation runs on one thread, so the order
+//! is total: anything that follows a response also follows every event before that response.
 
 use crate::linearizability::{self, Action, Operation, Value, Violation};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The record. Clones are the same record; it outlives clients that crash.
+/// The shared history. Clones refer to the same data, which survives client crashes.
 #[derive(Clone, Debug, Default)]
 pub struct History(Arc<Mutex<Record>>);
 
@@ -19,32 +19,31 @@ struct Record {
     keys: BTreeMap<String, Vec<Operation>>,
 }
 
-/// An operation under way.
+/// A handle to an operation in progress.
 #[derive(Clone, Debug)]
-pub struct Begun {
+pub struct PendingOperation {
     key: String,
-    place: usize,
+    index: usize,
 }
 
 impl History {
-    /// Tells what time it is.
     pub fn set_now(&self, now_ms: u64) {
         self.record().now_ms = now_ms;
     }
 
-    /// What time it is.
     pub fn now_ms(&self) -> u64 {
         self.record().now_ms
     }
 
-    /// A value that was never written.
+    /// Returns a value that has never been written.
     pub fn fresh_value(&self) -> Value {
         let mut record = self.record();
         record.values += 1;
         record.values
     }
 
-    /// The value last written to a key, as far as is known: for conditions that have a chance to hold.
+    /// Returns the last value known to have been written to `key`. Clients use it to build conditions that
+    /// are likely to hold.
     pub fn last_value(&self, key: &str) -> Option<Value> {
         let record = self.record();
         record
@@ -62,95 +61,93 @@ impl History {
             })
     }
 
-    /// Records the call of an operation, which stays open until [`History::end`].
-    pub fn begin(&self, client: usize, key: &str, open: Action) -> Begun {
+    /// Records the invocation of an operation, which stays open until [`History::end`].
+    pub fn begin(&self, client: usize, key: &str, open: Action) -> PendingOperation {
         let mut record = self.record();
-        let called = record.instant();
+        let invoked = record.instant();
         let operations = record.keys.entry(key.to_owned()).or_default();
         operations.push(Operation {
             client,
-            called,
-            answered: u64::MAX,
+            invoked,
+            completed: u64::MAX,
             action: open,
         });
-        Begun {
+        PendingOperation {
             key: key.to_owned(),
-            place: operations.len() - 1,
+            index: operations.len() - 1,
         }
     }
 
-    /// Records its answer.
-    pub fn end(&self, begun: &Begun, answer: Action) {
+    /// Records the operation's response.
+    pub fn end(&self, pending: &PendingOperation, result: Action) {
         let mut record = self.record();
-        let answered = record.instant();
+        let completed = record.instant();
         if let Some(operation) = record
             .keys
-            .get_mut(&begun.key)
-            .and_then(|operations| operations.get_mut(begun.place))
+            .get_mut(&pending.key)
+            .and_then(|operations| operations.get_mut(pending.index))
         {
-            operation.answered = answered;
-            operation.action = answer;
+            operation.completed = completed;
+            operation.action = result;
         }
     }
 
-    /// Takes back an operation that surely did not and will not happen.
-    pub fn never(&self, begun: &Begun) {
+    /// Discards an operation that definitely has not taken effect and never will.
+    pub fn discard(&self, pending: &PendingOperation) {
         let mut record = self.record();
         if let Some(operation) = record
             .keys
-            .get_mut(&begun.key)
-            .and_then(|operations| operations.get_mut(begun.place))
+            .get_mut(&pending.key)
+            .and_then(|operations| operations.get_mut(pending.index))
         {
-            operation.action = Action::Nothing;
+            operation.action = Action::NoOp;
         }
     }
 
-    /// Records a read, which is nothing until it is answered: `called` is from [`History::instant`].
-    pub fn read(&self, client: usize, key: &str, called: u64, seen: Option<Value>) {
+    /// Records a completed read. A read without a response is never recorded. `invoked` comes from
+    /// [`History::instant`].
+    pub fn read(&self, client: usize, key: &str, invoked: u64, seen: Option<Value>) {
         let mut record = self.record();
-        let answered = record.instant();
+        let completed = record.instant();
         record.keys.entry(key.to_owned()).or_default().push(Operation {
             client,
-            called,
-            answered,
+            invoked,
+            completed,
             action: Action::Read(seen),
         });
     }
 
-    /// The present instant: µs of simulated time, and the order of events within them.
+    /// Returns a new timestamp: simulated time in µs, incremented to order events that occur at the same
+    /// time.
     pub fn instant(&self) -> u64 {
         self.record().instant()
     }
 
-    /// All keys that were touched.
+    /// Returns all keys that clients have accessed.
     pub fn keys(&self) -> Vec<String> {
         self.record().keys.keys().cloned().collect()
     }
 
-    /// What was done to a key.
     pub fn operations(&self, key: &str) -> Vec<Operation> {
         let record = self.record();
         record.keys.get(key).cloned().unwrap_or_default()
     }
 
-    /// Operations by how they ended: answered writes and deletes, open ones, reads.
+    /// Returns the numbers of completed writes and deletes, of open ones, and of reads.
     pub fn counts(&self) -> (usize, usize, usize) {
         let record = self.record();
         let mut counts = (0, 0, 0);
         for operation in record.keys.values().flatten() {
             match operation.action {
                 Action::Read(_) => counts.2 += 1,
-                _ if operation.answered == u64::MAX => counts.1 += 1,
+                _ if operation.completed == u64::MAX => counts.1 += 1,
                 _ => counts.0 += 1,
             }
         }
         counts
     }
 
-    /// Checks each key on its own.
-    ///
-    /// # Errors
-    /// The first key whose operations cannot have happened.
+    /// Checks each key separately, and returns the first one whose history is not linearizable.
     pub fn check(&self) -> Result<(), (String, Violation)> {
         let record = self.record();
         for (key, operations) in &record.keys {
@@ -159,17 +156,17 @@ impl History {
         Ok(())
     }
 
-    /// Everything, as text that two equal runs have in common.
+    /// Returns the whole history as text, which is identical for two identical runs.
     pub fn transcript(&self) -> String {
         let record = self.record();
         let mut text = String::new();
         for (key, operations) in &record.keys {
             for operation in operations {
-                // Writing to a string does not fail.
+                // Writing to a string cannot fail.
                 let _ = writeln!(
                     text,
                     "{key} {} {} {} {:?}",
-                    operation.client, operation.called, operation.answered, operation.action
+                    operation.client, operation.invoked, operation.completed, operation.action
                 );
             }
         }
@@ -183,7 +180,7 @@ impl History {
 
 impl Record {
     fn instant(&mut self) -> u64 {
-        // Rises with every event, and tells the time to whoever reads it.
+        // Increases with every event, and stays close to the simulated time so that reports are readable.
         self.instants = (self.instants + 1).max(self.now_ms * 1000);
         self.instants
     }

@@ -1,60 +1,54 @@
-//! Whether what clients saw of one key could have happened one operation after the other, each at some instant
-//! between its call and its answer. An operation without an answer may have happened at any later time, or never.
+//! Checks that the history of one key is linearizable: that the operations could have taken effect one at a
+//! time, each at some instant between its invocation and its response. An operation without a response is
+//! *open*. It may have taken effect at any later time, or never.
 //!
-//! The search is Wing and Gong's with Lowe's memory: depth first over the operations that may come next, never
-//! twice from the same set of done operations and value. Nor from one that only has used up more of the operations without
-//! an answer: they need never happen, and trying each set of them would take exponential time.
+//! The search is Wing and Gong's algorithm with Lowe's memoization. It is a depth-first search over the
+//! operations that may come next, and never visits the same set of linearized operations with the same value
+//! twice. It also skips a state that differs from a visited one only by having used more open operations.
+//! Open operations need never take effect, and trying every subset of them would take exponential time.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// A value, by a number that no two writes share.
+/// A stored value, identified by a number that is unique to it.
 pub type Value = u64;
 
-/// What a write asks of the value it replaces.
+/// A write's precondition on the current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Condition {
-    /// Nothing.
     Always,
-    /// That there is none.
     IfAbsent,
-    /// That it is this one.
     IfValue(Value),
 }
 
-/// What a client did and what it was told.
+/// A client's operation and its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Wrote; `None` = no answer, `Some(false)` = refused by its condition.
+    /// A write, which may be conditional.
     Write {
-        /// What.
         value: Value,
-        /// If.
         condition: Condition,
-        /// How it ended.
+        /// `None` if there was no response, and `Some(false)` if the precondition failed.
         done: Option<bool>,
     },
-    /// Deleted; the answer says whether there was something.
     Delete {
-        /// How it ended.
+        /// Whether the key had a value, or `None` if there was no response.
         existed: Option<bool>,
     },
-    /// Read this.
+    /// A read and the value that it returned.
     Read(Option<Value>),
-    /// Surely did not happen, and never will.
-    Nothing,
+    /// An operation that definitely has not taken effect and never will.
+    NoOp,
 }
 
-/// One operation on a key. Times are of one clock that all clients share.
+/// One operation on a key. Times come from a single clock that all clients share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Which client.
     pub client: usize,
-    /// When it was called, in µs.
-    pub called: u64,
-    /// When it was answered, in µs; without meaning if it was not.
-    pub answered: u64,
-    /// What.
+    /// The time of the invocation, in µs.
+    pub invoked: u64,
+    /// The time of the response, in µs. Meaningless for an open operation.
+    pub completed: u64,
     pub action: Action,
 }
 
@@ -67,13 +61,14 @@ impl Operation {
     }
 
     fn end(&self) -> u64 {
-        if self.is_open() { u64::MAX } else { self.answered }
+        if self.is_open() { u64::MAX } else { self.completed }
     }
 
-    /// The value after it, if it may happen on `before`.
+    /// Returns the value after this operation, or `None` if its result is inconsistent with the value
+    /// `before`.
     fn apply(&self, before: Option<Value>) -> Option<Option<Value>> {
         match self.action {
-            Action::Nothing => Some(before),
+            Action::NoOp => Some(before),
             Action::Read(seen) => (seen == before).then_some(before),
             Action::Delete { existed } => existed
                 .is_none_or(|existed| existed == before.is_some())
@@ -86,7 +81,7 @@ impl Operation {
                 let holds = match condition {
                     Condition::Always => true,
                     Condition::IfAbsent => before.is_none(),
-                    Condition::IfValue(wanted) => before == Some(wanted),
+                    Condition::IfValue(expected) => before == Some(expected),
                 };
                 if done.is_some_and(|done| done != holds) {
                     return None;
@@ -97,12 +92,12 @@ impl Operation {
     }
 }
 
-/// Operations that cannot have happened one after the other.
+/// A history that is not linearizable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// All operations on the key, by call.
+    /// All operations on the key, sorted by invocation time.
     pub operations: Vec<Operation>,
-    /// How many could be brought into an order, at most.
+    /// The largest number of operations that could be linearized.
     pub ordered: usize,
 }
 
@@ -110,7 +105,7 @@ impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,
-            "no order explains these {} operations (at most {}):",
+            "no valid order exists for these {} operations (at most {} can be ordered):",
             self.operations.len(),
             self.ordered
         )?;
@@ -118,38 +113,38 @@ impl fmt::Display for Violation {
             let end = if operation.is_open() {
                 "…".to_owned()
             } else {
-                operation.answered.to_string()
+                operation.completed.to_string()
             };
             writeln!(
                 f,
                 "  client {} [{}, {end}] µs: {:?}",
-                operation.client, operation.called, operation.action
+                operation.client, operation.invoked, operation.action
             )?;
         }
         Ok(())
     }
 }
 
-/// A set of operations by their place in the history.
+/// A bit set of operations, by their index in the history.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Set(Vec<u64>);
+struct OperationSet(Vec<u64>);
 
-impl Set {
-    fn of(places: usize) -> Self {
-        Self(vec![0; places.div_ceil(64)])
+impl OperationSet {
+    fn of(size: usize) -> Self {
+        Self(vec![0; size.div_ceil(64)])
     }
 
-    fn has(&self, place: usize) -> bool {
-        self.0[place / 64] & (1 << (place % 64)) != 0
+    fn contains(&self, index: usize) -> bool {
+        self.0[index / 64] & (1 << (index % 64)) != 0
     }
 
-    fn with(&self, place: usize) -> Self {
+    fn with(&self, index: usize) -> Self {
         let mut more = self.clone();
-        more.0[place / 64] |= 1 << (place % 64);
+        more.0[index / 64] |= 1 << (index % 64);
         more
     }
 
-    fn is_within(&self, other: &Self) -> bool {
+    fn is_subset(&self, other: &Self) -> bool {
         self.0.iter().zip(&other.0).all(|(own, other)| own & !other == 0)
     }
 
@@ -158,55 +153,54 @@ impl Set {
     }
 }
 
-/// Checks the history of one key, which starts as `first`.
-///
-/// # Errors
-/// The operations, when no order explains them.
+/// Checks the history of one key whose initial value is `first`.
 pub fn check(operations: &[Operation], first: Option<Value>) -> Result<(), Violation> {
     let mut operations: Vec<Operation> = operations
         .iter()
         .copied()
-        .filter(|operation| operation.action != Action::Nothing)
+        .filter(|operation| operation.action != Action::NoOp)
         .collect();
-    operations.sort_by_key(|operation| (operation.called, operation.end(), operation.client));
-    let all_answered = operations.iter().filter(|operation| !operation.is_open()).count();
-    // By the answered operations that are done and the value: with which open ones the search has been there.
-    let mut seen: BTreeMap<(Set, Option<Value>), Vec<Set>> = BTreeMap::new();
-    let none = Set::of(operations.len());
-    let mut paths = vec![(none.clone(), none, first)];
-    let mut most = 0;
-    while let Some((answered, open, value)) = paths.pop() {
-        most = most.max(answered.len() + open.len());
-        if answered.len() == all_answered {
+    operations.sort_by_key(|operation| (operation.invoked, operation.end(), operation.client));
+    let completed_count = operations.iter().filter(|operation| !operation.is_open()).count();
+    // For each visited pair of linearized completed operations and value, the sets of open operations with
+    // which the search has reached it.
+    let mut visited: BTreeMap<(OperationSet, Option<Value>), Vec<OperationSet>> = BTreeMap::new();
+    let none = OperationSet::of(operations.len());
+    let mut stack = vec![(none.clone(), none, first)];
+    let mut max_ordered = 0;
+    while let Some((completed, open, value)) = stack.pop() {
+        max_ordered = max_ordered.max(completed.len() + open.len());
+        if completed.len() == completed_count {
             return Ok(());
         }
-        // Whoever is first must have been called before anybody who is left was answered.
-        let left = || (0..operations.len()).filter(|&place| !answered.has(place) && !open.has(place));
-        let limit = left().map(|place| operations[place].end()).min();
-        let mut next: Vec<usize> = left()
-            .take_while(|&place| Some(operations[place].called) <= limit)
+        // The next operation must have been invoked before any remaining operation completed.
+        let remaining =
+            || (0..operations.len()).filter(|&index| !completed.contains(index) && !open.contains(index));
+        let limit = remaining().map(|index| operations[index].end()).min();
+        let mut next: Vec<usize> = remaining()
+            .take_while(|&index| Some(operations[index].invoked) <= limit)
             .collect();
-        // Answered ones go on top, so that a place is reached with few open ones first.
-        next.sort_by_key(|&place| !operations[place].is_open());
-        for place in next {
-            let operation = &operations[place];
+        // Push completed operations last, so that each state is first reached with few open operations.
+        next.sort_by_key(|&index| !operations[index].is_open());
+        for index in next {
+            let operation = &operations[index];
             let Some(after) = operation.apply(value) else {
                 continue;
             };
-            let (answered, open) = match operation.is_open() {
-                true => (answered.clone(), open.with(place)),
-                false => (answered.with(place), open.clone()),
+            let (completed, open) = match operation.is_open() {
+                true => (completed.clone(), open.with(index)),
+                false => (completed.with(index), open.clone()),
             };
-            let before = seen.entry((answered.clone(), after)).or_default();
-            if !before.iter().any(|fewer| fewer.is_within(&open)) {
+            let before = visited.entry((completed.clone(), after)).or_default();
+            if !before.iter().any(|fewer| fewer.is_subset(&open)) {
                 before.push(open.clone());
-                paths.push((answered, open, after));
+                stack.push((completed, open, after));
             }
         }
     }
     Err(Violation {
         operations,
-        ordered: most,
+        ordered: max_ordered,
     })
 }
 
@@ -214,11 +208,11 @@ pub fn check(operations: &[Operation], first: Option<Value>) -> Result<(), Viola
 mod tests {
     use super::*;
 
-    fn at(client: usize, called: u64, answered: u64, action: Action) -> Operation {
+    fn at(client: usize, invoked: u64, completed: u64, action: Action) -> Operation {
         Operation {
             client,
-            called,
-            answered,
+            invoked,
+            completed,
             action,
         }
     }
@@ -240,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn a_read_sees_the_last_write() {
+    fn read_returns_last_write() {
         let history = [
             at(0, 0, 1, write(1, Some(true))),
             at(1, 2, 3, Action::Read(Some(1))),
@@ -251,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn operations_at_the_same_time_may_come_in_any_order() {
+    fn concurrent_operations_may_be_ordered_either_way() {
         let both = |seen| {
             [
                 at(0, 0, 9, write(1, Some(true))),
@@ -265,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_never_returns_by_itself() {
+    fn rejects_read_of_overwritten_value() {
         let history = [
             at(0, 0, 1, write(1, Some(true))),
             at(0, 2, 3, write(2, Some(true))),
@@ -275,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn an_open_write_happens_late_or_never_but_not_twice() {
+    fn open_write_takes_effect_late_or_never_and_is_not_undone() {
         let history = |reads: &[Option<Value>]| {
             let mut all = vec![at(0, 0, 0, write(1, None))];
             for (number, seen) in (0u64..).zip(reads) {
@@ -289,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_creators_one_wins() {
+    fn exactly_one_of_two_concurrent_creates_succeeds() {
         let history = |first, second| {
             [
                 at(0, 0, 5, create(1, Some(first))),
@@ -302,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_for_ones_own_win_is_found() {
+    fn rejects_failed_create_whose_value_is_visible() {
         let history = [
             at(0, 0, 5, create(1, Some(false))),
             at(1, 6, 7, Action::Read(Some(1))),
@@ -311,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn deletes_tell_whether_there_was_something() {
+    fn delete_must_report_whether_key_existed() {
         let history = |existed| {
             [
                 at(0, 0, 1, write(1, Some(true))),
@@ -331,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn long_histories_with_many_open_writes_are_decided_quickly() {
+    fn long_history_with_many_open_writes_is_checked_quickly() {
         let mut history = Vec::new();
         for number in 0..100u64 {
             history.push(at(0, number * 10, number * 10 + 5, write(number + 1, Some(true))));
@@ -349,7 +343,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_behind_many_open_writes_is_found_quickly() {
+    fn violation_after_many_open_writes_is_found_quickly() {
         let history = |seen: [Value; 3]| {
             let open = (1..=60).map(|value| at(0, value, 0, write(value, None)));
             let read = |(time, value)| at(1, time, time + 1, Action::Read(Some(value)));

@@ -1,12 +1,16 @@
-//! The simulator: the real services over the real transport on a simulated network, simulated disks and simulated
-//! time, with faults that follow from a seed. See docs/internals/testing.md.
+//! The deterministic simulator. It runs the real services over the real transport on a simulated network,
+//! with simulated disks and simulated time, and injects faults that are derived from a seed. See
+//! docs/internals/testing.md.
 //!
-//! - [`plan`]: what befalls the cluster; [`driver`]: makes it happen; [`stage`]: how far the run is.
-//! - [`raft`], with [`register`]: replication groups alone.
-//! - [`network`], [`slow_line`], [`time`], [`system_clock`], [`entropy`]: what the services get instead of the machine's.
-//! - [`history`], [`linearizability`]: what clients saw, and whether that can be.
-//! - [`process`]: one process per seed. [`watch`]: panics, errors, and the digest of a run.
-//! - [`expected`]: which errors a fault explains.
+//! - [`plan`] decides which faults occur, [`driver`] injects them, and [`progress`] tracks the state of the
+//!   run.
+//! - [`raft`], with [`register`], simulates a Raft group without the other services.
+//! - [`network`], [`slow_link`], [`time`], [`system_clock`] and [`entropy`] replace the machine's network,
+//!   clocks and randomness.
+//! - [`history`] records what the clients observed, and [`linearizability`] checks it.
+//! - [`process`] runs each seed in its own process.
+//! - [`monitor`] collects panics and errors, and computes the digest of a run.
+//! - [`expected`] decides which errors are explained by a fault.
 
 #![allow(
     clippy::expect_used,
@@ -25,63 +29,67 @@ mod gateway;
 mod history;
 mod linearizability;
 mod metad;
+mod monitor;
 mod network;
 mod plan;
 mod process;
+mod progress;
 mod raft;
 mod register;
-mod slow_line;
-mod stage;
+mod slow_link;
 mod system_clock;
 mod time;
 mod traffic;
 mod vendor;
-mod watch;
 
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
 use plan::{Defect, Plan, Shape};
+use progress::Progress;
 use raft::RaftScenario;
-use stage::Stage;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use tracing::Level;
 
-/// Seeds of replication groups alone, unless the environment says otherwise.
+/// The default number of seeds for the Raft-only simulation. The environment can override it.
 const RAFT_SEEDS: u64 = 300;
-/// Seeds of whole clusters, unless the environment says otherwise.
+/// The default number of seeds for the whole-cluster simulation. The environment can override it.
 const CLUSTER_SEEDS: u64 = 120;
-/// How many of those seeds, of each shape, also run a second time and are compared, unless the environment says otherwise.
+/// The default number of seeds of each shape that run twice, to check that they are deterministic. The
+/// environment can override it.
 const REPLAYED_SEEDS: u64 = 6;
-/// The real time that a seed may take. Most need a few seconds, but CI runs them at the lowest priority.
+/// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
+/// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
 
-/// One seed, as the environment names it. This is what the other tests start in processes of its own, and what
-/// replays a seed that failed.
+/// Runs the single seed that the environment specifies. The other tests start this test in child processes,
+/// and it is also used to replay a failed seed.
 #[test]
-#[ignore = "one seed, by ULLAGE_SIM_SEED and ULLAGE_SIM_SHAPE"]
+#[ignore = "runs one seed, selected by ULLAGE_SIM_SEED and ULLAGE_SIM_SHAPE"]
 fn one_seed() {
-    let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED names the seed");
+    let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED must be set");
     let shape = std::env::var(process::SHAPE).ok();
-    let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::named);
-    let shape = shape.expect("ULLAGE_SIM_SHAPE is cluster or raft");
+    let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
+    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster or raft");
     let defect = std::env::var(process::DEFECT).ok();
-    let defect = defect.map(|name| Defect::named(&name).expect("ULLAGE_SIM_DEFECT names a defect"));
-    watch::note_panics();
+    let defect =
+        defect.map(|name| Defect::from_name(&name).expect("ULLAGE_SIM_DEFECT must name a known defect"));
+    monitor::record_panics();
     let print = std::env::var(process::PRINT).ok();
-    let print: Option<Level> = print.map(|level| level.parse().expect("ULLAGE_SIM_PRINT is a log level"));
-    let plan = Plan::of(shape, seed, defect);
-    // The name is random, so it is drawn outside the seeded thread.
+    let print: Option<Level> =
+        print.map(|level| level.parse().expect("ULLAGE_SIM_PRINT must be a log level"));
+    let plan = Plan::generate(shape, seed, defect);
+    // The directory's name is random, so it is created outside the seeded thread.
     let scratch = tempfile::Builder::new()
         .prefix("ullage-sim-")
         .tempdir()
-        .expect("a temporary directory");
+        .expect("create a temporary directory");
     let directory = scratch.path().to_owned();
     entropy::seed_aws_lc();
-    let (running, ended) = channel::<()>();
-    // A thread of its own: the order of this one's hash maps was drawn before anybody could seed it.
+    let (running, finished) = channel::<()>();
+    // Use a new thread, because the current thread's hash map keys were generated before it could be seeded.
     let simulated = std::thread::spawn(move || {
         let _running = running;
         entropy::seed_this_thread(seed);
@@ -89,8 +97,8 @@ fn one_seed() {
         simulate(&plan, &directory, print);
     });
     assert!(
-        ended.recv_timeout(SEED_TIME_LIMIT) != Err(RecvTimeoutError::Timeout),
-        "seed {seed} has not ended within {SEED_TIME_LIMIT:?}"
+        finished.recv_timeout(SEED_TIME_LIMIT) != Err(RecvTimeoutError::Timeout),
+        "seed {seed} did not finish within {SEED_TIME_LIMIT:?}"
     );
     if let Err(panic) = simulated.join() {
         std::panic::resume_unwind(panic);
@@ -98,7 +106,7 @@ fn one_seed() {
 }
 
 fn simulate(plan: &Plan, scratch: &Path, print: Option<Level>) {
-    let subscriber = watch::Subscribed {
+    let subscriber = monitor::RunSubscriber {
         print,
         network: std::env::var_os(process::TRACE).is_some(),
         scratch: scratch.display().to_string(),
@@ -111,21 +119,21 @@ fn simulate(plan: &Plan, scratch: &Path, print: Option<Level>) {
             panic!("seed {}: {error:#}", plan.seed);
         }
     };
-    watch::forgive(|error| expected::is_lost_device(plan, error));
-    let kept = watch::take_kept();
-    assert_eq!(watch::panics(), Vec::<String>::new(), "a task panicked");
+    monitor::discard_errors(|error| expected::is_lost_device(plan, error));
+    let captured = monitor::take_captured();
+    assert_eq!(monitor::panics(), Vec::<String>::new(), "a task panicked");
     assert!(
-        kept.errors.is_empty(),
+        captured.errors.is_empty(),
         "{plan:?}\nseed {}: no fault explains these errors: {:#?}",
         plan.seed,
-        kept.errors
+        captured.errors
     );
     let transcript = blake3::hash(transcript.as_bytes()).to_hex()[..16].to_owned();
     println!(
         "{}{transcript} {} {}",
         process::DIGEST,
-        kept.events,
-        kept.digest()
+        captured.events,
+        captured.digest()
     );
 }
 
@@ -133,23 +141,23 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
     if verbose {
         println!("{:?}", plan.connectivity);
     }
-    let (stage, history) = (Stage::default(), History::default());
+    let (progress, history) = (Progress::default(), History::default());
     match plan.shape {
         Shape::Raft => {
-            let scenario = RaftScenario::new(plan, &stage, &history, scratch);
-            Driver::new(plan.clone(), stage, history.clone(), scenario, verbose).run()?;
+            let scenario = RaftScenario::new(plan, &progress, &history, scratch);
+            Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
         Shape::Cluster => {
-            let scenario = ClusterScenario::new(plan, &stage, &history, scratch);
-            Driver::new(plan.clone(), stage, history.clone(), scenario, verbose).run()?;
+            let scenario = ClusterScenario::new(plan, &progress, &history, scratch);
+            Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
     }
-    let (answered, open, reads) = history.counts();
-    println!("{answered} writes answered, {open} open, {reads} reads");
+    let (completed, open, reads) = history.counts();
+    println!("{completed} writes completed, {open} with unknown outcome, {reads} reads");
     Ok(history.transcript())
 }
 
-fn all_pass(shape: Shape, count: u64) {
+fn assert_seeds_pass(shape: Shape, count: u64) {
     let seeds = match process::number(process::SEED) {
         Some(seed) => vec![seed],
         None => {
@@ -169,33 +177,37 @@ fn all_pass(shape: Shape, count: u64) {
     );
 }
 
-/// Replication groups keep what they acknowledged, whatever befalls them.
+/// A Raft group loses no acknowledged write, whichever faults occur.
 #[test]
 fn raft_seeds() {
-    all_pass(Shape::Raft, RAFT_SEEDS);
+    assert_seeds_pass(Shape::Raft, RAFT_SEEDS);
 }
 
-/// Clusters keep what they acknowledged, whatever befalls them, and store again when it is over.
+/// A cluster loses no acknowledged write, whichever faults occur, and accepts writes again afterwards.
 #[test]
 fn cluster_seeds() {
-    all_pass(Shape::Cluster, CLUSTER_SEEDS);
+    assert_seeds_pass(Shape::Cluster, CLUSTER_SEEDS);
 }
 
-/// The seeds that are replayed include the kinds of vendor whose timing depends on every byte.
+/// The replayed seeds must include the kinds of vendor whose timing is sensitive to every byte sent.
 #[test]
 fn replayed_seeds_have_slow_and_outbound_only_vendors() {
-    let plans = (1..=REPLAYED_SEEDS).map(|seed| Plan::of(Shape::Cluster, seed, None));
+    let plans = (1..=REPLAYED_SEEDS).map(|seed| Plan::generate(Shape::Cluster, seed, None));
     let vendors: Vec<_> = plans.flat_map(|plan| plan.connectivity).collect();
     assert!(vendors.iter().any(|vendor| vendor.slow.is_some()));
     assert!(vendors.iter().any(|vendor| vendor.outbound_only));
 }
 
-/// Disks that only say they sync are found out: the simulation can fail.
+/// Shows that the simulation can fail: it must detect disks that acknowledge a sync without persisting the
+/// data.
 #[test]
-fn lying_disks_are_found_out() {
+fn detects_disks_that_fake_syncs() {
     let found = (1..=12).any(|seed| {
-        let ended = process::run(Shape::Raft, seed, Some("disks-lie"), false);
-        !ended.passed && ended.output.contains("is not linearizable")
+        let result = process::run(Shape::Raft, seed, Some("disks-lie"), false);
+        !result.passed && result.output.contains("is not linearizable")
     });
-    assert!(found, "no seed noticed that acknowledged writes were not durable");
+    assert!(
+        found,
+        "no seed detected that acknowledged writes were not durable"
+    );
 }

@@ -1,8 +1,8 @@
-//! A metadata node as it runs in the simulation: `ullage_metad::server` on a simulated disk.
+//! A simulated metadata node: `ullage_metad::server` on a simulated disk.
 
 use crate::network::SimulatedNetwork;
-use crate::plan::{Host, Plan, part};
-use crate::raft::{PORT, authority, metad_addresses};
+use crate::plan::{Host, Plan, sub_generator};
+use crate::raft::{PORT, cluster_ca, metad_addresses};
 use crate::time::{HostClock, wall_clock};
 use prometheus::Registry;
 use rand::RngCore;
@@ -13,20 +13,17 @@ use ullage_metad::node::Metad;
 use ullage_metad::server::{Environment, Node};
 use ullage_metad::store::{Budget, DataDirectory, MemoryDisk};
 
-/// What a node needs to start, again and again.
+/// The state that a metadata node needs for each start. It survives crashes.
 #[derive(Clone)]
-pub struct MetadHome {
-    /// Which.
+pub struct MetadHost {
     pub number: usize,
-    /// What survives it.
     pub disk: MemoryDisk,
     plan: Arc<Plan>,
     running: Arc<Mutex<Weak<Metad>>>,
     starts: Arc<Mutex<u64>>,
 }
 
-impl MetadHome {
-    /// Node `number` on `disk`.
+impl MetadHost {
     pub fn new(number: usize, plan: &Arc<Plan>, disk: MemoryDisk) -> Self {
         Self {
             number,
@@ -37,7 +34,7 @@ impl MetadHome {
         }
     }
 
-    /// The node, if it runs.
+    /// Returns the node if it is running.
     pub fn metad(&self) -> Option<Arc<Metad>> {
         self.running
             .lock()
@@ -46,36 +43,36 @@ impl MetadHome {
     }
 }
 
-/// How often a host has been started, this time included.
-pub fn count(starts: &Mutex<u64>) -> u64 {
+/// Increments a host's start counter and returns the new value.
+pub fn count_start(starts: &Mutex<u64>) -> u64 {
     let mut starts = starts.lock().unwrap_or_else(PoisonError::into_inner);
     *starts += 1;
     *starts
 }
 
-/// Runs it until it is killed.
-pub async fn run(home: MetadHome) -> anyhow::Result<()> {
-    let start = count(&home.starts);
-    let mut random = part(home.plan.seed, 1_000 * (home.number as u64 + 1) + start);
-    let data = DataDirectory::open_member_in_memory(&home.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
+/// Runs the node until it is killed.
+pub async fn run(host: MetadHost) -> anyhow::Result<()> {
+    let start = count_start(&host.starts);
+    let mut random = sub_generator(host.plan.seed, 1_000 * (host.number as u64 + 1) + start);
+    let data = DataDirectory::open_member_in_memory(&host.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
     let addresses = metad_addresses();
     let file = MetadFile {
         data: data.path().to_path_buf(),
         listen: format!("0.0.0.0:{PORT}"),
-        advertise: Some(addresses[home.number].clone()),
+        advertise: Some(addresses[host.number].clone()),
         admin_listen: format!("0.0.0.0:{}", PORT + 1),
         peers: addresses,
-        // The authority is given instead.
+        // Unused, because the CA is passed in directly.
         cluster_secret_file: PathBuf::new(),
         join_key_file: None,
         restore_from: None,
         lifecycle_day_ms: None,
         raft: RaftSection {
-            snapshot_after_bytes: Some(home.plan.log_bytes.0),
-            keep_log_bytes: Some(home.plan.log_bytes.1),
+            snapshot_after_bytes: Some(host.plan.log_bytes.0),
+            keep_log_bytes: Some(host.plan.log_bytes.1),
             ..RaftSection::default()
         },
-        // Whoever is away for some seconds is given up, and comes back with copies that nobody needs any more.
+        // A vendor that is offline for a few seconds is declared lost, and then returns with surplus copies.
         vendors: VendorsSection {
             stale_ms: Some(2_000),
             dead_ms: Some(4_000),
@@ -86,7 +83,7 @@ pub async fn run(home: MetadHome) -> anyhow::Result<()> {
     let environment = Environment {
         network: Arc::new(SimulatedNetwork::default()),
         clock: Arc::new(HostClock::starting(
-            home.plan.drift_permille(Host::Metad(home.number)),
+            host.plan.drift_permille(Host::Metad(host.number)),
         )),
         wall: wall_clock(),
         raft_seed: Some(random.next_u64()),
@@ -95,7 +92,7 @@ pub async fn run(home: MetadHome) -> anyhow::Result<()> {
         data: Some(data),
         registry: Registry::new(),
     };
-    let node = Node::start_with_ca(&file, Arc::new(authority()?), environment).await?;
-    *home.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
+    let node = Node::start_with_ca(&file, Arc::new(cluster_ca()?), environment).await?;
+    *host.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
     std::future::pending().await
 }

@@ -1,10 +1,11 @@
-//! The services' network, on turmoil: TCP and UDP between simulated hosts, by name.
+//! Implements the services' network on turmoil: TCP and UDP between simulated hosts, which are addressed by
+//! name.
 //!
-//! turmoil sends nothing again that was lost: a TCP connection that lost a segment stands still for good, as one
-//! behind a black hole does, until whoever uses it gives it up.
+//! turmoil does not retransmit. A TCP connection that has lost a segment stalls forever, as it would behind a
+//! black hole, until the application closes it.
 
 use crate::plan::Connectivity;
-use crate::slow_line::Shaper;
+use crate::slow_link::Shaper;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::io;
@@ -13,18 +14,18 @@ use std::time::Duration;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 use ullage_transport::network::{BoxStream, DATAGRAM_TTL, Datagrams, Listener, Network, ReceivedDatagram};
 
-/// How long an attempt to connect is left without an answer, if nobody gives up before.
-const NO_ANSWER: Duration = Duration::from_secs(60);
+/// How long a connection attempt hangs before it times out, unless the caller cancels it first.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The network of the host on which it is used.
+/// The network of the simulated host that uses it.
 #[derive(Clone, Debug, Default)]
 pub struct SimulatedNetwork {
     shaper: Option<Shaper>,
 }
 
 impl SimulatedNetwork {
-    /// The network of a vendor. Must be called on the vendor's host.
-    pub fn of_vendor(connectivity: Connectivity) -> Self {
+    /// Creates a vendor's network. Must be called on the vendor's host.
+    pub fn for_vendor(connectivity: Connectivity) -> Self {
         Self {
             shaper: connectivity.slow.map(Shaper::new),
         }
@@ -38,15 +39,21 @@ impl SimulatedNetwork {
     }
 }
 
-/// Host and port of `host:port`; what is no address of this kind names nobody.
+/// Splits `host:port`. Any other form of address is an error.
 fn split(address: &str) -> io::Result<(&str, u16)> {
     let parts = address.rsplit_once(':');
     let parsed = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    parsed.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, format!("{address} is no host:port")))
+    parsed.ok_or_else(|| {
+        io::Error::new(
+            io::ErrorKind::InvalidInput,
+            format!("{address} is not of the form host:port"),
+        )
+    })
 }
 
-/// Whatever a service is told to listen at, it listens on all addresses of its host: turmoil knows nothing else.
-fn everywhere(address: &str) -> io::Result<SocketAddr> {
+/// Returns the wildcard address with the port of `address`. Services always listen on all addresses of their
+/// host, because turmoil supports nothing else.
+fn wildcard_address(address: &str) -> io::Result<SocketAddr> {
     let (_, port) = split(address)?;
     Ok(SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), port))
 }
@@ -56,10 +63,10 @@ impl Network for SimulatedNetwork {
         async move {
             match TcpStream::connect(split(address)?).await {
                 Ok(stream) => Ok(self.wrap(stream)),
-                // turmoil refuses where a cut link or a dead machine would leave the caller without an answer: both
-                // come to pass.
+                // turmoil always refuses the connection, whereas a broken link or a dead machine would not
+                // respond at all. Simulate both cases.
                 Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && rand::random() => {
-                    tokio::time::sleep(NO_ANSWER).await;
+                    tokio::time::sleep(CONNECT_TIMEOUT).await;
                     Err(io::ErrorKind::TimedOut.into())
                 }
                 Err(error) => Err(error),
@@ -70,7 +77,7 @@ impl Network for SimulatedNetwork {
 
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
         async move {
-            let listener = TcpListener::bind(everywhere(address)?).await?;
+            let listener = TcpListener::bind(wildcard_address(address)?).await?;
             Ok(Box::new(SimulatedListener(listener, self.clone())) as Box<dyn Listener>)
         }
         .boxed()
@@ -78,7 +85,7 @@ impl Network for SimulatedNetwork {
 
     fn datagrams<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Datagrams>>> {
         async move {
-            let socket = UdpSocket::bind(everywhere(address)?).await?;
+            let socket = UdpSocket::bind(wildcard_address(address)?).await?;
             Ok(Box::new(SimulatedDatagrams(socket)) as Box<dyn Datagrams>)
         }
         .boxed()
@@ -131,7 +138,7 @@ impl Datagrams for SimulatedDatagrams {
             Ok(ReceivedDatagram {
                 bytes,
                 from,
-                // All hosts are neighbours.
+                // All hosts are directly connected, so the TTL is never decremented.
                 ttl: Some(DATAGRAM_TTL),
             })
         }

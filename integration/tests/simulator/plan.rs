@@ -1,27 +1,22 @@
-//! What befalls the cluster, and when: all of it follows from the seed.
+//! The plan of a run: which faults occur and when. Everything is derived from the seed.
 
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::fmt;
 
-/// Metadata nodes.
 pub const METADS: usize = 3;
-/// Vendors.
 pub const VENDORS: usize = 4;
-/// Gateways.
 pub const GATEWAYS: usize = 2;
-/// For how long faults go on.
+/// The duration of the fault phase.
 pub const FAULTS_MS: u64 = 20_000;
 
 /// A simulated host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Host {
-    /// A metadata node.
     Metad(usize),
-    /// A vendor agent.
     Vendor(usize),
-    /// A gateway, with its clients.
+    /// A gateway and its clients.
     Gateway(usize),
 }
 
@@ -35,17 +30,16 @@ impl fmt::Display for Host {
     }
 }
 
-/// What is simulated.
+/// The part of the system that a run simulates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// Replication groups alone: log, state machine, snapshots, elections, reads.
+    /// Only a Raft group: log, state machine, snapshots, elections and reads.
     Raft,
     /// All services.
     Cluster,
 }
 
 impl Shape {
-    /// Its hosts.
     pub fn hosts(self) -> Vec<Host> {
         let metads = (0..METADS).map(Host::Metad);
         let vendors = (0..VENDORS).map(Host::Vendor);
@@ -56,7 +50,7 @@ impl Shape {
         }
     }
 
-    /// Its name in the environment.
+    /// Returns the name used in `ULLAGE_SIM_SHAPE`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Raft => "raft",
@@ -64,8 +58,8 @@ impl Shape {
         }
     }
 
-    /// By its name in the environment.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Parses the value of `ULLAGE_SIM_SHAPE`.
+    pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "raft" => Some(Self::Raft),
             "cluster" => Some(Self::Cluster),
@@ -74,48 +68,46 @@ impl Shape {
     }
 }
 
-/// Something that goes wrong for a while.
+/// An injected fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// These hosts crash; what they had not made durable is lost. They start again at its end.
+    /// These hosts crash and lose the data that they had not made durable. They restart when the fault ends.
     Crash(Vec<Host>),
-    /// Nothing passes between the two sides.
+    /// All messages between the two groups are dropped.
     Partition(Vec<Host>, Vec<Host>),
-    /// Nothing passes from the first side to the second.
+    /// All messages from the first group to the second are dropped.
     OneWay(Vec<Host>, Vec<Host>),
-    /// What is sent between the two sides arrives when it is over.
+    /// Messages between the two groups are held until the fault ends.
     Hold(Vec<Host>, Vec<Host>),
-    /// Messages take up to so many ms.
+    /// Messages take up to this many ms.
     Slow(u64),
-    /// Links break now and then: one in so many messages is the last for a while.
+    /// Links fail at random: one in this many messages breaks its link for a while.
     Loss(u32),
-    /// This vendor never comes back: its copies are to be made again elsewhere.
+    /// This vendor fails permanently, so its chunks must be re-replicated to other vendors.
     Death(usize),
-    /// This vendor comes back without one of its devices.
+    /// This vendor restarts without one of its devices.
     DeviceLoss(usize),
 }
 
-/// A fault with its time.
+/// A scheduled fault.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When it begins, in ms after the traffic.
+    /// The start time, in ms after the client traffic begins.
     pub at_ms: u64,
-    /// How long it lasts.
-    pub lasts_ms: u64,
-    /// What.
+    pub duration_ms: u64,
     pub fault: Fault,
 }
 
-/// A defect put into the cluster, to see that the simulation finds it.
+/// A deliberate bug, which is used to check that the simulation detects it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Defect {
-    /// The metadata nodes' disks report a sync as done while nothing of it is durable.
+    /// The metadata nodes' disks acknowledge a sync without making the data durable.
     DisksLie,
 }
 
 impl Defect {
-    /// By its name in the environment.
-    pub fn named(name: &str) -> Option<Self> {
+    /// Parses the value of `ULLAGE_SIM_DEFECT`.
+    pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "disks-lie" => Some(Self::DisksLie),
             _ => None,
@@ -123,70 +115,66 @@ impl Defect {
     }
 }
 
-/// The line of a slow vendor.
+/// The network link of a slow vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SlowLine {
+pub struct SlowLink {
     /// The vendor's downlink.
     pub to_vendor_bits_per_s: u64,
     /// The vendor's uplink.
     pub from_vendor_bits_per_s: u64,
-    /// The round trip to every other host, without queueing.
+    /// The round-trip time to every other host, excluding queueing.
     pub round_trip_ms: u64,
 }
 
 /// How a vendor is connected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Connectivity {
-    /// Its line, if that is slow.
-    pub slow: Option<SlowLine>,
-    /// Whether it accepts no connections and dials the gateways instead.
+    /// The vendor's link, if it is slow.
+    pub slow: Option<SlowLink>,
+    /// Whether the vendor accepts no connections and connects to the gateways instead.
     pub outbound_only: bool,
 }
 
-/// A seed's plan.
+/// The parameters and faults of one run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The seed.
     pub seed: u64,
-    /// What is simulated.
     pub shape: Shape,
-    /// The faults, by their beginning.
+    /// The faults, sorted by start time.
     pub events: Vec<Event>,
-    /// Longest time of a message when nothing is wrong, in ms.
+    /// The maximum message latency in the absence of faults, in ms.
     pub latency_ms: u64,
-    /// Shortest and longest time of a sync, in ms.
+    /// The minimum and maximum duration of a sync, in ms.
     pub sync_ms: (u64, u64),
-    /// One in so many writes to a metadata node's state is followed by a flush of its own accord.
+    /// One in this many writes to a metadata node's state is followed by a spontaneous flush.
     pub flush_one_in: u64,
-    /// Bytes of log that make a snapshot due, and that are kept behind one.
+    /// The bytes of log that trigger a snapshot, and the bytes of log that are retained after one.
     pub log_bytes: (u64, u64),
-    /// Whether crashes are those of machines, of which nobody is told, or of processes.
+    /// Whether a crash takes down the whole machine, without notifying its peers, or only the process.
     pub silent_crashes: bool,
-    /// Whether objects up to 4 KiB are kept in the FAT.
+    /// Whether objects of up to 4 KiB are stored inline in the FAT.
     pub inline: bool,
-    /// Whether the bucket keeps old versions.
+    /// Whether the bucket has versioning enabled.
     pub versioned: bool,
-    /// By how much each host's clock runs fast or slow, in parts per thousand.
+    /// The drift of each host's clock, in parts per thousand.
     pub drifts_permille: Vec<i32>,
-    /// This vendor has so little room that it fills up.
-    pub small: Option<usize>,
-    /// How each vendor is connected.
+    /// A vendor with so little capacity that it fills up.
+    pub small_vendor: Option<usize>,
     pub connectivity: [Connectivity; VENDORS],
-    /// What is broken on purpose.
     pub defect: Option<Defect>,
 }
 
 impl Plan {
-    /// The plan of `seed`.
-    pub fn of(shape: Shape, seed: u64, defect: Option<Defect>) -> Self {
-        let mut random = part(seed, 1);
+    /// Derives the plan from `seed`.
+    pub fn generate(shape: Shape, seed: u64, defect: Option<Defect>) -> Self {
+        let mut random = sub_generator(seed, 1);
         let hosts = shape.hosts();
         let count = random.random_range(2..=7);
         let mut events: Vec<Event> = (0..count).map(|_| event(&hosts, &mut random)).collect();
         if defect == Some(Defect::DisksLie) {
             events.push(Event {
                 at_ms: FAULTS_MS - 2_000,
-                lasts_ms: 500,
+                duration_ms: 500,
                 fault: Fault::Crash((0..METADS).map(Host::Metad).collect()),
             });
         }
@@ -205,14 +193,14 @@ impl Plan {
             inline: random.random_bool(0.5),
             drifts_permille: hosts.iter().map(|_| random.random_range(-5..=5)).collect(),
             versioned: random.random_bool(0.4),
-            small: None,
+            small_vendor: None,
             connectivity: Default::default(),
             defect,
         };
         if shape == Shape::Cluster {
-            plan.events.extend(loss(&mut random));
-            plan.small = random.random_bool(0.3).then(|| random.random_range(0..VENDORS));
-            plan.connectivity = connectivity(&mut part(seed, 2));
+            plan.events.extend(permanent_loss(&mut random));
+            plan.small_vendor = random.random_bool(0.3).then(|| random.random_range(0..VENDORS));
+            plan.connectivity = connectivity(&mut sub_generator(seed, 2));
         }
         plan.events.sort_by_key(|event| event.at_ms);
         plan
@@ -230,20 +218,20 @@ fn connectivity(random: &mut StdRng) -> [Connectivity; VENDORS] {
     let (slow, outbound_only) = (share(), share());
     std::array::from_fn(|_| {
         let uplink = 500_000 << random.random_range(0..5_u32);
-        let line = SlowLine {
+        let link = SlowLink {
             to_vendor_bits_per_s: uplink * random.random_range(1..=10_u64),
             from_vendor_bits_per_s: uplink,
             round_trip_ms: random.random_range(30..=300),
         };
         Connectivity {
-            slow: random.random_bool(slow).then_some(line),
+            slow: random.random_bool(slow).then_some(link),
             outbound_only: random.random_bool(outbound_only),
         }
     })
 }
 
-/// What is lost for good, if anything: no more than the other copy makes up for.
-fn loss(random: &mut StdRng) -> Option<Event> {
+/// Picks a permanent loss, if any. It affects only one vendor, so that the other copy of each chunk survives.
+fn permanent_loss(random: &mut StdRng) -> Option<Event> {
     let vendor = random.random_range(0..VENDORS);
     let fault = match random.random_range(0..10) {
         0..4 => Fault::Death(vendor),
@@ -252,25 +240,26 @@ fn loss(random: &mut StdRng) -> Option<Event> {
     };
     Some(Event {
         at_ms: random.random_range(0..FAULTS_MS - 1_000),
-        lasts_ms: random.random_range(100..12_000),
+        duration_ms: random.random_range(100..12_000),
         fault,
     })
 }
 
 impl Plan {
-    /// By how much a host's clock runs fast or slow.
+    /// Returns the drift of a host's clock.
     pub fn drift_permille(&self, host: Host) -> i32 {
         let hosts = self.shape.hosts();
-        let place = hosts.iter().position(|other| *other == host);
-        place
-            .and_then(|place| self.drifts_permille.get(place).copied())
+        let index = hosts.iter().position(|other| *other == host);
+        index
+            .and_then(|index| self.drifts_permille.get(index).copied())
             .unwrap_or(0)
     }
 }
 
-/// A generator for one part of a run, so that parts do not disturb each other's draws.
-pub fn part(seed: u64, part: u64) -> StdRng {
-    StdRng::seed_from_u64(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15))
+/// Returns an independent generator for one part of a run, so that one part's use of random numbers does not
+/// affect the others.
+pub fn sub_generator(seed: u64, stream: u64) -> StdRng {
+    StdRng::seed_from_u64(seed ^ stream.wrapping_mul(0x9e37_79b9_7f4a_7c15))
 }
 
 fn event(hosts: &[Host], random: &mut StdRng) -> Event {
@@ -278,26 +267,26 @@ fn event(hosts: &[Host], random: &mut StdRng) -> Event {
     let longest = (FAULTS_MS - at_ms).min(12_000);
     Event {
         at_ms,
-        lasts_ms: random.random_range(100..=longest),
+        duration_ms: random.random_range(100..=longest),
         fault: fault(hosts, random),
     }
 }
 
 fn fault(hosts: &[Host], random: &mut StdRng) -> Fault {
     match random.random_range(0..100) {
-        0..30 => Fault::Crash(vec![anybody(hosts, random)]),
+        0..30 => Fault::Crash(vec![random_host(hosts, random)]),
         30..38 => Fault::Crash((0..METADS).map(Host::Metad).collect()),
         38..43 => Fault::Crash(hosts.to_vec()),
         43..60 => {
-            let (one, other) = sides(hosts, random);
+            let (one, other) = random_sides(hosts, random);
             Fault::Partition(one, other)
         }
         60..72 => {
-            let (one, other) = sides(hosts, random);
+            let (one, other) = random_sides(hosts, random);
             Fault::OneWay(one, other)
         }
         72..82 => {
-            let (one, other) = sides(hosts, random);
+            let (one, other) = random_sides(hosts, random);
             Fault::Hold(one, other)
         }
         82..91 => Fault::Slow(random.random_range(50..=400)),
@@ -305,21 +294,21 @@ fn fault(hosts: &[Host], random: &mut StdRng) -> Fault {
     }
 }
 
-/// One host; metadata nodes more often than others.
-fn anybody(hosts: &[Host], random: &mut StdRng) -> Host {
+/// Picks a random host, with a bias towards metadata nodes.
+fn random_host(hosts: &[Host], random: &mut StdRng) -> Host {
     let metads_only = random.random_bool(0.4);
-    let some: Vec<Host> = hosts
+    let candidates: Vec<Host> = hosts
         .iter()
         .copied()
         .filter(|host| !metads_only || matches!(host, Host::Metad(_)))
         .collect();
-    some.choose(random).copied().unwrap_or(Host::Metad(0))
+    candidates.choose(random).copied().unwrap_or(Host::Metad(0))
 }
 
-/// One host or some, and everybody else or some of them.
-fn sides(hosts: &[Host], random: &mut StdRng) -> (Vec<Host>, Vec<Host>) {
+/// Picks the two sides of a network fault: one or more hosts, and all or some of the other hosts.
+fn random_sides(hosts: &[Host], random: &mut StdRng) -> (Vec<Host>, Vec<Host>) {
     let one = if random.random_bool(0.6) {
-        vec![anybody(hosts, random)]
+        vec![random_host(hosts, random)]
     } else {
         hosts
             .iter()
@@ -327,11 +316,11 @@ fn sides(hosts: &[Host], random: &mut StdRng) -> (Vec<Host>, Vec<Host>) {
             .filter(|_| random.random_bool(0.4))
             .collect()
     };
-    let whole = random.random_bool(0.7);
+    let all_others = random.random_bool(0.7);
     let other = hosts
         .iter()
         .copied()
-        .filter(|host| !one.contains(host) && (whole || random.random_bool(0.5)))
+        .filter(|host| !one.contains(host) && (all_others || random.random_bool(0.5)))
         .collect();
     (one, other)
 }

@@ -1,13 +1,13 @@
-//! A replication group of three alone: its members over the real transport, with clients on each that propose and
-//! read where they are.
+//! The Raft-only scenario: a group of three members over the real transport. Each member has clients that
+//! propose and read locally.
 
 use crate::driver::Scenario;
 use crate::history::History;
 use crate::linearizability::{Action, Condition};
 use crate::network::SimulatedNetwork;
-use crate::plan::{Defect, Host, METADS, Plan, part};
+use crate::plan::{Defect, Host, METADS, Plan, sub_generator};
+use crate::progress::{Milestone, Phase, Progress};
 use crate::register::{Registers, Write, all_rows, value_at};
-use crate::stage::{Mark, Phase, Stage};
 use crate::time::wall_clock;
 use anyhow::{Context, ensure};
 use prometheus::Registry;
@@ -29,35 +29,34 @@ use ullage_transport::identity::Identity;
 use ullage_transport::network::Network;
 use ullage_transport::server::{ServerLimits, serve};
 
-/// Port of the members.
+/// The port on which the members listen.
 pub const PORT: u16 = 9310;
 const KEYS: u64 = 5;
-/// Clients on each member.
+/// The number of clients per member.
 const CLIENTS: usize = 2;
-const PATIENCE: Duration = Duration::from_secs(8);
+const TIMEOUT: Duration = Duration::from_secs(8);
 
-/// Members as they run now.
+/// The members that are currently running.
 type Running = Arc<Mutex<Vec<Weak<Group>>>>;
 
-/// What a member needs to start, again and again.
+/// The state that a member needs for each start. It survives crashes.
 #[derive(Clone)]
-struct Home {
+struct MemberHost {
     number: usize,
     plan: Arc<Plan>,
     disk: MemoryDisk,
     running: Running,
-    stage: Stage,
+    progress: Progress,
     history: History,
     starts: Arc<Mutex<u64>>,
 }
 
-/// The scenario.
 pub struct RaftScenario {
-    homes: Vec<Home>,
-    stage: Stage,
+    hosts: Vec<MemberHost>,
+    progress: Progress,
 }
 
-/// The simulated disk of metadata node `number`.
+/// Creates the simulated disk of metadata node `number`.
 pub fn disk_of(plan: &Plan, number: usize, scratch: &Path) -> MemoryDisk {
     let behaviour = DiskBehaviour {
         sync_ms: plan.sync_ms,
@@ -67,49 +66,45 @@ pub fn disk_of(plan: &Plan, number: usize, scratch: &Path) -> MemoryDisk {
             None => 0,
         },
     };
-    let seed = part(plan.seed, 100 + number as u64).next_u64();
+    let seed = sub_generator(plan.seed, 100 + number as u64).next_u64();
     MemoryDisk::new(seed, behaviour, scratch.join(Host::Metad(number).to_string()))
 }
 
-/// Addresses of all metadata nodes.
 pub fn metad_addresses() -> Vec<String> {
     (0..METADS)
         .map(|number| format!("{}:{PORT}", Host::Metad(number)))
         .collect()
 }
 
-/// The authority of the simulated cluster.
-///
-/// # Errors
-/// When it cannot be made.
-pub fn authority() -> anyhow::Result<CertificateAuthority> {
+/// Returns the CA of the simulated cluster.
+pub fn cluster_ca() -> anyhow::Result<CertificateAuthority> {
     Ok(CertificateAuthority::derive(&ClusterSecret::new([0x5e; 32]))?)
 }
 
 impl RaftScenario {
-    /// Members on fresh disks; files lie in `scratch`.
-    pub fn new(plan: &Plan, stage: &Stage, history: &History, scratch: &Path) -> Self {
+    /// Creates members with empty disks, whose files are stored in `scratch`.
+    pub fn new(plan: &Plan, progress: &Progress, history: &History, scratch: &Path) -> Self {
         let plan = Arc::new(plan.clone());
         let running: Running = Arc::new(Mutex::new(
             std::iter::repeat_with(Weak::new).take(METADS).collect(),
         ));
-        let homes = (0..METADS).map(|number| Home {
+        let hosts = (0..METADS).map(|number| MemberHost {
             number,
             plan: Arc::clone(&plan),
             disk: disk_of(&plan, number, scratch),
             running: Arc::clone(&running),
-            stage: stage.clone(),
+            progress: progress.clone(),
             history: history.clone(),
             starts: Arc::default(),
         });
         Self {
-            homes: homes.collect(),
-            stage: stage.clone(),
+            hosts: hosts.collect(),
+            progress: progress.clone(),
         }
     }
 
     fn groups(&self) -> Vec<Option<Arc<Group>>> {
-        let running = self.homes[0]
+        let running = self.hosts[0]
             .running
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
@@ -119,41 +114,41 @@ impl RaftScenario {
 
 impl Scenario for RaftScenario {
     fn start(&mut self, sim: &mut Sim<'_>) {
-        for home in &self.homes {
-            let home = home.clone();
-            sim.host(Host::Metad(home.number).to_string(), move || {
-                let home = home.clone();
-                async move { member(home).await.map_err(Into::into) }
+        for host in &self.hosts {
+            let host = host.clone();
+            sim.host(Host::Metad(host.number).to_string(), move || {
+                let host = host.clone();
+                async move { run_member(host).await.map_err(Into::into) }
             });
         }
     }
 
-    fn crashed(&mut self, host: Host) {
+    fn on_crash(&mut self, host: Host) {
         if let Host::Metad(number) = host {
-            self.homes[number].disk.crash();
+            self.hosts[number].disk.crash();
         }
     }
 
-    fn lost_device(&mut self, _: usize) {
+    fn on_device_loss(&mut self, _: usize) {
         // There are no vendors.
     }
 
-    fn works(&self) -> bool {
-        self.all_reached(Mark::Works)
+    fn is_ready(&self) -> bool {
+        self.all_reached(Milestone::Ready)
     }
 
-    fn works_again(&self) -> bool {
-        self.all_reached(Mark::WorksAgain)
+    fn has_recovered(&self) -> bool {
+        self.all_reached(Milestone::Recovered)
     }
 
-    fn has_read(&self) -> bool {
-        self.all_reached(Mark::HasRead)
+    fn has_read_all_keys(&self) -> bool {
+        self.all_reached(Milestone::ReadAllKeys)
     }
 
     fn verify(&mut self) -> anyhow::Result<()> {
         let mut states = Vec::new();
         for (number, group) in self.groups().into_iter().enumerate() {
-            let group = group.with_context(|| format!("metad-{number} does not run"))?;
+            let group = group.with_context(|| format!("metad-{number} is not running"))?;
             let status = group.status();
             ensure!(status.failure.is_none(), "metad-{number} failed: {status:?}");
             let state = group.state();
@@ -177,31 +172,31 @@ impl Scenario for RaftScenario {
 }
 
 impl RaftScenario {
-    fn all_reached(&self, mark: impl Fn(usize) -> Mark) -> bool {
-        (0..METADS).all(|number| self.stage.reached(mark(number)))
+    fn all_reached(&self, milestone: impl Fn(usize) -> Milestone) -> bool {
+        (0..METADS).all(|number| self.progress.reached(milestone(number)))
     }
 }
 
-async fn member(home: Home) -> anyhow::Result<()> {
+async fn run_member(host: MemberHost) -> anyhow::Result<()> {
     let start = {
-        let mut starts = home.starts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut starts = host.starts.lock().unwrap_or_else(PoisonError::into_inner);
         *starts += 1;
         *starts
     };
-    let mut random = part(home.plan.seed, 1_000 * (home.number as u64 + 1) + start);
+    let mut random = sub_generator(host.plan.seed, 1_000 * (host.number as u64 + 1) + start);
     let network: Arc<dyn Network> = Arc::new(SimulatedNetwork::default());
-    let data = DataDirectory::open_member_in_memory(&home.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
+    let data = DataDirectory::open_member_in_memory(&host.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
     let identity = Identity::Metad(data.identity().node);
     let wall = wall_clock();
-    let credentials = Credentials::issued_by(&authority()?, identity, wall())?.with_wall_clock(wall);
+    let credentials = Credentials::issued_by(&cluster_ca()?, identity, wall())?.with_wall_clock(wall);
     let client = Client::new(Arc::clone(&network), credentials.clone(), ClientLimits::default());
     let addresses = metad_addresses();
     let config = GroupConfig {
-        snapshot_after_bytes: home.plan.log_bytes.0,
-        keep_log_bytes: home.plan.log_bytes.1,
+        snapshot_after_bytes: host.plan.log_bytes.0,
+        keep_log_bytes: host.plan.log_bytes.1,
         digest_every_entries: 16,
         compare_every_ms: 2_000,
-        ..GroupConfig::member(addresses[home.number].clone())
+        ..GroupConfig::member(addresses[host.number].clone())
     };
     let parts = GroupParts {
         data,
@@ -216,7 +211,7 @@ async fn member(home: Home) -> anyhow::Result<()> {
         seed: Some(random.next_u64()),
     };
     let group = Arc::new(Group::start(&config, parts).await?);
-    home.running.lock().unwrap_or_else(PoisonError::into_inner)[home.number] = Arc::downgrade(&group);
+    host.running.lock().unwrap_or_else(PoisonError::into_inner)[host.number] = Arc::downgrade(&group);
     let listener = network.listen(&format!("0.0.0.0:{PORT}")).await?;
     let api = peer_api(Api::new(Arc::clone(&group)), Arc::clone);
     tokio::spawn(serve(
@@ -229,57 +224,57 @@ async fn member(home: Home) -> anyhow::Result<()> {
     let proposer = Proposer::new(
         Arc::clone(&group),
         ProposalLimits {
-            timeout: PATIENCE,
+            timeout: TIMEOUT,
             ..ProposalLimits::default()
         },
     );
-    let at = At {
+    let running_member = RunningMember {
         group,
         proposer,
-        home,
+        host,
     };
     for client in 0..CLIENTS {
-        let random = part(random.next_u64(), client as u64);
-        tokio::spawn(at.clone().work(random));
+        let random = sub_generator(random.next_u64(), client as u64);
+        tokio::spawn(running_member.clone().run_client(random));
     }
-    at.oversee().await;
+    running_member.check_milestones().await;
     Ok(())
 }
 
 #[derive(Clone)]
-struct At {
+struct RunningMember {
     group: Arc<Group>,
     proposer: Proposer,
-    home: Home,
+    host: MemberHost,
 }
 
 fn key(number: u64) -> String {
     format!("key-{number}")
 }
 
-impl At {
-    /// Reaches what is to be reached in each phase.
-    async fn oversee(self) {
-        let client = self.home.stage.next_client();
-        let (stage, number) = (self.home.stage.clone(), self.home.number);
+impl RunningMember {
+    /// Works towards this member's milestone in each phase.
+    async fn check_milestones(self) {
+        let client = self.host.progress.next_client();
+        let (progress, number) = (self.host.progress.clone(), self.host.number);
         loop {
-            let mark = match stage.phase() {
-                Phase::Starting => Mark::Works(number),
-                Phase::Healed => Mark::WorksAgain(number),
-                Phase::Reading => Mark::HasRead(number),
+            let milestone = match progress.phase() {
+                Phase::Starting => Milestone::Ready(number),
+                Phase::Healed => Milestone::Recovered(number),
+                Phase::Reading => Milestone::ReadAllKeys(number),
                 Phase::Faults | Phase::Quiet => {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 }
             };
-            if !stage.reached(mark) {
-                let reached = match mark {
-                    Mark::Works(_) => self.group.ready(PATIENCE).await.is_ok(),
-                    Mark::HasRead(_) => self.read_all(client).await,
-                    _ => self.read_all(client).await && self.written_by_somebody(client).await,
+            if !progress.reached(milestone) {
+                let reached = match milestone {
+                    Milestone::Ready(_) => self.group.ready(TIMEOUT).await.is_ok(),
+                    Milestone::ReadAllKeys(_) => self.read_all(client).await,
+                    _ => self.read_all(client).await && self.check_leader_can_write(client).await,
                 };
                 if reached {
-                    stage.reach(mark);
+                    progress.reach(milestone);
                 }
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -295,31 +290,31 @@ impl At {
         true
     }
 
-    /// The leader must be able to write; the others have nothing to do.
-    async fn written_by_somebody(&self, client: usize) -> bool {
+    /// Checks that the leader can write. A follower only has to know of a leader.
+    async fn check_leader_can_write(&self, client: usize) -> bool {
         if !self.group.leads() {
             return self.group.leader().is_some();
         }
         self.put(client, "after", Condition::Always).await
     }
 
-    async fn work(self, mut random: StdRng) {
-        let client = self.home.stage.next_client();
+    async fn run_client(self, mut random: StdRng) {
+        let client = self.host.progress.next_client();
         loop {
             let pause = if self.group.leads() { 1..60 } else { 50..400 };
             tokio::time::sleep(Duration::from_millis(random.random_range(pause))).await;
-            match self.home.stage.phase() {
+            match self.host.progress.phase() {
                 Phase::Faults | Phase::Healed => {}
                 _ => continue,
             }
             let key = key(random.random_range(0..KEYS));
-            // A follower's proposals are refused; one now and then sees to that.
+            // A follower's proposals must be rejected. An occasional proposal tests that.
             let writes = self.group.leads() || random.random_bool(0.05);
             match random.random_range(0..100) {
                 0..35 if writes => drop(self.put(client, &key, Condition::Always).await),
                 35..45 if writes => drop(self.put(client, &key, Condition::IfAbsent).await),
                 45..55 if writes => {
-                    let last = self.home.history.last_value(&key);
+                    let last = self.host.history.last_value(&key);
                     let condition = last.map_or(Condition::IfAbsent, Condition::IfValue);
                     self.put(client, &key, condition).await;
                 }
@@ -330,61 +325,61 @@ impl At {
     }
 
     async fn put(&self, client: usize, key: &str, condition: Condition) -> bool {
-        let history = &self.home.history;
+        let history = &self.host.history;
         let value = history.fresh_value();
         let write = |done| Action::Write {
             value,
             condition,
             done,
         };
-        let begun = history.begin(client, key, write(None));
+        let pending = history.begin(client, key, write(None));
         let command = Write::Put(key.to_owned(), value, condition.into());
         match self.proposer.propose_bytes(command.encoded()).await {
             Ok(reply) => {
-                history.end(&begun, write(Some(reply[..] == [1])));
+                history.end(&pending, write(Some(reply[..] == [1])));
                 true
             }
             Err(Error::OutcomeUnknown { .. }) => false,
             Err(_) => {
-                history.never(&begun);
+                history.discard(&pending);
                 false
             }
         }
     }
 
     async fn delete(&self, client: usize, key: &str) {
-        let history = &self.home.history;
-        let begun = history.begin(client, key, Action::Delete { existed: None });
+        let history = &self.host.history;
+        let pending = history.begin(client, key, Action::Delete { existed: None });
         let command = Write::Delete(key.to_owned());
         match self.proposer.propose_bytes(command.encoded()).await {
             Ok(reply) => history.end(
-                &begun,
+                &pending,
                 Action::Delete {
                     existed: Some(reply[..] == [1]),
                 },
             ),
             Err(Error::OutcomeUnknown { .. }) => {}
-            Err(_) => history.never(&begun),
+            Err(_) => history.discard(&pending),
         }
     }
 
     async fn read(&self, client: usize, key: &str) -> bool {
-        let called = self.home.history.instant();
+        let invoked = self.host.history.instant();
         let seen = async {
-            let index = self.group.read_index(PATIENCE).await?;
-            self.group.wait_applied(index, PATIENCE).await?;
+            let index = self.group.read_index(TIMEOUT).await?;
+            self.group.wait_applied(index, TIMEOUT).await?;
             Ok::<_, Error>(value_at(&**self.group.state(), key)?)
         };
         match seen.await {
             Ok(seen) => {
-                self.home.history.read(client, key, called, seen);
+                self.host.history.read(client, key, invoked, seen);
                 true
             }
             Err(error) => {
-                let who = Host::Metad(self.home.number);
-                self.home
-                    .stage
-                    .trouble(format!("{} {who}: {error}", self.home.history.now_ms()));
+                let who = Host::Metad(self.host.number);
+                self.host
+                    .progress
+                    .record_failure(format!("{} {who}: {error}", self.host.history.now_ms()));
                 false
             }
         }

@@ -1,4 +1,5 @@
-//! The smallest state machine worth replicating: keys with values, written, written under a condition, and deleted.
+//! A minimal state machine for testing replication: a key-value map with writes, conditional writes and
+//! deletes.
 
 use crate::linearizability::{Condition, Value};
 use bytes::Bytes;
@@ -7,27 +8,23 @@ use std::ops::ControlFlow;
 use ullage_metad::raft::{ApplyOutput, Machine};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError};
 
-/// A command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Write {
-    /// Writes; the reply says whether the condition held.
-    Put(String, Value, If),
-    /// Deletes; the reply says whether there was something.
+    /// Writes a value. The reply indicates whether the condition held.
+    Put(String, Value, WireCondition),
+    /// Deletes a key. The reply indicates whether it existed.
     Delete(String),
 }
 
-/// [`Condition`], as it travels.
+/// The serialized form of [`Condition`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub enum If {
-    /// See [`Condition::Always`].
+pub enum WireCondition {
     Always,
-    /// See [`Condition::IfAbsent`].
     Absent,
-    /// See [`Condition::IfValue`].
     Value(Value),
 }
 
-impl From<Condition> for If {
+impl From<Condition> for WireCondition {
     fn from(condition: Condition) -> Self {
         match condition {
             Condition::Always => Self::Always,
@@ -38,7 +35,8 @@ impl From<Condition> for If {
 }
 
 impl Write {
-    /// As proposed. Some are long, so that logs grow and snapshots come.
+    /// Encodes the command for a proposal. Some commands are padded, so that the log grows and triggers
+    /// snapshots.
     pub fn encoded(&self) -> Bytes {
         let padding = match self {
             Self::Put(_, value, _) => usize::try_from(value % 7 * 100).unwrap_or(0),
@@ -54,15 +52,14 @@ impl Write {
     }
 }
 
-/// The state machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Registers;
 
 impl Machine for Registers {
     fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
         let write = Write::decoded(command);
-        let write = write.ok_or_else(|| StoreError::Inconsistent("no command".to_owned()))?;
-        let (key, change, answer) = match write {
+        let write = write.ok_or_else(|| StoreError::Inconsistent("invalid command".to_owned()))?;
+        let (key, change, reply) = match write {
             Write::Delete(key) => {
                 let existed = value_at(state, &key)?.is_some();
                 (key, Some(None), existed)
@@ -70,9 +67,9 @@ impl Machine for Registers {
             Write::Put(key, value, condition) => {
                 let before = value_at(state, &key)?;
                 let holds = match condition {
-                    If::Always => true,
-                    If::Absent => before.is_none(),
-                    If::Value(wanted) => before == Some(wanted),
+                    WireCondition::Always => true,
+                    WireCondition::Absent => before.is_none(),
+                    WireCondition::Value(expected) => before == Some(expected),
                 };
                 (key, holds.then_some(Some(value)), holds)
             }
@@ -84,7 +81,7 @@ impl Machine for Registers {
         });
         Ok(ApplyOutput {
             changes: change.into_iter().collect(),
-            reply: Bytes::copy_from_slice(&[u8::from(answer)]),
+            reply: Bytes::copy_from_slice(&[u8::from(reply)]),
         })
     }
 
@@ -93,13 +90,12 @@ impl Machine for Registers {
     }
 }
 
-/// The value at `key`.
 pub fn value_at(state: &(impl Read + ?Sized), key: &str) -> Result<Option<Value>, StoreError> {
     let row = state.get(Column::Live, key.as_bytes())?;
     Ok(row.and_then(|row| row.first_chunk().map(|bytes| Value::from_be_bytes(*bytes))))
 }
 
-/// Every row of a state, as text.
+/// Returns every row of `state` as text.
 pub fn all_rows(state: &impl Read) -> Result<String, StoreError> {
     let mut text = String::new();
     for column in Column::ALL {

@@ -1,5 +1,5 @@
-//! The clocks and the randomness that the simulation hands to the services: time is the simulated host's, random
-//! bytes follow from the seed.
+//! The clocks and randomness that the simulation provides to the services. Time comes from the simulated
+//! host, and random bytes are derived from the seed.
 
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
@@ -8,16 +8,16 @@ use std::time::{Duration, SystemTime};
 use ullage_model::cluster_time::WallTime;
 use ullage_transport::credentials::WallClock;
 
-/// A host's clock: runs from its start on, at its own rate.
+/// A host's clock, which starts with the host and runs at its own rate.
 #[derive(Clone, Copy, Debug)]
 pub struct HostClock {
     start: tokio::time::Instant,
-    /// Parts per thousand that it runs fast (slow, if negative).
+    /// How fast the clock runs, in parts per thousand. A negative value makes it slow.
     drift_permille: i32,
 }
 
 impl HostClock {
-    /// A clock that starts now. To be made on the host.
+    /// Creates a clock that starts now. Must be called on the simulated host.
     #[must_use]
     pub fn starting(drift_permille: i32) -> Self {
         Self {
@@ -28,11 +28,11 @@ impl HostClock {
 
     fn elapsed(&self) -> Duration {
         let elapsed = self.start.elapsed();
-        let off = elapsed / 1000 * self.drift_permille.unsigned_abs();
+        let drift = elapsed / 1000 * self.drift_permille.unsigned_abs();
         if self.drift_permille < 0 {
-            elapsed.saturating_sub(off)
+            elapsed.saturating_sub(drift)
         } else {
-            elapsed + off
+            elapsed + drift
         }
     }
 }
@@ -68,7 +68,7 @@ fn wall() -> WallTime {
     WallTime(u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// The wall clock of a simulated host. It decides nothing but whether certificates are valid, and how things are dated.
+/// Returns the wall clock of a simulated host. It is used only for certificate validity and timestamps.
 #[must_use]
 pub fn wall_clock() -> WallClock {
     Arc::new(|| {
@@ -77,12 +77,11 @@ pub fn wall_clock() -> WallClock {
     })
 }
 
-/// Randomness that follows from a seed.
+/// Randomness that is derived from a seed.
 #[derive(Debug)]
 pub struct SeededRandomness(Mutex<StdRng>);
 
 impl SeededRandomness {
-    /// The stream of `seed`.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         Self(Mutex::new(StdRng::seed_from_u64(seed)))

@@ -1,11 +1,12 @@
-//! Clients: each puts (whole or in parts), copies, gets, deletes and lists a few keys through one gateway's data path,
-//! as the S3 handlers do, and records what it did and was told.
+//! The simulated clients. Each one puts (in one request or as a multipart upload), copies, gets, deletes and
+//! lists a few keys through one gateway's data path, as the S3 handlers do. It records every operation and
+//! its result.
 
 mod copies;
 mod parts;
 mod versions;
 
-use crate::history::{Begun, History};
+use crate::history::{History, PendingOperation};
 use crate::linearizability::{Action, Condition, Value};
 use bytes::Bytes;
 use rand::Rng;
@@ -30,27 +31,23 @@ use ullage_model::rejection::Rejection;
 
 /// The bucket that all clients use.
 pub const BUCKET: &str = "bucket";
-/// The class of all objects.
+/// The storage class of all objects.
 const CLASS: &str = "STANDARD";
-/// Keys that they use.
+/// The number of keys that the clients use.
 const KEYS: u64 = 8;
-/// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(25);
-/// Who they are.
+/// How long a client waits for a response.
+const TIMEOUT: Duration = Duration::from_secs(25);
+/// The user that all clients act as.
 pub const ROOT: Actor = Actor {
     user: ROOT_USER,
     settings_version: 0,
 };
 
-/// One client.
 pub struct Client {
-    /// Its number; none comes twice.
+    /// Unique within a run.
     pub number: usize,
-    /// Where it goes.
     pub store: Store,
-    /// What it notes.
     pub history: History,
-    /// Where its choices come from.
     pub random: StdRng,
 }
 
@@ -60,27 +57,28 @@ fn md5_of(value: Value) -> [u8; 16] {
     md5
 }
 
-/// The entity tag of a value: tells which it is.
+/// Returns the ETag of a value, from which the value can be recovered.
 pub fn etag_of(value: Value) -> Etag {
-    match parts::comes_in_parts(value) {
+    match parts::is_multipart(value) {
         true => Etag::Multipart(md5_of(value), 1),
         false => Etag::Md5(md5_of(value)),
     }
 }
 
-/// The value whose tag this is.
+/// Returns the value that has this ETag.
 fn value_of(etag: &Etag) -> Option<Value> {
     let (Etag::Md5(md5) | Etag::Multipart(md5, _)) = etag;
     let value = md5.first_chunk().map(|bytes| Value::from_be_bytes(*bytes))?;
     (etag_of(value) == *etag).then_some(value)
 }
 
-/// [`value_of`] what was found under `key`.
-fn known(key: &str, etag: &Etag) -> Value {
-    value_of(etag).unwrap_or_else(|| panic!("{key} has a tag that nobody gave it: {etag}"))
+/// Like [`value_of`], but panics if the ETag found under `key` belongs to no value.
+fn expect_value(key: &str, etag: &Etag) -> Value {
+    value_of(etag).unwrap_or_else(|| panic!("{key} has an ETag that no client wrote: {etag}"))
 }
 
-/// Bytes that follow from the value, lengths too: some fit into the FAT, some take pieces.
+/// Derives a body, including its length, from the value. Some bodies are small enough to be stored inline,
+/// and some are large enough to be split into pieces.
 pub fn body_of(value: Value) -> Bytes {
     let mut state = value;
     let length = match crate::entropy::mix(&mut state) % 10 {
@@ -97,7 +95,7 @@ pub fn body_of(value: Value) -> Bytes {
     Bytes::from(body)
 }
 
-/// A body on its way, in pieces as a socket would give them.
+/// A request body that arrives in fragments, as it would from a socket.
 struct Body<F> {
     pieces: Vec<Bytes>,
     finish: F,
@@ -124,7 +122,7 @@ impl<F: Finish + Clone + Sync> Upload for Body<F> {
     }
 }
 
-/// What S3's conditional headers make of a condition.
+/// Converts a condition to the equivalent of S3's conditional headers.
 fn conditions(condition: Condition) -> Conditions {
     match condition {
         Condition::Always => Conditions::default(),
@@ -139,25 +137,25 @@ fn conditions(condition: Condition) -> Conditions {
     }
 }
 
-fn failed(error: PutError<Infallible>) -> Error {
+fn into_error(error: PutError<Infallible>) -> Error {
     match error {
         PutError::Failed(error) => error,
         PutError::Rejected(never) => match never {},
     }
 }
 
-/// How a put ended, if it did.
-fn put_ended(result: &Result<(), Error>) -> Option<bool> {
+/// Returns whether a put took effect, or `None` if the outcome is unknown.
+fn put_outcome(result: &Result<(), Error>) -> Option<bool> {
     match result {
         Ok(()) => Some(true),
         Err(Error::Rejected(Rejection::PreconditionFailed)) => Some(false),
-        // Some of these say that nothing was done; nobody is held to it.
+        // Some of these errors imply that nothing was written, but the check does not rely on that.
         Err(_) => None,
     }
 }
 
 impl Client {
-    /// Works until `stop`.
+    /// Sends random requests until `stop` is set.
     pub async fn run(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::Relaxed) {
             let pause = self.random.random_range(1..250);
@@ -168,7 +166,7 @@ impl Client {
 
     async fn step(&mut self) {
         let key = format!("key-{}", self.random.random_range(0..KEYS));
-        let Ok(Ok(bucket)) = tokio::time::timeout(PATIENCE, self.store.settings_cache().bucket(BUCKET)).await
+        let Ok(Ok(bucket)) = tokio::time::timeout(TIMEOUT, self.store.settings_cache().bucket(BUCKET)).await
         else {
             return;
         };
@@ -178,7 +176,7 @@ impl Client {
                 let other = format!("key-{}", self.random.random_range(0..KEYS));
                 self.copy(&bucket, &key, &other).await;
             }
-            32..34 => self.begin_and_give_up(&bucket, &key).await,
+            32..34 => self.abandon_upload(&bucket, &key).await,
             34..40 => self.put(&bucket, &key, Condition::IfAbsent).await,
             40..50 => match self.history.last_value(&key) {
                 Some(value) => self.put(&bucket, &key, Condition::IfValue(value)).await,
@@ -190,7 +188,7 @@ impl Client {
         }
     }
 
-    /// Stores a fresh value; answers whether it is known to be there.
+    /// Writes a new value and records the outcome in the history.
     pub async fn put(&self, bucket: &BucketRow, key: &str, condition: Condition) {
         let value = self.history.fresh_value();
         let write = |done| Action::Write {
@@ -198,14 +196,17 @@ impl Client {
             condition,
             done,
         };
-        let begun = self.history.begin(self.number, key, write(None));
-        let result = tokio::time::timeout(PATIENCE, self.try_put(bucket, key, value, condition)).await;
+        let pending = self.history.begin(self.number, key, write(None));
+        let result = tokio::time::timeout(TIMEOUT, self.try_put(bucket, key, value, condition)).await;
         if let Ok(result) = result {
-            self.answer(&begun, put_ended(&result).map(|done| write(Some(done))), &result);
+            self.record_result(
+                &pending,
+                put_outcome(&result).map(|done| write(Some(done))),
+                &result,
+            );
         }
     }
 
-    /// Stores `value`.
     pub async fn try_put(
         &self,
         bucket: &BucketRow,
@@ -213,7 +214,7 @@ impl Client {
         value: Value,
         condition: Condition,
     ) -> Result<(), Error> {
-        if parts::comes_in_parts(value) {
+        if parts::is_multipart(value) {
             return self.put_in_parts(bucket, key, value, condition).await;
         }
         let finish = ObjectFinish {
@@ -228,7 +229,7 @@ impl Client {
         self.send(value, finish).await.map(drop)
     }
 
-    /// Sends the bytes of `value`.
+    /// Uploads the body of `value`.
     async fn send<F: Finish + Clone + Sync>(&self, value: Value, finish: F) -> Result<F::Output, Error> {
         let body = body_of(value);
         let request = PutRequest {
@@ -238,11 +239,11 @@ impl Client {
             reserved: None,
         };
         let mut upload = Body::new(&body, finish);
-        self.store.put(&request, &mut upload).await.map_err(failed)
+        self.store.put(&request, &mut upload).await.map_err(into_error)
     }
 
     async fn delete(&self, bucket: &BucketRow, key: &str) {
-        let begun = self
+        let pending = self
             .history
             .begin(self.number, key, Action::Delete { existed: None });
         let deleting = self.store.delete(DeleteRequest {
@@ -252,24 +253,24 @@ impl Client {
             version: None,
             conditions: Conditions::default(),
         });
-        if let Ok(result) = tokio::time::timeout(PATIENCE, deleting).await {
-            let answer = result.as_ref().ok().map(|deleted| Action::Delete {
+        if let Ok(result) = tokio::time::timeout(TIMEOUT, deleting).await {
+            let outcome = result.as_ref().ok().map(|deleted| Action::Delete {
                 existed: Some(deleted.existed),
             });
-            self.answer(&begun, answer, &result.map(drop));
+            self.record_result(&pending, outcome, &result.map(drop));
         }
     }
 
-    /// Reads a key, or one version of it; answers whether that succeeded.
+    /// Reads a key, or one version of it, and returns whether the read succeeded.
     ///
     /// # Panics
-    /// When bytes come that were never written.
+    /// If the read returns bytes that were never written.
     pub async fn get(&self, bucket: &BucketRow, key: &str, version: Option<VersionName>) -> bool {
-        let called = self.history.instant();
-        match tokio::time::timeout(PATIENCE, self.try_get(bucket, key, version)).await {
+        let invoked = self.history.instant();
+        match tokio::time::timeout(TIMEOUT, self.try_get(bucket, key, version)).await {
             Ok(Ok(seen)) => {
                 if version.is_none() {
-                    self.history.read(self.number, key, called, seen);
+                    self.history.read(self.number, key, invoked, seen);
                 }
                 true
             }
@@ -300,7 +301,7 @@ impl Client {
         let Some(object) = self.store.open(bucket, name, range).await?.found() else {
             return Ok(None);
         };
-        let value = known(key, &object.version.etag);
+        let value = expect_value(key, &object.version.etag);
         let mut body = Vec::new();
         let mut stream = object.read(0, u64::MAX);
         while let Some(bytes) = stream.next().await? {
@@ -308,14 +309,14 @@ impl Client {
         }
         assert!(
             body == body_of(value),
-            "{key}: other bytes than were stored as value {value}"
+            "{key}: the body differs from the one stored as value {value}"
         );
         Ok(Some(value))
     }
 
-    /// A listing says of each key what it holds. Keys need not be seen at the same instant.
+    /// Records a listing as one read of each key. The keys need not be observed at the same instant.
     async fn list(&self, bucket: &BucketRow) {
-        let called = self.history.instant();
+        let invoked = self.history.instant();
         let request = ListRequest {
             bucket: bucket.bucket,
             prefix: "key-".to_owned(),
@@ -323,21 +324,25 @@ impl Client {
             after: None,
             limit: 1000,
         };
-        let Ok(Ok(page)) = tokio::time::timeout(PATIENCE, self.store.list(bucket, request)).await else {
+        let Ok(Ok(page)) = tokio::time::timeout(TIMEOUT, self.store.list(bucket, request)).await else {
             return;
         };
         for number in 0..KEYS {
             let key = format!("key-{number}");
             let found = page.objects.iter().find(|(name, _)| *name == key);
-            let seen = found.map(|(_, row)| known(&key, &row.etag));
-            self.history.read(self.number, &key, called, seen);
+            let seen = found.map(|(_, row)| expect_value(&key, &row.etag));
+            self.history.read(self.number, &key, invoked, seen);
         }
     }
 
-    fn answer(&self, begun: &Begun, answer: Option<Action>, result: &Result<(), Error>) {
-        match answer {
-            Some(answer) => self.history.end(begun, answer),
-            None => tracing::debug!(client = self.number, ?result, "an outcome is open"),
+    fn record_result(&self, pending: &PendingOperation, outcome: Option<Action>, result: &Result<(), Error>) {
+        match outcome {
+            Some(action) => self.history.end(pending, action),
+            None => tracing::debug!(
+                client = self.number,
+                ?result,
+                "the outcome of an operation is unknown"
+            ),
         }
     }
 }

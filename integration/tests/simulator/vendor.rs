@@ -1,8 +1,8 @@
-//! A vendor as it runs in the simulation: `ullage_vendor_agent`'s service on devices and an index in memory.
+//! A simulated vendor: the `ullage_vendor_agent` service with in-memory devices and an in-memory index.
 
-use crate::metad::count;
+use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
-use crate::plan::{Host, Plan, part};
+use crate::plan::{Host, Plan, sub_generator};
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, wall_clock};
 use prometheus::Registry;
@@ -23,10 +23,9 @@ const CAPACITY: u64 = 512 << 20;
 const CAPACITY_SMALL: u64 = 24 << 20;
 const SEGMENT_BYTES: u64 = 4 << 20;
 
-/// What a vendor needs to start, again and again.
+/// The state that a vendor needs for each start. It survives crashes.
 #[derive(Clone)]
-pub struct VendorHome {
-    /// Which.
+pub struct VendorHost {
     pub number: usize,
     plan: Arc<Plan>,
     data: PathBuf,
@@ -35,15 +34,15 @@ pub struct VendorHome {
     starts: Arc<Mutex<u64>>,
 }
 
-/// Where a vendor's join token is laid for it.
+/// Returns the path at which a vendor expects its join token.
 pub fn token_path(scratch: &Path, number: usize) -> PathBuf {
     scratch.join(format!("token-{number}"))
 }
 
-impl VendorHome {
-    /// Vendor `number` with empty devices.
+impl VendorHost {
+    /// Creates vendor `number` with empty devices.
     pub fn new(number: usize, plan: &Arc<Plan>, scratch: &Path) -> Self {
-        let capacity = if plan.small == Some(number) {
+        let capacity = if plan.small_vendor == Some(number) {
             CAPACITY_SMALL
         } else {
             CAPACITY
@@ -60,7 +59,7 @@ impl VendorHome {
         }
     }
 
-    /// The first of its devices never comes back.
+    /// Permanently removes the vendor's first device.
     pub fn lose_device(&self) {
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         if devices.len() > 1 {
@@ -68,7 +67,7 @@ impl VendorHome {
         }
     }
 
-    /// What was not durable is lost.
+    /// Discards all data that was not durable.
     pub fn crash(&self) {
         self.index.crash();
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
@@ -78,17 +77,20 @@ impl VendorHome {
     }
 }
 
-/// Runs it until it is killed.
-pub async fn run(home: VendorHome) -> anyhow::Result<()> {
-    let start = count(&home.starts);
-    let name = Host::Vendor(home.number).to_string();
-    let token = token_path(home.data.parent().unwrap_or(&home.data), home.number);
+/// Runs the vendor until it is killed.
+pub async fn run(host: VendorHost) -> anyhow::Result<()> {
+    let start = count_start(&host.starts);
+    let name = Host::Vendor(host.number).to_string();
+    let token = token_path(host.data.parent().unwrap_or(&host.data), host.number);
     while !token.exists() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
-    std::fs::create_dir_all(&home.data)?;
-    let random = Mutex::new(part(home.plan.seed, 100_000 * (home.number as u64 + 1) + start));
-    let devices = home
+    std::fs::create_dir_all(&host.data)?;
+    let random = Mutex::new(sub_generator(
+        host.plan.seed,
+        100_000 * (host.number as u64 + 1) + start,
+    ));
+    let devices = host
         .devices
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
@@ -96,7 +98,7 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
     let devices = devices
         .into_iter()
         .map(|device| ("ssd".to_owned(), device as Arc<dyn Device>));
-    let connectivity = home.plan.connectivity[home.number];
+    let connectivity = host.plan.connectivity[host.number];
     let config = Config {
         listen: format!("0.0.0.0:{PORT}"),
         advertise: format!("{name}:{PORT}"),
@@ -107,12 +109,12 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
         outbound_only: connectivity.outbound_only,
         scrub_rate: 0,
         lost_after_s: 2,
-        ..Config::new(home.data.clone(), name, Vec::new())
+        ..Config::new(host.data.clone(), name, Vec::new())
     };
     let environment = RunEnvironment {
-        network: Arc::new(SimulatedNetwork::of_vendor(connectivity)),
+        network: Arc::new(SimulatedNetwork::for_vendor(connectivity)),
         clock: Arc::new(HostClock::starting(
-            home.plan.drift_permille(Host::Vendor(home.number)),
+            host.plan.drift_permille(Host::Vendor(host.number)),
         )),
         wall: wall_clock(),
         random: Arc::new(move || {
@@ -124,10 +126,10 @@ pub async fn run(home: VendorHome) -> anyhow::Result<()> {
             seed
         }),
         registry: Registry::new(),
-        index: IndexBackend::InMemory(home.index.clone()),
+        index: IndexBackend::InMemory(host.index.clone()),
         devices: Some(devices.collect()),
         workers: Workers::Tasks {
-            flush: Duration::from_millis(home.plan.sync_ms.1),
+            flush: Duration::from_millis(host.plan.sync_ms.1),
         },
         new_devices: None,
     };

@@ -1,5 +1,6 @@
-//! `ullage admin apply`: a store has what a document says, whether it is new, runs already or is only starting; the
-//! second time nothing changes; documents that cannot be are refused with the place of what is wrong.
+//! Tests `ullage admin apply`. It makes a store match a document, whether the store is new, already
+//! configured or still starting. Applying a document a second time changes nothing. An invalid document is
+//! rejected with the location of the error.
 
 use std::fs::Permissions;
 use std::io::Write as _;
@@ -50,7 +51,7 @@ buckets:
   - name: attic
 "#;
 
-/// The document with its secret in a file.
+/// Writes the reader's secret key to a file, and returns the document that refers to that file.
 fn document(directory: &Path) -> anyhow::Result<String> {
     let secret = directory.join("secret");
     std::fs::write(&secret, "the secret of the reader\n")?;
@@ -58,8 +59,9 @@ fn document(directory: &Path) -> anyhow::Result<String> {
     Ok(DOCUMENT.replace("SECRET", &secret.to_string_lossy()))
 }
 
-/// `ullage admin` with what a gateway's container has: the root keys in files, and where the gateway listens.
-fn beside_gateway(store: &Standalone, keys: &Path) -> anyhow::Result<std::process::Command> {
+/// Builds an `ullage admin` command with the environment of a gateway's container: the root key files and the
+/// gateway's listen address.
+fn admin_in_gateway_container(store: &Standalone, keys: &Path) -> anyhow::Result<std::process::Command> {
     let Credentials {
         access_key,
         secret_key,
@@ -80,32 +82,34 @@ fn apply(store: &Standalone, document: &str, options: &[&str]) -> anyhow::Result
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("store.yaml");
     std::fs::write(&file, document)?;
-    let mut command = beside_gateway(store, directory.path())?;
+    let mut command = admin_in_gateway_container(store, directory.path())?;
     command.args(["--json", "apply"]).args(options).arg(&file);
     output_within(&mut command, 2 * ready_deadline())
 }
 
-/// What was changed, as `KIND NAME: SETTINGS`.
+/// Returns the reported changes, each as `KIND NAME CHANGE: SETTINGS`.
 fn changes(output: &Output) -> anyhow::Result<Vec<String>> {
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{}: {complaint}", output.status);
-    let answer: Value = serde_json::from_slice(&output.stdout)?;
-    let changes = answer["changes"].as_array().context("no changes")?;
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{}: {stderr}", output.status);
+    let response: Value = serde_json::from_slice(&output.stdout)?;
+    let changes = response["changes"]
+        .as_array()
+        .context("the output has no `changes` array")?;
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let told = changes.iter().map(|change| {
+    let lines = changes.iter().map(|change| {
         let settings = change["settings"]
             .as_array()
             .map(Vec::as_slice)
             .unwrap_or_default();
         let settings: Vec<String> = settings.iter().map(text).collect();
-        let [kind, name, what] = ["kind", "name", "change"].map(|field| text(&change[field]));
-        format!("{kind} {name} {what}: {}", settings.join(" "))
+        let [kind, name, action] = ["kind", "name", "change"].map(|field| text(&change[field]));
+        format!("{kind} {name} {action}: {}", settings.join(" "))
     });
-    Ok(told.collect())
+    Ok(lines.collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
+async fn applies_document_idempotently() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let store = Standalone::start_default().await?;
     let document = document(directory.path())?;
@@ -118,7 +122,7 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
         "bucket cellar made: versioning policy quota",
         "bucket attic made: ",
     ];
-    // What is shown is not done: it is shown again, and then done.
+    // A dry run changes nothing, so a second dry run and then the real run report the same changes.
     for options in [&["--dry-run"][..], &["--dry-run"], &[]] {
         assert_eq!(changes(&apply(&store, &document, options)?)?, all, "{options:?}");
     }
@@ -143,15 +147,15 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
     assert_eq!(reader.get("cellar", "bottle").await?.body, b"red");
     assert!(
         reader.get("attic", "box").await?.status() == 403,
-        "beyond the reader's policy"
+        "the reader's policy must not allow this bucket"
     );
     assert!(
         vintner.delete("cellar", "bottle").await.is_err(),
-        "denied by the bucket's policy"
+        "the bucket policy must deny the delete"
     );
     vintner.delete("attic", "box").await?;
 
-    // What the document does not say stays, and what it says otherwise changes.
+    // Settings that the document omits are kept, and those that differ are updated.
     let later = json!({
         "classes": {"COLD": {"pieces": 2}},
         "users": [{"access_key": "reader", "policy": "readonly"}],
@@ -164,7 +168,7 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
     ];
     assert_eq!(changes(&apply(&store, &later.to_string(), &[])?)?, changed);
     assert_eq!(changes(&apply(&store, &later.to_string(), &[])?)?, [""; 0]);
-    let mut show = beside_gateway(&store, directory.path())?;
+    let mut show = admin_in_gateway_container(&store, directory.path())?;
     let show = output_within(
         show.args(["--json", "bucket", "show", "cellar"]),
         ready_deadline(),
@@ -181,8 +185,8 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
     );
     assert_eq!(shown["policy"]["Statement"][0]["Effect"], "Deny", "{shown}");
 
-    // A pair of keys is made once.
-    for (user, word) in [
+    // A key pair is created once and cannot be changed by a later document.
+    for (user, expected) in [
         (
             json!({"access_key": "reader", "secret_key": "another secret"}),
             "another secret key",
@@ -195,11 +199,11 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
         (json!({"access_key": "new"}), "secret_key_file"),
     ] {
         let document = json!({"buckets": [{"name": "never"}], "users": [user]}).to_string();
-        let refused = apply(&store, &document, &[])?;
-        let complaint = String::from_utf8_lossy(&refused.stderr);
+        let rejected = apply(&store, &document, &[])?;
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
         assert!(
-            !refused.status.success() && complaint.contains(word),
-            "{complaint}"
+            !rejected.status.success() && stderr.contains(expected),
+            "{stderr}"
         );
     }
     let never = store.s3()?.get("never", "key").await?;
@@ -208,33 +212,34 @@ async fn a_store_gets_what_a_document_says_once() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_only_starting_is_waited_for() -> anyhow::Result<()> {
+async fn waits_for_store_that_is_starting() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut store = Standalone::start_default().await?;
-    let mut command = beside_gateway(&store, directory.path())?;
+    let mut command = admin_in_gateway_container(&store, directory.path())?;
     store.stop().await?;
-    let refused = apply(&store, "buckets: [{name: early}]", &["--wait", "0"])?;
-    let complaint = String::from_utf8_lossy(&refused.stderr);
+    let rejected = apply(&store, "buckets: [{name: early}]", &["--wait", "0"])?;
+    let stderr = String::from_utf8_lossy(&rejected.stderr);
     assert!(
-        refused.status.code() == Some(1)
-            && complaint.contains("cannot reach")
-            && complaint.contains("--endpoint"),
-        "{complaint}"
+        rejected.status.code() == Some(1) && stderr.contains("cannot reach") && stderr.contains("--endpoint"),
+        "{stderr}"
     );
 
-    let mut waiting = command
+    let mut child = command
         .args(["apply", "-"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut input = waiting.stdin.take().context("its standard input")?;
+    let mut input = child.stdin.take().context("stdin is not piped")?;
     input.write_all(b"buckets:\n  - name: early\n")?;
     drop(input);
     store.restart().await?;
-    let done = tokio::task::spawn_blocking(|| waiting.wait_with_output()).await??;
-    let told = String::from_utf8_lossy(&done.stdout);
-    assert!(done.status.success() && told.starts_with("Changed:"), "{told}");
-    assert!(told.contains("early"), "{told}");
+    let output = tokio::task::spawn_blocking(|| child.wait_with_output()).await??;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && stdout.starts_with("Changed:"),
+        "{stdout}"
+    );
+    assert!(stdout.contains("early"), "{stdout}");
     store
         .s3()?
         .put("early", "key", Body::Bytes(b"value"))
@@ -243,9 +248,9 @@ async fn a_store_that_is_only_starting_is_waited_for() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn documents_that_cannot_be_are_refused_with_the_place() -> anyhow::Result<()> {
+async fn rejects_invalid_document_with_error_location() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
-    for (document, words) in [
+    for (document, fragments) in [
         (
             "buckets:\n  - name: a-bucket\n    colour: red\n",
             &["colour", "line 3"][..],
@@ -276,14 +281,17 @@ async fn documents_that_cannot_be_are_refused_with_the_place() -> anyhow::Result
         ("classes: {NEW: {zones: 2}}\n", &["NEW", "copies"]),
         ("buckets: [\n", &["line"]),
     ] {
-        let refused = apply(&store, document, &[])?;
-        let complaint = String::from_utf8_lossy(&refused.stderr);
-        assert_eq!(refused.status.code(), Some(2), "{document}: {complaint}");
-        for word in words {
-            assert!(complaint.contains(word), "{word:?} is missing in: {complaint}");
+        let rejected = apply(&store, document, &[])?;
+        let stderr = String::from_utf8_lossy(&rejected.stderr);
+        assert_eq!(rejected.status.code(), Some(2), "{document}: {stderr}");
+        for fragment in fragments {
+            assert!(
+                stderr.contains(fragment),
+                "{fragment:?} is missing from: {stderr}"
+            );
         }
     }
-    // Nothing at all is nothing to do.
+    // An empty document changes nothing.
     for document in ["", "# only a comment\n", "buckets:\n", "{}"] {
         assert_eq!(changes(&apply(&store, document, &[])?)?, [""; 0], "{document:?}");
     }

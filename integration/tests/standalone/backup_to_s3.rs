@@ -1,5 +1,6 @@
-//! `ullage admin backup s3://…`: the metadata of one store in a bucket of another, in another region and in several parts.
-//! Older ones go, and nothing stays of one that breaks off.
+//! Tests `ullage admin backup s3://…`, which uploads one store's metadata to a bucket of another store, in
+//! another region and in several parts. Older backups are deleted, and an interrupted backup leaves nothing
+//! behind.
 
 use std::net::SocketAddr;
 use std::process::{Output, Stdio};
@@ -22,17 +23,16 @@ use crate::other_stores::proxy::Proxy;
 
 const REGION: &str = "eu-central-1";
 const BUCKET: &str = "backups";
-/// With a character that signatures encode.
+/// Contains a character that must be percent-encoded in signatures.
 const PREFIX: &str = "env=prod/ullage";
-/// Objects that lie in the metadata, and their length: three parts together.
+/// The number and length of the inline objects. Together they make the backup three parts long.
 const OBJECTS: (usize, u64) = (2700, 4096);
-/// Bytes of a backup after which its first part is complete.
+/// Once this many bytes of a backup have been received, its first part is complete.
 const FIRST_PART: usize = 6 << 20;
 const PART_SIZE: &str = "5MiB";
-/// How long a backup may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The store whose metadata are saved, and the one that gets them.
+/// The store whose metadata is backed up, and the store that receives the backup.
 struct Stores {
     source: Standalone,
     target: Standalone,
@@ -52,8 +52,8 @@ impl Stores {
         Ok(Self { source, target, s3 })
     }
 
-    /// Makes a backup as the manual says, by way of these addresses, and answers how the command ended. `relaying` works
-    /// meanwhile.
+    /// Runs a backup through the given addresses, as the manual describes, and returns the command's output.
+    /// `relaying` runs concurrently.
     async fn backup(
         &self,
         (admin, s3): (SocketAddr, SocketAddr),
@@ -78,17 +78,17 @@ impl Stores {
         let child = tokio::process::Command::from(command)
             .kill_on_drop(true)
             .spawn()?;
-        let pid = child.id().context("it has ended already")?;
-        let pid = Pid::from_raw(pid.try_into()?).context("a process id")?;
+        let pid = child.id().context("the backup process has already exited")?;
+        let pid = Pid::from_raw(pid.try_into()?).context("invalid process ID")?;
         tokio::select! {
-            output = tokio::time::timeout(PATIENCE, child.wait_with_output()) => {
-                Ok(output.context("the backup does not end")??)
+            output = tokio::time::timeout(BACKUP_TIMEOUT, child.wait_with_output()) => {
+                Ok(output.context("the backup timed out")??)
             }
-            ended = relaying(pid) => bail!("the relay ended: {ended:?}"),
+            ended = relaying(pid) => bail!("the relay exited: {ended:?}"),
         }
     }
 
-    /// Uploads that are neither complete nor given up.
+    /// Returns the multipart uploads that have been neither completed nor aborted.
     async fn uploads(&self) -> anyhow::Result<Vec<String>> {
         let request = Request::object("GET", BUCKET, "").query(&[("uploads", "")]);
         let listed = self.s3.send(&request, Body::Empty).await?.expect(200)?;
@@ -96,22 +96,22 @@ impl Stores {
     }
 }
 
-/// Passes on what clients and the server at `to` say, connection after connection, until `is_cut` says of what the server
-/// has just said that it does not arrive: that connection ends.
+/// Relays traffic between clients and the server at `to`, one connection at a time. When `should_cut` returns
+/// true for data from the server, the data is dropped and that connection is closed.
 async fn relay(
     listener: &TcpListener,
     to: SocketAddr,
-    mut is_cut: impl AsyncFnMut(&[u8]) -> anyhow::Result<bool>,
+    mut should_cut: impl AsyncFnMut(&[u8]) -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     loop {
         let (client, _) = listener.accept().await?;
         let (mut from_client, mut to_client) = client.into_split();
         let (mut from_server, mut to_server) = TcpStream::connect(to).await?.into_split();
-        let answers = async {
+        let responses = async {
             let mut buffer = vec![0; 64 << 10];
             loop {
                 let read = from_server.read(&mut buffer).await?;
-                if read == 0 || is_cut(&buffer[..read]).await? {
+                if read == 0 || should_cut(&buffer[..read]).await? {
                     return anyhow::Ok(());
                 }
                 to_client.write_all(&buffer[..read]).await?;
@@ -119,13 +119,13 @@ async fn relay(
         };
         tokio::select! {
             _ = tokio::io::copy(&mut from_client, &mut to_server) => {}
-            ended = answers => ended?,
+            ended = responses => ended?,
         }
     }
 }
 
 async fn fill(source: &Standalone) -> anyhow::Result<()> {
-    let seed = seed::announce("a_backup_goes_to_another_store_whole_or_not_at_all");
+    let seed = seed::announce("backup_to_s3_is_all_or_nothing");
     let s3 = source.s3()?;
     s3.create_bucket("cellar").await?;
     let (count, length) = OBJECTS;
@@ -144,20 +144,20 @@ async fn fill(source: &Standalone) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_goes_to_another_store_whole_or_not_at_all() -> anyhow::Result<()> {
+async fn backup_to_s3_is_all_or_nothing() -> anyhow::Result<()> {
     let stores = Stores::start().await?;
     let (admin, s3) = (stores.source.admin_address(), stores.target.s3_address());
     fill(&stores.source).await?;
 
-    // The gateway breaks off after the first part, or somebody ends the command then.
-    for (ended_by_signal, words) in [(false, "broke off"), (true, "interrupted")] {
+    // After the first part, either the connection to the gateway breaks or the command receives SIGTERM.
+    for (ended_by_signal, expected_error) in [(false, "broke off"), (true, "interrupted")] {
         let listener = TcpListener::bind((admin.ip(), 0)).await?;
-        let mut passed = 0;
+        let mut relayed_bytes = 0;
         let output = stores
             .backup((listener.local_addr()?, s3), async |pid| {
                 relay(&listener, admin, async |piece: &[u8]| {
-                    passed += piece.len();
-                    if passed < FIRST_PART {
+                    relayed_bytes += piece.len();
+                    if relayed_bytes < FIRST_PART {
                         return Ok(false);
                     }
                     settle::until(ready_deadline(), async || {
@@ -174,60 +174,67 @@ async fn a_backup_goes_to_another_store_whole_or_not_at_all() -> anyhow::Result<
                 .await
             })
             .await?;
-        let complaint = String::from_utf8_lossy(&output.stderr);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(
-            output.status.code() == Some(1) && complaint.contains(words),
+            output.status.code() == Some(1) && stderr.contains(expected_error),
             "{output:?}"
         );
-        assert_eq!(stores.uploads().await?, [""; 0], "{complaint}");
+        assert_eq!(stores.uploads().await?, [""; 0], "{stderr}");
         assert_eq!(stores.s3.list_keys(BUCKET, "").await?, [""; 0]);
     }
 
-    // Older ones of this cluster, and what is none.
+    // Create older backups of this cluster, a backup of another cluster, and an unrelated object.
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("backup");
     let mut command = ullage(&[])?;
     command.args(["admin", "--json", "--endpoint", &admin.to_string(), "--data"]);
     command.arg(stores.source.data()).arg("backup").arg(&file);
-    let output = output_within(&mut command, PATIENCE)?;
+    let output = output_within(&mut command, BACKUP_TIMEOUT)?;
     ensure!(output.status.success(), "{output:?}");
-    let made: Value = serde_json::from_slice(&output.stdout)?;
-    let cluster = made["cluster"].as_str().context("no cluster")?;
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    let cluster = report["cluster"]
+        .as_str()
+        .context("the output has no cluster ID")?;
     let older =
         |cluster: &str, year: u32| format!("{PREFIX}/ullage-{cluster}-{year}0101T000000Z.ullage-backup");
-    let stay = [
+    let retained = [
         older(cluster, 2022),
         older(&"0".repeat(32), 2020),
         format!("{PREFIX}/notes"),
     ];
-    for key in stay.iter().chain(&[older(cluster, 2020), older(cluster, 2021)]) {
+    for key in retained
+        .iter()
+        .chain(&[older(cluster, 2020), older(cluster, 2021)])
+    {
         stores.s3.put(BUCKET, key, Body::Bytes(b"old")).await?;
     }
 
-    // Whole, though the store's answer that it is complete is lost once.
+    // The backup succeeds even if the response to CompleteMultipartUpload is lost once.
     let listener = TcpListener::bind((s3.ip(), 0)).await?;
     let mut is_lost = false;
     let output = stores
         .backup((admin, listener.local_addr()?), async |_| {
             relay(&listener, s3, async |piece: &[u8]| {
                 let is_result = String::from_utf8_lossy(piece).contains("</CompleteMultipartUploadResult>");
-                let is_cut = is_result && !is_lost;
+                let should_cut = is_result && !is_lost;
                 is_lost |= is_result;
-                Ok(is_cut)
+                Ok(should_cut)
             })
             .await
         })
         .await?;
     ensure!(output.status.success() && is_lost, "{output:?}");
-    let made: Value = serde_json::from_slice(&output.stdout)?;
-    let name = made["backup"].as_str().context("no name")?;
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    let name = report["backup"]
+        .as_str()
+        .context("the output has no backup name")?;
     let key = name
         .strip_prefix(&format!("s3://{BUCKET}/"))
-        .context("another bucket")?;
-    let mut expected = [&stay[..], &[key.to_owned()]].concat();
+        .context("the backup is in the wrong bucket")?;
+    let mut expected = [&retained[..], &[key.to_owned()]].concat();
     expected.sort_unstable();
     assert_eq!(stores.s3.list_keys(BUCKET, "").await?, expected);
-    assert_eq!(made["deleted"].as_array().map(Vec::len), Some(2), "{made}");
+    assert_eq!(report["deleted"].as_array().map(Vec::len), Some(2), "{report}");
     let stored = stores.s3.get(BUCKET, key).await?.expect(200)?;
     ensure!(
         stored.etag().trim_matches('"').ends_with("-3"),
@@ -237,10 +244,10 @@ async fn a_backup_goes_to_another_store_whole_or_not_at_all() -> anyhow::Result<
     std::fs::write(&file, &stored.body)?;
     let mut verify = ullage(&[])?;
     verify.args(["admin", "backup", "verify"]).arg(&file);
-    let verified = output_within(&mut verify, PATIENCE)?;
+    let verified = output_within(&mut verify, BACKUP_TIMEOUT)?;
     ensure!(verified.status.success(), "{verified:?}");
 
-    // The rules of Amazon S3 with Object Lock, of R2 and of Google Cloud Storage.
+    // Repeat with the restrictions of Amazon S3 with Object Lock, of R2 and of Google Cloud Storage.
     let strict = Proxy::strict(s3).await?;
     stores
         .s3

@@ -1,5 +1,5 @@
-//! Bad input gets the S3 error with its status, code and message, costs bounded memory, and changes
-//! nothing. Sent on raw sockets, as no library would.
+//! Tests that invalid input gets an S3 error with the right status, code and message, uses bounded memory,
+//! and changes nothing. The requests are sent on raw sockets, because no client library would send them.
 
 use std::time::Duration;
 
@@ -12,13 +12,13 @@ use ullage_integration::standalone::Standalone;
 const BUCKET: &str = "strict";
 const MIB: u64 = 1 << 20;
 
-/// A server with one object, and the check that nothing but it is there.
-struct Strict {
+/// A server that holds one object, with a check that it still holds nothing else.
+struct TestServer {
     standalone: Standalone,
     s3: S3,
 }
 
-impl Strict {
+impl TestServer {
     async fn start() -> anyhow::Result<Self> {
         let standalone = Standalone::start_default().await?;
         let s3 = standalone.s3()?;
@@ -27,40 +27,42 @@ impl Strict {
         Ok(Self { standalone, s3 })
     }
 
-    /// Sends bytes as they are and reads the answer; `None` if the server just closed.
-    async fn raw(&self, bytes: &[u8]) -> anyhow::Result<Option<Response>> {
+    /// Sends raw bytes and reads the response. Returns `None` if the server closed the connection without
+    /// responding.
+    async fn send_raw(&self, bytes: &[u8]) -> anyhow::Result<Option<Response>> {
         let mut connection = Connection::open(self.s3.address()).await?;
-        // A server that refuses early may close before all is sent.
+        // A server that rejects the request early may close the connection before everything is sent.
         let _ = connection.send_raw(bytes).await;
-        let answer = tokio::time::timeout(
+        let response = tokio::time::timeout(
             Duration::from_secs(30),
             connection.read_head(bytes.starts_with(b"HEAD")),
         );
-        let Ok(mut head) = answer.await? else {
+        let Ok(mut head) = response.await? else {
             return Ok(None);
         };
         let body = connection.read_body(&mut head).await?;
         Ok(Some(Response { head, body }))
     }
 
-    /// Requires an S3 error with that status and code, complete in all its parts.
-    async fn check(&self, what: &str, bytes: &[u8], status: u16, code: &str) -> anyhow::Result<()> {
-        let answer = self.raw(bytes).await?;
-        let answer = answer.unwrap_or_else(|| panic!("{what}: closed without an answer"));
-        assert_error(what, &answer, status, code);
+    /// Asserts that the response is a complete S3 error with the given status and code.
+    async fn check(&self, case: &str, bytes: &[u8], status: u16, code: &str) -> anyhow::Result<()> {
+        let response = self.send_raw(bytes).await?;
+        let response =
+            response.unwrap_or_else(|| panic!("{case}: the connection was closed without a response"));
+        assert_error(case, &response, status, code);
         Ok(())
     }
 
     async fn check_signed(
         &self,
-        what: &str,
+        case: &str,
         request: &Request<'_>,
         body: &[u8],
         status: u16,
         code: &str,
     ) -> anyhow::Result<()> {
-        let answer = self.s3.send(request, Body::Bytes(body)).await?;
-        assert_error(what, &answer, status, code);
+        let response = self.s3.send(request, Body::Bytes(body)).await?;
+        assert_error(case, &response, status, code);
         Ok(())
     }
 
@@ -77,33 +79,33 @@ impl Strict {
     }
 }
 
-fn assert_error(what: &str, answer: &Response, status: u16, code: &str) {
-    let have = (answer.status(), answer.element("Code").unwrap_or_default());
-    assert_eq!(have, (status, code.to_owned()), "{what}: {}", answer.text());
+fn assert_error(case: &str, response: &Response, status: u16, code: &str) {
+    let actual = (response.status(), response.element("Code").unwrap_or_default());
+    assert_eq!(actual, (status, code.to_owned()), "{case}: {}", response.text());
     assert!(
-        answer
+        response
             .element("Message")
             .is_some_and(|message| !message.is_empty()),
-        "{what}: no message"
+        "{case}: no message"
     );
-    let id = answer.head.header("x-amz-request-id").unwrap_or_default();
-    assert!(!id.is_empty(), "{what}: no request id");
+    let id = response.head.header("x-amz-request-id").unwrap_or_default();
+    assert!(!id.is_empty(), "{case}: no request ID");
     assert_eq!(
-        answer.element("RequestId").as_deref(),
+        response.element("RequestId").as_deref(),
         Some(id),
-        "{what}: the body names another request"
+        "{case}: the request IDs in the body and the header differ"
     );
     assert!(
-        answer.head.header("x-amz-id-2").is_some(),
-        "{what}: no x-amz-id-2"
+        response.head.header("x-amz-id-2").is_some(),
+        "{case}: no x-amz-id-2"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn broken_http_is_refused() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
-    let host = strict.s3.address();
-    // What is not HTTP gets 400 or a closed connection, and nothing else.
+async fn rejects_malformed_http() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
+    let host = server.s3.address();
+    // Malformed HTTP must get a 4xx or 505 response, or a closed connection.
     let long_header = format!(
         "GET / HTTP/1.1\r\nhost: x\r\nx-long: {}\r\n\r\n",
         "y".repeat(1 << 20)
@@ -126,27 +128,30 @@ async fn broken_http_is_refused() -> anyhow::Result<()> {
         long_target.as_bytes(),
     ] {
         let start = String::from_utf8_lossy(&bytes[..bytes.len().min(60)]).into_owned();
-        if let Some(answer) = strict.raw(bytes).await? {
-            assert!((400..500).contains(&answer.status()) || answer.status() == 505, "{start:?}: {}", answer.status());
+        if let Some(response) = server.send_raw(bytes).await? {
+            assert!((400..500).contains(&response.status()) || response.status() == 505, "{start:?}: {}", response.status());
         }
     }
     let no_host = format!("GET /?x={host} HTTP/1.1\r\nconnection: close\r\n\r\n");
-    let answer = strict.raw(no_host.as_bytes()).await?.expect("an answer");
-    assert_eq!(answer.status(), 400);
-    strict.assert_unchanged().await
+    let response = server
+        .send_raw(no_host.as_bytes())
+        .await?
+        .expect("the server must respond");
+    assert_eq!(response.status(), 400);
+    server.assert_unchanged().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
-    let s3 = &strict.s3;
+async fn rejects_requests_without_valid_signature() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
+    let s3 = &server.s3;
     let put = Request::object("PUT", BUCKET, "forged");
     let mut anonymous = s3.anonymous_head_bytes(&put, 1);
     anonymous.push(b'x');
-    strict.check("anonymous", &anonymous, 403, "AccessDenied").await?;
+    server.check("anonymous", &anonymous, 403, "AccessDenied").await?;
 
     let root = s3.credentials().clone();
-    let stranger = S3::new(
+    let unknown_client = S3::new(
         s3.address(),
         Credentials {
             access_key: "AKIANOBODY".into(),
@@ -155,11 +160,11 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
     );
     assert_error(
         "unknown key",
-        &stranger.send(&put, Body::Bytes(b"x")).await?,
+        &unknown_client.send(&put, Body::Bytes(b"x")).await?,
         403,
         "InvalidAccessKeyId",
     );
-    let liar = S3::new(
+    let wrong_secret_client = S3::new(
         s3.address(),
         Credentials {
             access_key: root.access_key,
@@ -168,7 +173,7 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
     );
     assert_error(
         "wrong secret",
-        &liar.send(&put, Body::Bytes(b"x")).await?,
+        &wrong_secret_client.send(&put, Body::Bytes(b"x")).await?,
         403,
         "SignatureDoesNotMatch",
     );
@@ -178,17 +183,17 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
         assert!(signed.contains(from), "{from} not in {signed}");
         format!("{}x", signed.replacen(from, to, 1)).into_bytes()
     };
-    strict
+    server
         .check(
-            "another key",
+            "altered key",
             &altered("/forged ", "/other "),
             403,
             "SignatureDoesNotMatch",
         )
         .await?;
-    strict
+    server
         .check(
-            "another method",
+            "altered method",
             &altered("PUT ", "POST "),
             403,
             "SignatureDoesNotMatch",
@@ -198,14 +203,14 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
         "authorization:",
         "x-amz-copy-source: /strict/kept\r\nauthorization:",
     );
-    let answer = strict.raw(&added).await?.expect("an answer");
+    let response = server.send_raw(&added).await?.expect("the server must respond");
     assert_eq!(
-        answer.status(),
+        response.status(),
         403,
-        "an unsigned x-amz- header that acts: {}",
-        answer.text()
+        "an unsigned x-amz- header that changes the operation must be rejected: {}",
+        response.text()
     );
-    strict
+    server
         .check(
             "malformed",
             &altered("AWS4-HMAC-SHA256 ", "AWS4-HMAC-SHA256 nonsense"),
@@ -213,9 +218,9 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
             "AuthorizationHeaderMalformed",
         )
         .await?;
-    strict
+    server
         .check(
-            "another region",
+            "wrong region",
             &altered("/us-east-1/", "/eu-west-1/"),
             400,
             "AuthorizationHeaderMalformed",
@@ -226,70 +231,73 @@ async fn callers_without_the_right_signature_are_refused() -> anyhow::Result<()>
         .find_map(|line| line.strip_prefix("x-amz-date: "))
         .unwrap_or_default()
         .to_owned();
-    // A leap year, which has every day that today can be.
+    // 2000 is a leap year, so today's month and day are always valid in it.
     let old = format!("2000{}", &stamp[4..]);
-    let answer = strict.raw(&altered(&stamp, &old)).await?.expect("an answer");
-    assert_eq!(answer.status(), 403, "an old date: {}", answer.text());
-    strict.assert_unchanged().await
+    let response = server
+        .send_raw(&altered(&stamp, &old))
+        .await?
+        .expect("the server must respond");
+    assert_eq!(
+        response.status(),
+        403,
+        "an old date must be rejected: {}",
+        response.text()
+    );
+    server.assert_unchanged().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_names_ranges_and_parameters_get_their_codes() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
+async fn invalid_names_and_parameters_return_their_error_codes() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
     let object = |method, key| Request::object(method, BUCKET, key);
     let long = "k".repeat(1025);
-    for (what, request, status, code) in [
+    for (case, request, status, code) in [
         (
-            "no bucket",
+            "GET from a missing bucket",
             Request::object("GET", "nowhere", "x"),
             404,
             "NoSuchBucket",
         ),
         (
-            "no bucket to put into",
+            "PUT to a missing bucket",
             Request::object("PUT", "nowhere", "x"),
             404,
             "NoSuchBucket",
         ),
-        ("no key", object("GET", "nothing"), 404, "NoSuchKey"),
+        ("missing key", object("GET", "nothing"), 404, "NoSuchKey"),
         (
-            "capital letters",
+            "upper-case bucket name",
             Request::object("PUT", "Capital", ""),
             400,
             "InvalidBucketName",
         ),
         (
-            "a short name",
+            "bucket name too short",
             Request::object("PUT", "ab", ""),
             400,
             "InvalidBucketName",
         ),
         (
-            "an address as name",
+            "IP address as bucket name",
             Request::object("PUT", "192.168.5.4", ""),
             400,
             "InvalidBucketName",
         ),
-        ("a long key", object("PUT", &long), 400, "KeyTooLongError"),
+        ("key too long", object("PUT", &long), 400, "KeyTooLongError"),
         (
-            "a full bucket",
+            "DELETE of a non-empty bucket",
             Request::object("DELETE", BUCKET, ""),
             409,
             "BucketNotEmpty",
         ),
-        (
-            "an unknown method",
-            object("PATCH", "kept"),
-            405,
-            "MethodNotAllowed",
-        ),
+        ("unknown method", object("PATCH", "kept"), 405, "MethodNotAllowed"),
     ] {
-        strict.check_signed(what, &request, b"", status, code).await?;
+        server.check_signed(case, &request, b"", status, code).await?;
     }
     let listing = Request::object("GET", BUCKET, "");
-    let upload = strict.s3.create_upload(BUCKET, "kept").await?;
+    let upload = server.s3.create_upload(BUCKET, "kept").await?;
     let part = |number| [("partNumber", number), ("uploadId", upload.as_str())];
-    for (what, request, status, code) in [
+    for (case, request, status, code) in [
         (
             "max-keys",
             listing.clone().query(&[("list-type", "2"), ("max-keys", "many")]),
@@ -297,13 +305,13 @@ async fn wrong_names_ranges_and_parameters_get_their_codes() -> anyhow::Result<(
             "InvalidArgument",
         ),
         (
-            "max-keys below 0",
+            "negative max-keys",
             listing.clone().query(&[("list-type", "2"), ("max-keys", "-1")]),
             400,
             "InvalidArgument",
         ),
         (
-            "a made-up token",
+            "invalid continuation token",
             listing
                 .clone()
                 .query(&[("list-type", "2"), ("continuation-token", "\u{1}")]),
@@ -335,63 +343,63 @@ async fn wrong_names_ranges_and_parameters_get_their_codes() -> anyhow::Result<(
             "NoSuchUpload",
         ),
         (
-            "known but not offered",
+            "known but unsupported operation",
             listing.clone().query(&[("metadataTable", "")]),
             501,
             "NotImplemented",
         ),
         (
-            "known but not offered",
+            "known but unsupported operation",
             listing.query(&[("abac", "")]),
             501,
             "NotImplemented",
         ),
     ] {
-        strict.check_signed(what, &request, b"", status, code).await?;
+        server.check_signed(case, &request, b"", status, code).await?;
     }
     let query = [("uploadId", upload.as_str())];
-    strict
+    server
         .s3
         .send(&object("DELETE", "kept").query(&query), Body::Empty)
         .await?
         .expect(204)?;
-    strict.assert_unchanged().await
+    server.assert_unchanged().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bodies_that_are_not_what_was_said_are_refused() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
+async fn rejects_body_that_does_not_match_its_headers() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
     let put = Request::object("PUT", BUCKET, "wrong");
     let md5 = |value| [("content-md5", value)];
     let crc = |value| [("x-amz-checksum-crc32", value)];
     let zeros = "0".repeat(64);
-    for (what, request, status, code) in [
+    for (case, request, status, code) in [
         (
-            "no MD5 at all",
+            "malformed MD5",
             put.clone().headers(&md5("nonsense")),
             400,
             "InvalidDigest",
         ),
         (
-            "another MD5",
+            "wrong MD5",
             put.clone().headers(&md5("1B2M2Y8AsgTpgAmY7PhCfg==")),
             400,
             "BadDigest",
         ),
         (
-            "no CRC32 at all",
+            "malformed CRC32",
             put.clone().headers(&crc("nonsense")),
             400,
             "InvalidRequest",
         ),
         (
-            "another CRC32",
+            "wrong CRC32",
             put.clone().headers(&crc("AAAAAA==")),
             400,
             "BadDigest",
         ),
         (
-            "another SHA-256",
+            "wrong SHA-256",
             Request {
                 payload_hash: &zeros,
                 ..put.clone()
@@ -400,7 +408,7 @@ async fn bodies_that_are_not_what_was_said_are_refused() -> anyhow::Result<()> {
             "XAmzContentSHA256Mismatch",
         ),
         (
-            "no SHA-256 at all",
+            "malformed SHA-256",
             Request {
                 payload_hash: "nonsense",
                 ..put.clone()
@@ -409,35 +417,34 @@ async fn bodies_that_are_not_what_was_said_are_refused() -> anyhow::Result<()> {
             "InvalidArgument",
         ),
     ] {
-        strict.check_signed(what, &request, b"body", status, code).await?;
+        server.check_signed(case, &request, b"body", status, code).await?;
     }
-    // A body of several chunks whose digest is wrong: all of it was stored when that shows.
+    // A body of several chunks has already been stored in full when its digest turns out to be wrong.
     let large = vec![7; 9 << 20];
     let request = put
         .clone()
         .headers(&[("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")]);
-    strict
-        .check_signed(
-            "a large body with another MD5",
-            &request,
-            &large,
-            400,
-            "BadDigest",
-        )
+    server
+        .check_signed("large body with a wrong MD5", &request, &large, 400, "BadDigest")
         .await?;
 
-    let head = String::from_utf8(strict.s3.head_bytes(&put, 4))?;
+    let head = String::from_utf8(server.s3.head_bytes(&put, 4))?;
     let no_length = head.replacen("content-length: 4\r\n", "", 1);
-    strict
-        .check("no length", no_length.as_bytes(), 411, "MissingContentLength")
+    server
+        .check(
+            "missing Content-Length",
+            no_length.as_bytes(),
+            411,
+            "MissingContentLength",
+        )
         .await?;
-    let huge = String::from_utf8(strict.s3.head_bytes(&put, 6 << 40))?;
-    strict
+    let huge = String::from_utf8(server.s3.head_bytes(&put, 6 << 40))?;
+    server
         .check("six terabytes", huge.as_bytes(), 400, "EntityTooLarge")
         .await?;
 
-    let mut connection = Connection::open(strict.s3.address()).await?;
-    connection.send_raw(&strict.s3.head_bytes(&put, 1000)).await?;
+    let mut connection = Connection::open(server.s3.address()).await?;
+    connection.send_raw(&server.s3.head_bytes(&put, 1000)).await?;
     connection.send_raw(b"only a little").await?;
     connection.finish_sending().await?;
     if let Ok(mut head) = connection.read_head(false).await {
@@ -445,16 +452,16 @@ async fn bodies_that_are_not_what_was_said_are_refused() -> anyhow::Result<()> {
         assert_eq!(
             head.status,
             400,
-            "a short body: {}",
+            "truncated body: {}",
             String::from_utf8_lossy(&body)
         );
     }
-    strict.assert_unchanged().await
+    server.assert_unchanged().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn xml_that_is_wrong_or_hostile_is_refused() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
+async fn rejects_malformed_or_malicious_xml() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
     let delete = Request::object("POST", BUCKET, "").query(&[("delete", "")]);
     let too_many = format!(
         "<Delete>{}</Delete>",
@@ -463,52 +470,46 @@ async fn xml_that_is_wrong_or_hostile_is_refused() -> anyhow::Result<()> {
     let bomb = "<!DOCTYPE x [<!ENTITY a \"kept\"><!ENTITY b \"&a;&a;&a;&a;\">]><Delete><Object><Key>&b;</Key></Object></Delete>";
     let file = "<!DOCTYPE x [<!ENTITY f SYSTEM \"file:///etc/passwd\">]><Delete><Object><Key>&f;</Key></Object></Delete>";
     let deep = format!("{}{}", "<a>".repeat(100_000), "</a>".repeat(100_000));
-    for (what, xml) in [
+    for (case, xml) in [
         ("nothing", ""),
-        ("no XML", "what?"),
-        ("cut short", "<Delete><Object><Key>kept</Key>"),
-        ("another document", "<Other/>"),
-        ("no object", "<Delete></Delete>"),
-        ("too many", too_many.as_str()),
-        ("a bomb of entities", bomb),
-        ("a file as entity", file),
+        ("not XML", "what?"),
+        ("truncated", "<Delete><Object><Key>kept</Key>"),
+        ("wrong root element", "<Other/>"),
+        ("no objects", "<Delete></Delete>"),
+        ("too many objects", too_many.as_str()),
+        ("entity expansion bomb", bomb),
+        ("external entity", file),
         ("deeply nested", deep.as_str()),
     ] {
         let md5 = content_md5(xml.as_bytes());
         let headers = [("content-md5", md5.as_str())];
         let delete = delete.clone().headers(&headers);
-        strict
-            .check_signed(what, &delete, xml.as_bytes(), 400, "MalformedXML")
+        server
+            .check_signed(case, &delete, xml.as_bytes(), 400, "MalformedXML")
             .await?;
     }
-    let sound = b"<Delete><Object><Key>kept</Key></Object></Delete>";
-    strict
-        .check_signed("no digest of the body", &delete, sound, 400, "InvalidRequest")
+    let valid = b"<Delete><Object><Key>kept</Key></Object></Delete>";
+    server
+        .check_signed("missing Content-MD5", &delete, valid, 400, "InvalidRequest")
         .await?;
     let headers = [("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")];
-    strict
+    server
         .check_signed(
-            "the digest of another body",
+            "wrong Content-MD5",
             &delete.headers(&headers),
-            sound,
+            valid,
             400,
             "BadDigest",
         )
         .await?;
-    let upload = strict.s3.create_upload(BUCKET, "parts").await?;
+    let upload = server.s3.create_upload(BUCKET, "parts").await?;
     let query = [("uploadId", upload.as_str())];
     let complete = Request::object("POST", BUCKET, "parts").query(&query);
     let unknown = "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>\"x\"</ETag></Part></CompleteMultipartUpload>";
-    strict
-        .check_signed(
-            "a part that is not there",
-            &complete,
-            unknown.as_bytes(),
-            400,
-            "InvalidPart",
-        )
+    server
+        .check_signed("unknown part", &complete, unknown.as_bytes(), 400, "InvalidPart")
         .await?;
-    strict
+    server
         .check_signed(
             "no parts",
             &complete,
@@ -517,7 +518,7 @@ async fn xml_that_is_wrong_or_hostile_is_refused() -> anyhow::Result<()> {
             "MalformedXML",
         )
         .await?;
-    strict
+    server
         .s3
         .send(
             &Request::object("DELETE", BUCKET, "parts").query(&query),
@@ -525,22 +526,22 @@ async fn xml_that_is_wrong_or_hostile_is_refused() -> anyhow::Result<()> {
         )
         .await?
         .expect(204)?;
-    strict.assert_unchanged().await
+    server.assert_unchanged().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn floods_of_bad_input_cost_bounded_memory() -> anyhow::Result<()> {
-    let strict = Strict::start().await?;
-    let pid = strict.standalone.pid()?;
+async fn flood_of_bad_requests_uses_bounded_memory() -> anyhow::Result<()> {
+    let server = TestServer::start().await?;
+    let pid = server.standalone.pid()?;
     let before = anonymous_bytes(pid)?;
     let head = format!("GET / HTTP/1.1\r\nhost: x\r\nx-long: {}", "y".repeat(100_000));
-    let huge_xml = strict.s3.head_bytes(
+    let huge_xml = server.s3.head_bytes(
         &Request::object("POST", BUCKET, "").query(&[("delete", "")]),
         1 << 30,
     );
-    let mut held = Vec::new();
+    let mut connections = Vec::new();
     for index in 0..200 {
-        let mut connection = Connection::open(strict.s3.address()).await?;
+        let mut connection = Connection::open(server.s3.address()).await?;
         if index % 2 == 0 {
             let _ = connection.send_raw(head.as_bytes()).await;
         } else {
@@ -551,14 +552,14 @@ async fn floods_of_bad_input_cost_bounded_memory() -> anyhow::Result<()> {
                 }
             }
         }
-        held.push(connection);
+        connections.push(connection);
     }
     let after = anonymous_bytes(pid)?;
     assert!(
         after <= before + 200 * MIB,
-        "{before} bytes before, {after} with {} bad connections",
-        held.len()
+        "memory grew from {before} to {after} bytes with {} bad connections",
+        connections.len()
     );
-    drop(held);
-    strict.assert_unchanged().await
+    drop(connections);
+    server.assert_unchanged().await
 }

@@ -1,5 +1,5 @@
-//! Bits that flip in segment files: a read succeeds from the other copy and the bad one is reported;
-//! with all copies bad it fails, and no wrong byte was sent.
+//! Tests bit flips in segment files. A read succeeds from the other copy, and the bad copy is reported. If
+//! all copies are bad, the read fails without sending any wrong byte.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,7 +8,7 @@ use anyhow::ensure;
 use rand::seq::SliceRandom as _;
 use ullage_integration::admin_json::{Admin, Id};
 use ullage_integration::content::Content;
-use ullage_integration::faults::{flip_random_bit, ruin, written_blocks};
+use ullage_integration::faults::{corrupt_all_frames, flip_random_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::s3::{Request, S3};
@@ -16,12 +16,13 @@ use ullage_integration::standalone::Standalone;
 use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "flipped";
-/// Lengths that go to vendors, packed and aligned records, one chunk and several.
+/// Lengths that are stored on vendors. They cover packed and aligned records, and objects of one and of
+/// several chunks.
 const LENGTHS: [u64; 6] = [20_000, 65_536, 300_000, 4 << 20, (4 << 20) + 1, 13_000_000];
-/// Bad copies that reads must have reported.
-const REPORTED: usize = 3;
+/// The minimum number of bad copies that reads must report.
+const MIN_REPORTED: usize = 3;
 
-async fn filled(standalone: &Standalone, seed: u64) -> anyhow::Result<(S3, Vec<(String, Content)>)> {
+async fn put_objects(standalone: &Standalone, seed: u64) -> anyhow::Result<(S3, Vec<(String, Content)>)> {
     let s3 = standalone.s3()?;
     s3.create_bucket(BUCKET).await?;
     let mut objects = Vec::new();
@@ -34,7 +35,7 @@ async fn filled(standalone: &Standalone, seed: u64) -> anyhow::Result<(S3, Vec<(
     Ok((s3, objects))
 }
 
-/// The segment files of one device that hold anything.
+/// Returns the non-empty segment files of one device.
 fn written_segments(directory: &std::path::Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for path in layout::segment_files(directory) {
@@ -45,7 +46,7 @@ fn written_segments(directory: &std::path::Path) -> anyhow::Result<Vec<PathBuf>>
     Ok(found)
 }
 
-/// Vendor, chunk and lease of each copy that the FAT takes for good.
+/// Returns the vendor, chunk and lease of each copy that the FAT lists as good.
 fn good_copies(admin: &Admin, objects: &[(String, Content)]) -> anyhow::Result<BTreeSet<(Id, Id, Id)>> {
     let mut found = BTreeSet::new();
     for (key, _) in objects {
@@ -58,15 +59,15 @@ fn good_copies(admin: &Admin, objects: &[(String, Content)]) -> anyhow::Result<B
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_flipped_bit_anywhere_harms_no_read() -> anyhow::Result<()> {
-    let seed = seed::announce("one_flipped_bit_anywhere_harms_no_read");
+async fn reads_survive_single_bit_flips() -> anyhow::Result<()> {
+    let seed = seed::announce("reads_survive_single_bit_flips");
     let rounds = seed::number_from_env("ULLAGE_TEST_FLIP_ROUNDS", 30);
     let standalone = Standalone::start_default().await?;
-    let (s3, objects) = filled(&standalone, seed).await?;
+    let (s3, objects) = put_objects(&standalone, seed).await?;
     let mut random = seed::generator(seed, 1);
-    // Only one vendor's files: the other copy of each chunk is elsewhere and stays whole.
+    // Damage only one vendor's files, so that the other copy of each chunk stays intact.
     let mut segments = Vec::new();
-    for device in Admin::of(&standalone)?.fullest_vendor()?.devices {
+    for device in Admin::for_standalone(&standalone)?.fullest_vendor()?.devices {
         segments.extend(written_segments(device.path.as_ref())?);
     }
     ensure!(!segments.is_empty(), "the vendor has no data");
@@ -74,7 +75,7 @@ async fn one_flipped_bit_anywhere_harms_no_read() -> anyhow::Result<()> {
         let index = usize::try_from(round)? % segments.len();
         let offset = flip_random_bit(&segments[index], &mut random)?;
         println!(
-            "round {round}: a bit of byte {offset} of {}",
+            "round {round}: flipped a bit in byte {offset} of {}",
             segments[index].display()
         );
         for (key, content) in &objects {
@@ -85,34 +86,35 @@ async fn one_flipped_bit_anywhere_harms_no_read() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow::Result<()> {
-    let seed = seed::announce("a_ruined_vendor_is_read_around_and_its_copies_are_reported");
+async fn reads_bypass_corrupt_vendor_and_report_its_copies() -> anyhow::Result<()> {
+    let seed = seed::announce("reads_bypass_corrupt_vendor_and_report_its_copies");
     let mut standalone = Standalone::start_default().await?;
-    let (s3, mut objects) = filled(&standalone, seed).await?;
-    // Of so many objects, a few have their first copy at the vendor that holds most.
+    let (s3, mut objects) = put_objects(&standalone, seed).await?;
+    // With this many objects, a few have their first copy on the vendor that holds the most.
     for number in 0..60 {
         let key = format!("small-{number}");
         let content = Content::new(seed, &key, 20_000);
         s3.put(BUCKET, &key, Body::Content(content)).await?;
         objects.push((key, content));
     }
-    let admin = Admin::of(&standalone)?;
+    let admin = Admin::for_standalone(&standalone)?;
     let mut random = seed::generator(seed, 2);
     let vendors = admin.vendors()?;
     let stored = good_copies(&admin, &objects)?;
-    // One that was slow once is passed over for a minute, and may hold next to nothing.
-    let ruined = vendors
+    // A vendor that was slow once is avoided for a minute and may hold almost nothing, so pick the one with
+    // the most copies.
+    let corrupted = vendors
         .iter()
         .max_by_key(|vendor| stored.iter().filter(|copy| copy.0 == vendor.vendor).count())
-        .expect("a vendor");
-    for device in &ruined.devices {
+        .expect("the store has a vendor");
+    for device in &corrupted.devices {
         for segment in layout::segment_files(device.path.as_ref()) {
-            ruin(&segment, &mut random)?;
+            corrupt_all_frames(&segment, &mut random)?;
         }
     }
-    // Which copy is read first is the gateway's choice, always the same one among equals, and a vendor that failed is
-    // left alone as long as others do well. A gateway that starts knows nothing of that: read, and start again, until
-    // enough bad copies were met.
+    // The gateway chooses which copy to read first. It always picks the same one among equals, and it avoids
+    // a vendor that has failed as long as the others work. A restart clears that state, so read and restart
+    // until enough bad copies have been hit.
     let end = std::time::Instant::now() + settle::deadline();
     loop {
         let s3 = standalone.s3()?;
@@ -120,17 +122,20 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
         for (key, content) in &objects {
             s3.check(BUCKET, key, *content).await?;
         }
-        // Reports are on their way for a moment after the read. A copy that was reported may have been replaced already.
+        // Reports arrive shortly after the read. A reported copy may already have been replaced.
         let reported = settle::until(std::time::Duration::from_secs(3), async || {
             let mut reported = 0;
             for copy in stored.difference(&good_copies(&admin, &objects)?) {
-                assert_eq!(copy.0, ruined.vendor, "{copy:?} is whole");
+                assert_eq!(
+                    copy.0, corrupted.vendor,
+                    "{copy:?} was reported, but it is intact"
+                );
                 reported += 1;
             }
             ensure!(
-                reported >= REPORTED,
-                "{reported} copies at {} were reported, not {REPORTED}",
-                ruined.name
+                reported >= MIN_REPORTED,
+                "{reported} copies on {} were reported, expected at least {MIN_REPORTED}",
+                corrupted.name
             );
             Ok(())
         });
@@ -145,13 +150,13 @@ async fn a_ruined_vendor_is_read_around_and_its_copies_are_reported() -> anyhow:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn with_all_copies_bad_a_read_fails_and_sends_no_wrong_byte() -> anyhow::Result<()> {
-    let seed = seed::announce("with_all_copies_bad_a_read_fails_and_sends_no_wrong_byte");
+async fn read_fails_without_sending_bad_data_when_all_copies_are_corrupt() -> anyhow::Result<()> {
+    let seed = seed::announce("read_fails_without_sending_bad_data_when_all_copies_are_corrupt");
     let standalone = Standalone::start_default().await?;
-    let (s3, objects) = filled(&standalone, seed).await?;
+    let (s3, objects) = put_objects(&standalone, seed).await?;
     let mut random = seed::generator(seed, 3);
     for segment in layout::segment_files(&layout::vendors(standalone.data())) {
-        ruin(&segment, &mut random)?;
+        corrupt_all_frames(&segment, &mut random)?;
     }
     for (key, content) in &objects {
         let (mut connection, mut head) = s3.open(&Request::object("GET", BUCKET, key), Body::Empty).await?;
@@ -160,7 +165,7 @@ async fn with_all_copies_bad_a_read_fails_and_sends_no_wrong_byte() -> anyhow::R
             continue;
         }
         let mut sent = 0;
-        let cut = loop {
+        let truncated = loop {
             match connection.next_piece(&mut head).await {
                 Ok(Some(piece)) => {
                     assert_eq!(content.check(sent, piece), Ok(()), "{key}: a wrong byte was sent");
@@ -171,11 +176,11 @@ async fn with_all_copies_bad_a_read_fails_and_sends_no_wrong_byte() -> anyhow::R
             }
         };
         assert!(
-            cut && sent < content.length,
-            "{key}: {sent} bytes and a clean end"
+            truncated && sent < content.length,
+            "{key}: expected a truncated response, got {sent} bytes"
         );
     }
-    // What needs no vendor still works.
+    // Inline objects need no vendor and still work.
     s3.put(BUCKET, "inline", Body::Bytes(b"small")).await?;
     assert_eq!(s3.get(BUCKET, "inline").await?.body, b"small");
     Ok(())

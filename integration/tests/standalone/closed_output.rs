@@ -1,4 +1,5 @@
-//! Commands whose reader has gone (`ullage … | head`) end as if it were there, and services go on.
+//! Tests that a command whose output pipe is closed (`ullage … | head`) exits as it normally would, and that
+//! services keep running.
 
 use std::process::{Command, Stdio};
 
@@ -6,8 +7,8 @@ use anyhow::ensure;
 use ullage_integration::daemon::ullage;
 use ullage_integration::standalone::Standalone;
 
-/// Has nobody read what the command prints.
-fn unread(command: &mut Command) -> anyhow::Result<Stdio> {
+/// Returns a pipe without a reader, for the command's output.
+fn closed_pipe(command: &mut Command) -> anyhow::Result<Stdio> {
     let (reader, writer) = std::io::pipe()?;
     drop(reader);
     command.stdin(Stdio::null());
@@ -15,51 +16,52 @@ fn unread(command: &mut Command) -> anyhow::Result<Stdio> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_command_minds_that_nobody_reads() -> anyhow::Result<()> {
+async fn commands_tolerate_closed_output_pipe() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
     let (directory, endpoint) = (tempfile::tempdir()?, store.admin_address().to_string());
     let data = store.data().to_string_lossy().into_owned();
     let key = directory.path().join("key").to_string_lossy().into_owned();
     let admin = ["admin", "--endpoint", &endpoint, "--data", &data];
-    let with = |words: &[&str]| -> Vec<String> {
-        let all = admin.iter().chain(words);
+    let admin_command = |args: &[&str]| -> Vec<String> {
+        let all = admin.iter().chain(args);
         all.map(|word| (*word).to_owned()).collect()
     };
-    let own = |words: &[&str]| -> Vec<String> { words.iter().map(|word| (*word).to_owned()).collect() };
-    for words in [
-        with(&[]),
-        own(&["completion", "zsh"]),
-        with(&["status"]),
-        with(&["vendor", "list"]),
-        with(&["class", "set", "LARGE", "--copies", "9"]),
-        with(&["doctor"]),
-        own(&["keygen", &key]),
-        own(&["gateway", "--help"]),
+    let plain_command =
+        |args: &[&str]| -> Vec<String> { args.iter().map(|word| (*word).to_owned()).collect() };
+    for args in [
+        admin_command(&[]),
+        plain_command(&["completion", "zsh"]),
+        admin_command(&["status"]),
+        admin_command(&["vendor", "list"]),
+        admin_command(&["class", "set", "LARGE", "--copies", "9"]),
+        admin_command(&["doctor"]),
+        plain_command(&["keygen", &key]),
+        plain_command(&["gateway", "--help"]),
     ] {
         let mut command = ullage(&[])?;
-        let output = unread(&mut command)?;
-        command.args(&words).stdout(output).stderr(Stdio::piped());
+        let output = closed_pipe(&mut command)?;
+        command.args(&args).stdout(output).stderr(Stdio::piped());
         let child = command.spawn()?;
         let output = child.wait_with_output()?;
-        let complaint = String::from_utf8_lossy(&output.stderr);
-        // The class wants more vendors than there are.
-        let may_fail = words.last().is_some_and(|last| last == "doctor");
-        ensure!(!complaint.contains("panicked"), "{words:?}: {complaint}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        // `doctor` may fail, because the class needs more vendors than exist.
+        let may_fail = args.last().is_some_and(|last| last == "doctor");
+        ensure!(!stderr.contains("panicked"), "{args:?}: {stderr}");
         ensure!(
             output.status.success() || may_fail,
-            "{words:?}: {}: {complaint}",
+            "{args:?}: {}: {stderr}",
             output.status
         );
     }
-    // Errors go where nobody reads either.
+    // A closed standard error does not change the exit code either.
     let mut command = ullage(&[])?;
-    let errors = unread(&mut command)?;
-    let refused = command
-        .args(with(&["bucket", "show", "none"]))
+    let errors = closed_pipe(&mut command)?;
+    let rejected = command
+        .args(admin_command(&["bucket", "show", "none"]))
         .stderr(errors)
         .status()?;
-    ensure!(refused.code() == Some(1), "{refused}");
-    // What is lost on a full disk is not passed over.
+    ensure!(rejected.code() == Some(1), "{rejected}");
+    // Output that is lost because the disk is full must still be an error.
     let full = std::fs::File::options().write(true).open("/dev/full")?;
     let mut command = ullage(&[])?;
     command.args(["keygen", &format!("{key}-2")]);

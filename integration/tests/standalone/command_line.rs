@@ -1,4 +1,5 @@
-//! `ullage admin` as people and programs meet it: the overview, tables, JSON, errors, progress, completion.
+//! Tests the interface of `ullage admin` for people and programs: the overview, tables, JSON, errors,
+//! progress and shell completion.
 
 use std::io::Read as _;
 use std::net::TcpListener;
@@ -7,14 +8,15 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::content::Content;
-use ullage_integration::daemon::{apart, binary, output_within, ready_deadline, ullage};
+use ullage_integration::daemon::{binary, isolated_command, output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 
 const ANN: &str = "--access-key ann-key --secret-key ann-secret";
 
-/// Command, place in its JSON, and the fields that programs rely on there. Fields may be added; none may go.
+/// Each line has a command, a JSON pointer into its output, and the fields that programs rely on there.
+/// Fields may be added, but never removed.
 const FIELDS: &str = "\
     ||state summary endpoint console status next
     |/next/0|command why
@@ -38,20 +40,21 @@ const FIELDS: &str = "\
     metad list|/members/0|node address voter leads matched_index silent_ms
     upgrade status||format_level known_by_all members";
 
-fn admin(words: &str) -> anyhow::Result<Command> {
+fn admin(args: &str) -> anyhow::Result<Command> {
     let mut command = ullage(&[])?;
-    command.arg("admin").args(words.split_whitespace());
+    command.arg("admin").args(args.split_whitespace());
     Ok(command)
 }
 
-/// A command that knows the store by its directory alone.
-fn at(store: &Standalone, words: &str) -> anyhow::Result<Command> {
-    let mut command = admin(words)?;
+/// Builds a command that locates the store by its data directory alone.
+fn admin_for(store: &Standalone, args: &str) -> anyhow::Result<Command> {
+    let mut command = admin(args)?;
     command.arg("--data").arg(store.data());
     Ok(command)
 }
 
-/// Runs a command that must exit with `code` and say all of `parts` on either output; answers its standard output.
+/// Runs a command that must exit with `code` and print all of `parts` to stdout or stderr. Returns its
+/// stdout.
 fn check(command: &mut Command, code: i32, parts: &[&str]) -> anyhow::Result<String> {
     let output = output_within(command, 4 * ready_deadline())?;
     let printed = String::from_utf8(output.stdout)?;
@@ -62,23 +65,23 @@ fn check(command: &mut Command, code: i32, parts: &[&str]) -> anyhow::Result<Str
         output.status
     );
     for part in parts {
-        ensure!(all.contains(part), "{command:?} does not say {part:?}: {all}");
+        ensure!(all.contains(part), "{command:?} did not print {part:?}: {all}");
     }
-    let steers = |it: char| it.is_control() && it != '\n' || it == '\u{202e}';
-    ensure!(!all.contains(steers), "{command:?}: {all:?}");
+    let is_terminal_control = |it: char| it.is_control() && it != '\n' || it == '\u{202e}';
+    ensure!(!all.contains(is_terminal_control), "{command:?}: {all:?}");
     Ok(printed)
 }
 
-fn json(store: &Standalone, words: &str) -> anyhow::Result<Value> {
+fn json(store: &Standalone, args: &str) -> anyhow::Result<Value> {
     Ok(serde_json::from_str(&check(
-        at(store, words)?.arg("--json"),
+        admin_for(store, args)?.arg("--json"),
         0,
         &[],
     )?)?)
 }
 
-/// A store with a user and an object of 1 MiB.
-async fn filled() -> anyhow::Result<Standalone> {
+/// Starts a store with one user and one object of 1 MiB.
+async fn store_with_data() -> anyhow::Result<Standalone> {
     let store = Standalone::start_default().await?;
     let s3 = store.s3()?;
     s3.create_bucket("cellar").await?;
@@ -93,18 +96,26 @@ async fn filled() -> anyhow::Result<Standalone> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_command_everybody_learns_what_to_type_next() -> anyhow::Result<()> {
-    let mut store = filled().await?;
+async fn overview_without_subcommand_suggests_next_steps() -> anyhow::Result<()> {
+    let mut store = store_with_data().await?;
     let console = format!("http://{}/console/", store.admin_address());
-    check(&mut at(&store, "")?, 0, &["3 vendors", &console, " doctor "])?;
-    let of_user = check(&mut at(&store, ANN)?, 0, &["Only the root user", " fat list "])?;
-    ensure!(!of_user.contains("ann-secret"), "{of_user}");
+    check(
+        &mut admin_for(&store, "")?,
+        0,
+        &["3 vendors", &console, " doctor "],
+    )?;
+    let user_output = check(
+        &mut admin_for(&store, ANN)?,
+        0,
+        &["Only the root user", " fat list "],
+    )?;
+    ensure!(!user_output.contains("ann-secret"), "{user_output}");
     let mut keyless = admin(&format!("--endpoint {}", store.admin_address()))?;
     check(&mut keyless, 2, &["it needs keys", &console, "--data"])?;
     store.stop().await?;
     ensure!(store.log()?.contains(&console), "{}", store.log_tail());
     check(
-        &mut at(&store, "")?,
+        &mut admin_for(&store, "")?,
         1,
         &["No store answers", "standalone --data"],
     )?;
@@ -113,24 +124,24 @@ async fn without_a_command_everybody_learns_what_to_type_next() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flags_and_variables_win_over_the_directory() -> anyhow::Result<()> {
+async fn flags_and_variables_override_data_directory() -> anyhow::Result<()> {
     let arguments = vec!["--region".to_owned(), "cellar-1".to_owned()];
     let store = Standalone::start(Options {
         arguments,
         ..Options::single()
     })
     .await?;
-    let status = || at(&store, "status");
+    let status = || admin_for(&store, "status");
     check(&mut status()?, 0, &[])?;
     let (right, wrong) = (store.admin_address().to_string(), store.s3_address().to_string());
     check(status()?.args(["--endpoint", &wrong]), 1, &["the port of S3"])?;
     for variable in ["ULLAGE_ADMIN_ENDPOINT", "ULLAGE_ADMIN_LISTEN"] {
         check(status()?.env(variable, &wrong), 1, &["the port of S3"])?;
-        for words in [
+        for args in [
             format!("--endpoint {right} status"),
             format!("status --endpoint {right}"),
         ] {
-            check(at(&store, &words)?.env(variable, &wrong), 0, &[])?;
+            check(admin_for(&store, &args)?.env(variable, &wrong), 0, &[])?;
         }
     }
     check(
@@ -142,45 +153,45 @@ async fn flags_and_variables_win_over_the_directory() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_field_goes_from_json_or_from_status() -> anyhow::Result<()> {
-    let store = filled().await?;
+async fn json_and_status_keep_all_stable_fields() -> anyhow::Result<()> {
+    let store = store_with_data().await?;
     for line in FIELDS.lines() {
         let parts: Vec<&str> = line.split('|').collect();
-        let answer = json(&store, parts[0])?;
+        let response = json(&store, parts[0])?;
         for field in parts[2].split(' ') {
             ensure!(
-                answer.pointer(&format!("{}/{field}", parts[1])).is_some(),
-                "{line}: no {field} in {answer}"
+                response.pointer(&format!("{}/{field}", parts[1])).is_some(),
+                "{line}: field {field} is missing from {response}"
             );
         }
     }
-    let text = check(&mut at(&store, "status")?, 0, &[])?;
+    let text = check(&mut admin_for(&store, "status")?, 0, &[])?;
     let status = json(&store, "status")?;
-    for (field, value) in status.as_object().context("no object")? {
+    for (field, value) in status.as_object().context("the status is not a JSON object")? {
         let has_line = text
             .lines()
             .any(|line| line.split([' ', '.']).next() == Some(field.as_str()));
         ensure!(
             has_line || value.is_array() || field == "summary",
-            "no {field} in {text}"
+            "field {field} is missing from {text}"
         );
     }
-    let places = ["\nchunks.lost ", "\nroom.free ", "\napplied_index "].map(|field| text.find(field));
-    ensure!(places[0].is_some() && places.is_sorted(), "{text}");
+    let positions = ["\nchunks.lost ", "\nroom.free ", "\napplied_index "].map(|field| text.find(field));
+    ensure!(positions[0].is_some() && positions.is_sorted(), "{text}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tables_have_units_and_take_any_name() -> anyhow::Result<()> {
-    let store = filled().await?;
-    for words in ["fat list", "bucket list"] {
-        let piped = check(&mut at(&store, words)?, 0, &[" 1048576 "])?;
+async fn tables_show_units_and_handle_unusual_names() -> anyhow::Result<()> {
+    let store = store_with_data().await?;
+    for args in ["fat list", "bucket list"] {
+        let piped = check(&mut admin_for(&store, args)?, 0, &[" 1048576 "])?;
         ensure!(!piped.contains("MiB"), "{piped}");
-        check(at(&store, words)?.arg("--human"), 0, &[" 1.0 MiB "])?;
+        check(admin_for(&store, args)?.arg("--human"), 0, &[" 1.0 MiB "])?;
     }
     for (flag, size) in [("", " 1.0 MiB "), ("--exact", " 1048576 ")] {
         let line = format!("\"$PROGRAM\" admin --data \"$DATA\" fat list {flag}");
-        let mut terminal = apart(&[], "script".as_ref());
+        let mut terminal = isolated_command(&[], "script".as_ref());
         terminal.args(["--quiet", "--command", &line, "/dev/null"]);
         terminal
             .env("SHELL", "/bin/sh")
@@ -189,9 +200,9 @@ async fn tables_have_units_and_take_any_name() -> anyhow::Result<()> {
         let shown = String::from_utf8(output_within(&mut terminal, 4 * ready_deadline())?.stdout)?;
         ensure!(shown.contains(size), "{shown}");
     }
-    // Names are left out when the store is slow to tell them.
+    // User names are omitted if the store is slow to return them.
     settle::until(ready_deadline(), async || {
-        check(&mut at(&store, "key list")?, 0, &[" ann\n"])
+        check(&mut admin_for(&store, "key list")?, 0, &[" ann\n"])
     })
     .await?;
     let s3 = store.s3()?;
@@ -204,17 +215,20 @@ async fn tables_have_units_and_take_any_name() -> anyhow::Result<()> {
         "cafe\u{301}    null",
         "🍷      null",
     ];
-    check(&mut at(&store, "fat list")?, 0, &aligned)?;
+    check(&mut admin_for(&store, "fat list")?, 0, &aligned)?;
 
     let (key, shown) = ("a\u{1b}[2J\u{9b}\u{202e}\nb", r"a\u001b[2J\u009b\u202e\nb");
     s3.put("cellar", key, Body::Bytes(b"x")).await?;
     let object = format!("cellar/{key}");
-    check(&mut at(&store, "fat list")?, 0, &[shown])?;
-    check(at(&store, "fat why")?.arg(&object), 0, &[shown])?;
-    check(at(&store, "vendor drain")?.arg(key), 1, &["no vendor"])?;
+    check(&mut admin_for(&store, "fat list")?, 0, &[shown])?;
+    check(admin_for(&store, "fat why")?.arg(&object), 0, &[shown])?;
+    check(admin_for(&store, "vendor drain")?.arg(key), 1, &["no vendor"])?;
     assert_eq!(json(&store, "fat list")?[0]["key"], key);
     let proof = tempfile::NamedTempFile::new()?;
-    std::fs::write(&proof, check(at(&store, "fat proof")?.arg(&object), 0, &[shown])?)?;
+    std::fs::write(
+        &proof,
+        check(admin_for(&store, "fat proof")?.arg(&object), 0, &[shown])?,
+    )?;
     let mut verify = ullage(&[])?;
     check(verify.arg("verify").arg(proof.path()), 0, &[shown])?;
     let verified: Value = serde_json::from_str(&check(verify.arg("--json"), 0, &[])?)?;
@@ -223,9 +237,9 @@ async fn tables_have_units_and_take_any_name() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn errors_and_warnings_say_the_next_step() -> anyhow::Result<()> {
-    let store = filled().await?;
-    for (words, code, step) in [
+async fn errors_and_warnings_suggest_next_step() -> anyhow::Result<()> {
+    let store = store_with_data().await?;
+    for (args, code, step) in [
         ("bucket show attic", 1, "ullage admin bucket list"),
         ("user policy bob", 1, "ullage admin user list"),
         ("fat show cellar/none", 1, "aws s3 ls"),
@@ -243,24 +257,24 @@ async fn errors_and_warnings_say_the_next_step() -> anyhow::Result<()> {
         ("class set FAR --copies 2 --regions mars", 0, "in mars"),
         ("class set MANY --copies 4", 0, "more vendors"),
     ] {
-        check(&mut at(&store, words)?, code, &["\nWhat to do: ", step])?;
+        check(&mut admin_for(&store, args)?, code, &["\nWhat to do: ", step])?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_stores_vendors_have_the_numbers_in_their_names() -> anyhow::Result<()> {
+async fn vendor_names_in_new_store_match_their_ids() -> anyhow::Result<()> {
     let vendors = json(&Standalone::start_default().await?, "vendor list")?;
-    for at in 0..3 {
-        assert_eq!(vendors[at]["name"], format!("v{}", vendors[at]["vendor"]));
+    for index in 0..3 {
+        assert_eq!(vendors[index]["name"], format!("v{}", vendors[index]["vendor"]));
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn store_starts_without_a_revoked_vendor_and_keeps_its_files() -> anyhow::Result<()> {
-    let mut store = filled().await?;
-    check(&mut at(&store, "vendor revoke v1")?, 0, &[])?;
+async fn store_starts_without_revoked_vendor_and_keeps_its_files() -> anyhow::Result<()> {
+    let mut store = store_with_data().await?;
+    check(&mut admin_for(&store, "vendor revoke v1")?, 0, &[])?;
     store.stop().await?;
     let directory = store.data().join("vendors/v1");
     let files = || std::fs::read_dir(directory.join("d1")).map(Iterator::count);
@@ -285,50 +299,51 @@ async fn store_starts_without_a_revoked_vendor_and_keeps_its_files() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_drain_is_waited_for() -> anyhow::Result<()> {
-    let store = filled().await?;
+async fn drain_with_wait_blocks_until_vendor_is_empty() -> anyhow::Result<()> {
+    let store = store_with_data().await?;
     let vendor = json(&store, "fat show cellar/large")?["chunks"][0]["copies"][0]["vendor"].take();
     assert_eq!(json(&store, &format!("vendor drain {vendor} --wait"))?["used"], 0);
     check(
-        &mut at(&store, "status")?,
+        &mut admin_for(&store, "status")?,
         0,
         &["Vendors to watch", "can be switched off"],
     )?;
     Ok(())
 }
 
-/// What `ullage admin`, started by `shell`, prints while a store keeps it waiting until it has said so.
-fn while_waiting(shell: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let silent = TcpListener::bind("127.0.0.1:0")?;
-    let mut child = apart(&[], shell.as_ref())
+/// Runs `ullage admin` through `shell` against a server that never responds, closes the server once the
+/// progress message appears, and returns the output.
+fn output_while_waiting(shell: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let unresponsive = TcpListener::bind("127.0.0.1:0")?;
+    let mut child = isolated_command(&[], shell.as_ref())
         .args(arguments)
         .env("PROGRAM", binary()?)
-        .env("ULLAGE_ADMIN_ENDPOINT", silent.local_addr()?.to_string())
+        .env("ULLAGE_ADMIN_ENDPOINT", unresponsive.local_addr()?.to_string())
         .envs([("TERM", "xterm"), ("SHELL", "/bin/sh")])
         .env_remove("NO_COLOR")
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    let mut output = child.stdout.take().context("no output")?;
+    let mut output = child.stdout.take().context("stdout is not piped")?;
     let (mut printed, mut byte) = (Vec::new(), [0]);
     while !printed.ends_with(b"Asking the store") && output.read(&mut byte)? == 1 {
         printed.extend(byte);
     }
-    drop(silent);
+    drop(unresponsive);
     output.read_to_end(&mut printed)?;
     child.wait()?;
     Ok(String::from_utf8(printed)?)
 }
 
 #[test]
-fn progress_is_drawn_on_a_terminal_only() -> anyhow::Result<()> {
+fn progress_is_redrawn_only_on_terminal() -> anyhow::Result<()> {
     let line = "\"$PROGRAM\" admin 2>&1";
-    let drawn = while_waiting("script", &["--quiet", "--command", line, "/dev/null"])?;
+    let drawn = output_while_waiting("script", &["--quiet", "--command", line, "/dev/null"])?;
     ensure!(
         drawn.contains("Asking the store") && drawn.contains("\u{1b}[2KNo store answers"),
         "{drawn:?}"
     );
-    let plain = while_waiting("sh", &["-c", line])?;
+    let plain = output_while_waiting("sh", &["-c", line])?;
     ensure!(
         plain.contains(" s so far\n") && !plain.contains(['\r', '\u{1b}']),
         "{plain:?}"
@@ -340,13 +355,13 @@ fn progress_is_drawn_on_a_terminal_only() -> anyhow::Result<()> {
 fn bash_completes_commands_and_flags() -> anyhow::Result<()> {
     let script = r#"source <("$0" completion bash); COMP_WORDS=(ullage "$@"); COMP_CWORD=$#
         _ullage ullage "${COMP_WORDS[-1]}" "${COMP_WORDS[-2]}"; echo "${COMPREPLY[@]}""#;
-    for (typed, offered) in [
+    for (typed, completions) in [
         ("admin vendor dr", "drain\n"),
         ("admin fat what-if --wi", "--without\n"),
     ] {
         let mut bash = Command::new("bash");
         bash.args(["-c", script]).arg(binary()?).args(typed.split(' '));
-        assert_eq!(check(&mut bash, 0, &[])?, offered);
+        assert_eq!(check(&mut bash, 0, &[])?, completions);
     }
     Ok(())
 }

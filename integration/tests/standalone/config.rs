@@ -1,5 +1,5 @@
-//! Bad configuration names the key and the file and exits 2. A data directory that is not this
-//! cluster's, or in use, is refused and never written to.
+//! Tests that invalid configuration exits with code 2 and an error that names the key and the file. A data
+//! directory that belongs to another cluster, or is in use, is rejected and never written to.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,23 +27,23 @@ fn run_with(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<
     output_within(&mut command, ready_deadline())
 }
 
-fn assert_refused(output: &Output, words: &[&str]) {
+fn assert_rejected(output: &Output, fragments: &[&str]) {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(2), "{text}");
-    for word in words {
-        assert!(text.contains(word), "{word:?} is missing in: {text}");
+    for fragment in fragments {
+        assert!(text.contains(fragment), "{fragment:?} is missing from: {text}");
     }
     assert!(!text.contains("panicked"), "{text}");
 }
 
 #[test]
-fn bad_configuration_names_the_key_and_the_file() -> anyhow::Result<()> {
+fn configuration_error_names_key_and_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("store.toml");
     let path = file.to_string_lossy().into_owned();
     let data = directory.path().join("data");
     let with_file = ["standalone", "--config", &path];
-    assert_refused(&run(&with_file)?, &[&path]);
+    assert_rejected(&run(&with_file)?, &[&path]);
     for (text, key) in [
         (format!("data = {data:?}\nbrightness = 11\n"), "brightness"),
         ("data = [1, 2]\n".to_owned(), "data"),
@@ -56,21 +56,21 @@ fn bad_configuration_names_the_key_and_the_file() -> anyhow::Result<()> {
         (format!("data = {data:?}\nlisten = \"0.0.0.0:9000\"\n"), "listen"),
     ] {
         std::fs::write(&file, text)?;
-        assert_refused(&run(&with_file)?, &[&path, key]);
+        assert_rejected(&run(&with_file)?, &[&path, key]);
     }
-    assert!(!data.exists(), "a refused start made the directory");
+    assert!(!data.exists(), "a rejected start created the data directory");
     Ok(())
 }
 
 #[test]
-fn flags_win_over_the_environment_and_that_over_the_file() -> anyhow::Result<()> {
+fn flags_override_environment_which_overrides_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("store.toml");
     let path = file.to_string_lossy().into_owned();
     let data = directory.path().join("data");
     std::fs::write(&file, format!("data = {data:?}\nvendors = 1001\n"))?;
-    // What is refused is what holds.
-    for (environment, flags, holds) in [
+    // Every value is invalid, so the error shows which one took effect.
+    for (environment, flags, effective) in [
         (None, &[][..], "1001"),
         (Some("1002"), &[], "1002"),
         (Some("1002"), &["--vendors", "1003"], "1003"),
@@ -81,9 +81,9 @@ fn flags_win_over_the_environment_and_that_over_the_file() -> anyhow::Result<()>
             .map(|value| ("ULLAGE_VENDORS", value))
             .into_iter()
             .collect();
-        assert_refused(&run_with(&all, &environment)?, &["vendors", holds]);
+        assert_rejected(&run_with(&all, &environment)?, &["vendors", effective]);
     }
-    assert_refused(
+    assert_rejected(
         &run_with(&["standalone"], &[("ULLAGE_COPIES", "many")])?,
         &["copies", "many"],
     );
@@ -91,11 +91,11 @@ fn flags_win_over_the_environment_and_that_over_the_file() -> anyhow::Result<()>
 }
 
 #[test]
-fn flags_that_make_no_sense_are_refused() -> anyhow::Result<()> {
+fn rejects_invalid_flags() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let data = directory.path().join("data");
     let data_text = data.to_string_lossy().into_owned();
-    for (arguments, words) in [
+    for (arguments, fragments) in [
         (&["--copies", "4", "--vendors", "3"][..], &["--copies"][..]),
         (&["--copies", "0"], &["--copies"]),
         (&["--vendors", "0"], &["--vendors"]),
@@ -107,19 +107,19 @@ fn flags_that_make_no_sense_are_refused() -> anyhow::Result<()> {
     ] {
         let mut all = vec!["standalone", "--data", &data_text];
         all.extend_from_slice(arguments);
-        assert_refused(&run(&all)?, words);
+        assert_rejected(&run(&all)?, fragments);
         assert!(
             !data.exists(),
-            "{arguments:?} was refused after it had made the directory"
+            "{arguments:?} was rejected only after the data directory had been created"
         );
     }
-    assert_refused(&run(&["standalone"])?, &["--data"]);
-    assert_refused(&run(&["stand-alone"])?, &["stand-alone"]);
+    assert_rejected(&run(&["standalone"])?, &["--data"]);
+    assert_rejected(&run(&["stand-alone"])?, &["stand-alone"]);
     Ok(())
 }
 
 #[test]
-fn help_names_every_flag_of_the_contract() -> anyhow::Result<()> {
+fn help_lists_every_stable_flag() -> anyhow::Result<()> {
     let help = run(&["standalone", "--help"])?;
     assert!(help.status.success());
     let text = String::from_utf8_lossy(&help.stdout).into_owned();
@@ -133,13 +133,13 @@ fn help_names_every_flag_of_the_contract() -> anyhow::Result<()> {
         "--admin-listen",
     ];
     for flag in flags {
-        assert!(text.contains(flag), "{flag} is missing in: {text}");
+        assert!(text.contains(flag), "{flag} is missing from: {text}");
     }
     Ok(())
 }
 
 #[test]
-fn keygen_makes_a_secret_for_its_owner_and_never_overwrites() -> anyhow::Result<()> {
+fn keygen_creates_owner_only_secret_and_never_overwrites() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let directory = tempfile::tempdir()?;
     let file = directory.path().join("secret");
@@ -172,11 +172,11 @@ fn assert_same(before: &BTreeMap<PathBuf, Vec<u8>>, after: &BTreeMap<PathBuf, Ve
         .filter(|(path, bytes)| after.get(*path) != Some(*bytes))
         .map(|(path, _)| path)
         .collect();
-    assert!(changed.is_empty(), "written to: {changed:?}");
+    assert!(changed.is_empty(), "these files were modified: {changed:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_process_on_the_same_directory_is_refused() -> anyhow::Result<()> {
+async fn rejects_second_process_on_same_directory() -> anyhow::Result<()> {
     let first = Standalone::start_default().await?;
     let (s3_address, admin_address) = free_addresses()?;
     let second = output_within(
@@ -187,7 +187,7 @@ async fn a_second_process_on_the_same_directory_is_refused() -> anyhow::Result<(
     let text = String::from_utf8_lossy(&second.stderr).into_owned();
     assert!(
         text.contains(&*first.data().to_string_lossy()),
-        "the refusal names the directory: {text}"
+        "the error must name the directory: {text}"
     );
     let s3 = first.s3()?;
     s3.create_bucket("still-alive").await?;
@@ -197,7 +197,7 @@ async fn a_second_process_on_the_same_directory_is_refused() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_of_another_cluster_are_refused_and_not_written_to() -> anyhow::Result<()> {
+async fn rejects_vendor_directories_of_another_cluster_without_modifying_them() -> anyhow::Result<()> {
     let (mut mine, mut other) = (
         Standalone::start_default().await?,
         Standalone::start_default().await?,
@@ -227,7 +227,7 @@ async fn vendors_of_another_cluster_are_refused_and_not_written_to() -> anyhow::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_full_of_something_else_is_refused() -> anyhow::Result<()> {
+async fn rejects_directory_with_unrelated_files() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("thesis.txt"), "years of work")?;
     let before = contents(directory.path());
@@ -242,32 +242,32 @@ async fn a_directory_full_of_something_else_is_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_administrator_s_keys_are_found_where_people_keep_them() -> anyhow::Result<()> {
+async fn admin_finds_credentials_in_standard_locations() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
     let endpoint = store.admin_address().to_string();
     let data = store.data().display().to_string();
     let file = store.data().join("credentials").display().to_string();
-    let ask = |options: &[&str], environment: &[(&str, &str)]| {
+    let run_status = |options: &[&str], environment: &[(&str, &str)]| {
         let arguments = [&["admin", "--endpoint", &endpoint], options, &["status"]].concat();
         run_with(&arguments, environment)
     };
-    let by_file = ask(&[], &[("AWS_SHARED_CREDENTIALS_FILE", &file)])?;
+    let by_file = run_status(&[], &[("AWS_SHARED_CREDENTIALS_FILE", &file)])?;
     assert!(by_file.status.success(), "{by_file:?}");
     let other_profile = [
         ("AWS_SHARED_CREDENTIALS_FILE", file.as_str()),
         ("AWS_PROFILE", "cellar"),
     ];
-    assert_refused(&ask(&[], &other_profile)?, &[&file, "[cellar]"]);
-    // What the environment says wins, and a refusal says so.
+    assert_rejected(&run_status(&[], &other_profile)?, &[&file, "[cellar]"]);
+    // The environment takes precedence, and the error says so.
     let others = [
         ("AWS_ACCESS_KEY_ID", "somebody"),
         ("AWS_SECRET_ACCESS_KEY", "else"),
     ];
-    let refused = ask(&["--data", &data], &others)?;
-    let words = String::from_utf8_lossy(&refused.stderr).into_owned();
+    let rejected = run_status(&["--data", &data], &others)?;
+    let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
     assert!(
-        !refused.status.success() && words.contains("win over --data"),
-        "{words}"
+        !rejected.status.success() && stderr.contains("win over --data"),
+        "{stderr}"
     );
     Ok(())
 }

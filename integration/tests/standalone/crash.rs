@@ -1,5 +1,5 @@
-//! kill -9 at random instants and power cuts under load: every acknowledged object is there and
-//! byte-identical, nothing half-written shows.
+//! Tests kill -9 at random times and power cuts under load. Every acknowledged object must survive byte for
+//! byte, and no partial write may be visible.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use ullage_integration::validate;
 
 const BUCKET: &str = "crashes";
 
-/// Load for a random while, at least until something was acknowledged.
+/// Runs load until at least one write has been acknowledged, and then for a further random time.
 async fn load_for_a_while(
     standalone: &Standalone,
     plan: &Plan,
@@ -35,8 +35,8 @@ async fn load_for_a_while(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kill_nine_at_random_instants_loses_nothing_acknowledged() -> anyhow::Result<()> {
-    let seed = seed::announce("kill_nine_at_random_instants_loses_nothing_acknowledged");
+async fn sigkill_at_random_times_loses_no_acknowledged_write() -> anyhow::Result<()> {
+    let seed = seed::announce("sigkill_at_random_times_loses_no_acknowledged_write");
     let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 8);
     let mut standalone = Standalone::start_default().await?;
     standalone.s3()?.create_bucket(BUCKET).await?;
@@ -55,8 +55,8 @@ async fn kill_nine_at_random_instants_loses_nothing_acknowledged() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kill_nine_during_the_start_after_a_kill_loses_nothing() -> anyhow::Result<()> {
-    let seed = seed::announce("kill_nine_during_the_start_after_a_kill_loses_nothing");
+async fn sigkill_during_crash_recovery_loses_no_data() -> anyhow::Result<()> {
+    let seed = seed::announce("sigkill_during_crash_recovery_loses_no_data");
     let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 8);
     let mut standalone = Standalone::start_default().await?;
     standalone.s3()?.create_bucket(BUCKET).await?;
@@ -76,8 +76,8 @@ async fn kill_nine_during_the_start_after_a_kill_loses_nothing() -> anyhow::Resu
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_loses_nothing_acknowledged() -> anyhow::Result<()> {
-    let name = "a_power_cut_loses_nothing_acknowledged";
+async fn power_cut_loses_no_acknowledged_write() -> anyhow::Result<()> {
+    let name = "power_cut_loses_no_acknowledged_write";
     let seed = seed::announce(name);
     if let Some(reason) = LoopFileSystem::unavailable(FileSystem::Ext4) {
         skip(name, &reason);
@@ -85,7 +85,7 @@ async fn a_power_cut_loses_nothing_acknowledged() -> anyhow::Result<()> {
     }
     let rounds = seed::number_from_env("ULLAGE_TEST_POWER_CUT_ROUNDS", 3);
     let directory = tempfile::tempdir()?;
-    // Sparse: takes as much of the real disk as is written to it.
+    // The image is sparse, so it uses only as much real disk space as is written to it.
     let mut disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 16 << 30)?;
     let options = Options {
         device_capacity: Some(2 << 30),
@@ -99,7 +99,7 @@ async fn a_power_cut_loses_nothing_acknowledged() -> anyhow::Result<()> {
     for round in 0..rounds {
         let traffic = load_for_a_while(&standalone, &plan, round, &history).await?;
         disk.cut_power()?;
-        // The process lives on without its disk for a moment: what it acknowledges now would be lost.
+        // Let the process run without its disk for a moment. Anything that it acknowledged now would be lost.
         tokio::time::sleep(Duration::from_millis(200)).await;
         standalone.kill()?;
         history = traffic.finish().await?;

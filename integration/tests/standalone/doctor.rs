@@ -1,4 +1,4 @@
-//! `ullage admin doctor`: content with a store that is well, in words about each fault, and nothing of it stays.
+//! Tests `ullage admin doctor`. It passes on a healthy store, explains each fault, and leaves nothing behind.
 
 use std::fs::Permissions;
 use std::net::SocketAddr;
@@ -18,11 +18,11 @@ use tokio::sync::mpsc;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
-use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 
-/// `ullage admin doctor` of a store, with the store's keys.
+/// Builds an `ullage admin doctor` command that uses the store's keys.
 fn doctor(store: &Standalone, options: &[&str]) -> anyhow::Result<Command> {
     let mut command = ullage(&[])?;
     command.args([
@@ -35,88 +35,92 @@ fn doctor(store: &Standalone, options: &[&str]) -> anyhow::Result<Command> {
     Ok(command)
 }
 
-/// What it found wrong, each with its remedy.
+/// Runs the command and returns the faults that it found, each with its remedy.
 fn faults(command: &mut Command) -> anyhow::Result<Vec<String>> {
     let output = output_within(command, 2 * ready_deadline())?;
-    let (told, complaint) = texts(&output);
+    let (stdout, stderr) = stdout_and_stderr(&output);
     ensure!(
         output.status.code() == Some(1),
-        "{}: {told}{complaint}",
+        "{}: {stdout}{stderr}",
         output.status
     );
-    ensure!(complaint.contains("not well"), "{complaint}");
+    ensure!(stderr.contains("not well"), "{stderr}");
     let mut found = Vec::new();
-    let mut lines = told.lines();
+    let mut lines = stdout.lines();
     while let Some(line) = lines.next() {
         if let Some(fault) = line.strip_prefix("WRONG") {
-            let remedy = lines.next().context("no remedy")?;
-            ensure!(remedy.trim().starts_with("What to do: "), "{told}");
+            let remedy = lines.next().context("a fault has no remedy")?;
+            ensure!(remedy.trim().starts_with("What to do: "), "{stdout}");
             found.push(format!("{} {}", fault.trim(), remedy.trim()));
         }
     }
     Ok(found)
 }
 
-fn texts(output: &Output) -> (String, String) {
+fn stdout_and_stderr(output: &Output) -> (String, String) {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     (text(&output.stdout), text(&output.stderr))
 }
 
-/// The one fault found says all of these words.
-fn one_fault(command: &mut Command, words: &[&str]) -> anyhow::Result<()> {
+/// Asserts that the command finds exactly one fault, whose text contains all of `fragments`.
+fn assert_one_fault(command: &mut Command, fragments: &[&str]) -> anyhow::Result<()> {
     let found = faults(command)?;
     let [fault] = &found[..] else {
-        anyhow::bail!("{} faults: {found:#?}", found.len());
+        anyhow::bail!("expected one fault, found {}: {found:#?}", found.len());
     };
-    for word in words {
-        ensure!(fault.contains(word), "{word:?} is not in {fault:?}");
+    for fragment in fragments {
+        ensure!(fault.contains(fragment), "{fragment:?} is not in {fault:?}");
     }
     Ok(())
 }
 
-/// Names of all buckets.
+/// Returns the names of all buckets.
 fn buckets(store: &Standalone) -> anyhow::Result<Vec<String>> {
-    let listed: Value = serde_json::from_str(&Admin::of(store)?.run(&["--json", "bucket", "list"])?)?;
-    let names = listed.as_array().context("no list")?.iter();
+    let listed: Value =
+        serde_json::from_str(&Admin::for_standalone(store)?.run(&["--json", "bucket", "list"])?)?;
+    let names = listed
+        .as_array()
+        .context("the output is not a JSON array")?
+        .iter();
     Ok(names
         .filter_map(|bucket| Some(bucket["name"].as_str()?.to_owned()))
         .collect())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_that_is_well_is_left_as_it_was() -> anyhow::Result<()> {
+async fn healthy_store_passes_and_is_left_unchanged() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
     store.s3()?.create_bucket("ullage-doctor-of-mine").await?;
     let output = output_within(&mut doctor(&store, &[])?, 2 * ready_deadline())?;
-    let (told, complaint) = texts(&output);
-    ensure!(output.status.success(), "{told}{complaint}");
-    ensure!(told.ends_with("All is well.\n"), "{told}");
+    let (stdout, stderr) = stdout_and_stderr(&output);
+    ensure!(output.status.success(), "{stdout}{stderr}");
+    ensure!(stdout.ends_with("All is well.\n"), "{stdout}");
     for size in ["of 1000 bytes was stored", "of 8389608 bytes was stored"] {
-        ensure!(told.contains(size), "{told}");
+        ensure!(stdout.contains(size), "{stdout}");
     }
-    let answer: Value = serde_json::from_str(&Admin::of(&store)?.run(&["--json", "doctor"])?)?;
+    let report: Value = serde_json::from_str(&Admin::for_standalone(&store)?.run(&["--json", "doctor"])?)?;
     ensure!(
-        answer["healthy"] == true && answer["checks"].as_array().is_some_and(|all| all.len() > 5),
-        "{answer}"
+        report["healthy"] == true && report["checks"].as_array().is_some_and(|all| all.len() > 5),
+        "{report}"
     );
     assert_eq!(buckets(&store)?, ["ullage-doctor-of-mine"]);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_fault_is_told_with_its_remedy() -> anyhow::Result<()> {
+async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
-    let admin = Admin::of(&store)?;
+    let admin = Admin::for_standalone(&store)?;
     let keys = |access: &str, secret: &str| -> anyhow::Result<Command> {
         let mut command = doctor(&store, &[])?;
         command.envs([("AWS_ACCESS_KEY_ID", access), ("AWS_SECRET_ACCESS_KEY", secret)]);
         Ok(command)
     };
-    one_fault(
+    assert_one_fault(
         &mut keys("nobody", "x")?,
         &["does not know the access key nobody", "--access-key"],
     )?;
-    one_fault(
+    assert_one_fault(
         &mut keys(&store.credentials()?.access_key, "x")?,
         &["secret key is not that", "root_secret_key"],
     )?;
@@ -129,34 +133,34 @@ async fn each_fault_is_told_with_its_remedy() -> anyhow::Result<()> {
         "--secret-key",
         "the secret of alice",
     ])?;
-    one_fault(
+    assert_one_fault(
         &mut keys("ALICE", "the secret of alice")?,
         &["ALICE may not", "root user's keys"],
     )?;
-    one_fault(
+    assert_one_fault(
         doctor(&store, &[])?.env("AWS_REGION", "mars"),
         &["mars", "--region"],
     )?;
 
-    let nowhere = format!("{}:9", store.s3_address().ip());
-    one_fault(
-        &mut doctor(&store, &["--s3", &nowhere])?,
-        &["no answer", &nowhere, "with --s3"],
+    let closed_address = format!("{}:9", store.s3_address().ip());
+    assert_one_fault(
+        &mut doctor(&store, &["--s3", &closed_address])?,
+        &["no answer", &closed_address, "with --s3"],
     )?;
     let other = store.admin_address().to_string();
-    one_fault(
+    assert_one_fault(
         &mut doctor(&store, &["--s3", &other])?,
         &["not as S3 does", &other],
     )?;
     let under_tls = format!("https://{}", store.s3_address());
-    let mut without_authority = doctor(&store, &["--s3", &under_tls, "--ca", "/dev/null"])?;
-    let refused = output_within(&mut without_authority, ready_deadline())?;
+    let mut without_ca = doctor(&store, &["--s3", &under_tls, "--ca", "/dev/null"])?;
+    let rejected = output_within(&mut without_ca, ready_deadline())?;
     ensure!(
-        refused.status.code() == Some(2) && texts(&refused).1.contains("--ca /dev/null"),
-        "{refused:?}"
+        rejected.status.code() == Some(2) && stdout_and_stderr(&rejected).1.contains("--ca /dev/null"),
+        "{rejected:?}"
     );
 
-    // Too few vendors: reported by a finding, and by the object that cannot be stored.
+    // Too few vendors are reported twice: as a finding, and as a failure to store the test object.
     admin.run(&["class", "set", "STANDARD", "--copies", "5", "--least", "5"])?;
     let found = settle::until(settle::deadline(), async || {
         let found = faults(&mut doctor(&store, &[])?)?;
@@ -177,17 +181,17 @@ async fn each_fault_is_told_with_its_remedy() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_clock_is_told_by_how_much() -> anyhow::Result<()> {
+async fn reports_size_of_clock_skew() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let Some(library) = wrong_clock(directory.path())? else {
-        skip("a_wrong_clock_is_told_by_how_much", "there is no C compiler");
+    let Some(library) = build_clock_skew_library(directory.path())? else {
+        skip("reports_size_of_clock_skew", "no C compiler is installed");
         return Ok(());
     };
     let store = Standalone::start(Options::single()).await?;
-    for (seconds, words) in [("-3600", "minutes behind"), ("3600", "minutes ahead of")] {
+    for (seconds, expected) in [("-3600", "minutes behind"), ("3600", "minutes ahead of")] {
         let mut command = doctor(&store, &[])?;
-        command.envs(clock_off_by(&library, seconds));
-        one_fault(&mut command, &[words, "timedatectl"])?;
+        command.envs(clock_skew_environment(&library, seconds));
+        assert_one_fault(&mut command, &[expected, "timedatectl"])?;
     }
     Ok(())
 }
@@ -202,14 +206,15 @@ fn write_pem(file: &Path, label: &str, der: &[u8]) -> anyhow::Result<()> {
     Ok(std::fs::set_permissions(file, Permissions::from_mode(0o600))?)
 }
 
-/// Writes a certificate for `name`, `tls.crt` and `tls.key`, and that of the authority which made it, `ca.pem`.
-fn certify(directory: &Path, name: &str) -> anyhow::Result<()> {
-    let mut authority = CertificateParams::new(Vec::new())?;
-    authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let authority_key = KeyPair::generate()?;
-    let root = authority.self_signed(&authority_key)?;
+/// Writes a certificate for `name` to `tls.crt` and `tls.key`, and the certificate of the issuing CA to
+/// `ca.pem`.
+fn write_certificates(directory: &Path, name: &str) -> anyhow::Result<()> {
+    let mut ca = CertificateParams::new(Vec::new())?;
+    ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let ca_key = KeyPair::generate()?;
+    let root = ca.self_signed(&ca_key)?;
     let key = KeyPair::generate()?;
-    let issuer = Issuer::new(authority, authority_key);
+    let issuer = Issuer::new(ca, ca_key);
     let certificate = CertificateParams::new([name.to_owned()])?.signed_by(&key, &issuer)?;
     write_pem(&directory.join("ca.pem"), "CERTIFICATE", root.der())?;
     write_pem(&directory.join("tls.crt"), "CERTIFICATE", certificate.der())?;
@@ -217,10 +222,10 @@ fn certify(directory: &Path, name: &str) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn under_tls_it_says_what_of_the_certificate_is_wrong() -> anyhow::Result<()> {
+async fn explains_tls_certificate_errors() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let path = |name: &str| directory.path().join(name).to_string_lossy().into_owned();
-    certify(directory.path(), "s3.example.com")?;
+    write_certificates(directory.path(), "s3.example.com")?;
     let arguments = [
         "--tls-cert-file",
         &path("tls.crt"),
@@ -233,37 +238,41 @@ async fn under_tls_it_says_what_of_the_certificate_is_wrong() -> anyhow::Result<
     };
     let mut store = Standalone::start(options).await?;
     let plain = format!("http://{}", store.s3_address());
-    one_fault(
+    assert_one_fault(
         &mut doctor(&store, &["--s3", &plain])?,
         &["no answer", "https://NAME:PORT"],
     )?;
     let ca = path("ca.pem");
-    one_fault(
+    assert_one_fault(
         &mut doctor(&store, &["--ca", &ca])?,
         &["s3.example.com", "as its certificate does"],
     )?;
-    // The file of another authority.
+    // Keep the old CA file, which will not match the new certificate.
     std::fs::copy(&ca, path("old.pem"))?;
-    certify(directory.path(), &store.s3_address().ip().to_string())?;
+    write_certificates(directory.path(), &store.s3_address().ip().to_string())?;
     store.stop().await?;
     store.restart().await?;
-    one_fault(
+    assert_one_fault(
         &mut doctor(&store, &["--ca", &path("old.pem")])?,
         &["certificate", "--ca FILE"],
     )?;
     let output = output_within(&mut doctor(&store, &["--ca", &ca])?, 2 * ready_deadline())?;
-    let (told, complaint) = texts(&output);
-    ensure!(output.status.success(), "{told}{complaint}");
+    let (stdout, stderr) = stdout_and_stderr(&output);
+    ensure!(output.status.success(), "{stdout}{stderr}");
     ensure!(
-        told.contains(&format!("https://{}", store.s3_address())),
-        "{told}"
+        stdout.contains(&format!("https://{}", store.s3_address())),
+        "{stdout}"
     );
     Ok(())
 }
 
-/// Passes requests on to S3 at `to`, but for those that read a trial's large object back: of these it tells `held`, and
-/// the trial gets no further.
-async fn hold_trials(listener: TcpListener, to: SocketAddr, held: mpsc::Sender<()>) -> anyhow::Result<()> {
+/// Forwards requests to the S3 API at `to`, except for those that read back the smoke test's large object. It
+/// drops these and notifies `held`, so that the smoke test stalls.
+async fn stall_smoke_tests(
+    listener: TcpListener,
+    to: SocketAddr,
+    held: mpsc::Sender<()>,
+) -> anyhow::Result<()> {
     loop {
         let (mut from_client, mut to_client) = listener.accept().await?.0.into_split();
         let (mut from_store, mut to_store) = TcpStream::connect(to).await?.into_split();
@@ -285,57 +294,63 @@ async fn hold_trials(listener: TcpListener, to: SocketAddr, held: mpsc::Sender<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_stays_of_a_trial_that_was_cut_off() -> anyhow::Result<()> {
+async fn interrupted_smoke_test_is_cleaned_up() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let mut store = Standalone::start_default().await?;
     let listener = TcpListener::bind((store.s3_address().ip(), 0)).await?;
-    let between = format!("http://{}", listener.local_addr()?);
+    let proxy_url = format!("http://{}", listener.local_addr()?);
     let (held, mut is_held) = mpsc::channel(1);
-    tokio::spawn(hold_trials(listener, store.s3_address(), held));
-    // Interrupted in the middle, it cleans up first; killed, it cannot.
-    for (signal, left) in [(Signal::INT, 0), (Signal::TERM, 0), (Signal::KILL, 1)] {
-        let mut command = doctor(&store, &["--s3", &between])?;
+    tokio::spawn(stall_smoke_tests(listener, store.s3_address(), held));
+    // After SIGINT or SIGTERM the command cleans up before it exits. After SIGKILL it cannot.
+    for (signal, leftover_buckets) in [(Signal::INT, 0), (Signal::TERM, 0), (Signal::KILL, 1)] {
+        let mut command = doctor(&store, &["--s3", &proxy_url])?;
         let child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         let reached = tokio::time::timeout(ready_deadline(), is_held.recv()).await;
         ensure!(
             reached == Ok(Some(())),
-            "the trial does not come to its large object"
+            "the smoke test did not reach its large object"
         );
-        ensure!(buckets(&store)?.len() == 1, "the trial has no bucket");
-        kill_process(Pid::from_raw(child.id().try_into()?).context("a pid")?, signal)?;
+        ensure!(buckets(&store)?.len() == 1, "the smoke test has no bucket");
+        kill_process(
+            Pid::from_raw(child.id().try_into()?).context("invalid process ID")?,
+            signal,
+        )?;
         let output = child.wait_with_output()?;
-        ensure!(!output.status.success(), "{signal:?}: it was done already");
-        if left == 0 {
-            ensure!(texts(&output).1.contains("interrupted"), "{output:?}");
+        ensure!(
+            !output.status.success(),
+            "{signal:?}: the command had already finished"
+        );
+        if leftover_buckets == 0 {
+            ensure!(stdout_and_stderr(&output).1.contains("interrupted"), "{output:?}");
         }
         ensure!(
-            buckets(&store)?.len() == left,
+            buckets(&store)?.len() == leftover_buckets,
             "{signal:?}: {:?}",
             buckets(&store)?
         );
     }
-    // One that may still run is left alone.
+    // The bucket of a smoke test that may still be running is not deleted.
     ensure!(
         output_within(&mut doctor(&store, &[])?, 2 * ready_deadline())?
             .status
             .success()
     );
     ensure!(buckets(&store)?.len() == 1);
-    let Some(library) = wrong_clock(directory.path())? else {
+    let Some(library) = build_clock_skew_library(directory.path())? else {
         skip(
-            "nothing_stays_of_a_trial_that_was_cut_off",
-            "there is no C compiler",
+            "interrupted_smoke_test_is_cleaned_up",
+            "no C compiler is installed",
         );
         return Ok(());
     };
     store.stop().await?;
     // Thirteen minutes later.
-    store.set_environment(clock_off_by(&library, "780"));
+    store.set_environment(clock_skew_environment(&library, "780"));
     store.restart().await?;
     let output = output_within(&mut doctor(&store, &[])?, 2 * ready_deadline())?;
-    let (told, complaint) = texts(&output);
-    ensure!(output.status.success(), "{told}{complaint}");
-    ensure!(told.contains("was taken away"), "{told}");
+    let (stdout, stderr) = stdout_and_stderr(&output);
+    ensure!(output.status.success(), "{stdout}{stderr}");
+    ensure!(stdout.contains("was taken away"), "{stdout}");
     assert_eq!(buckets(&store)?, [""; 0]);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Durable before acknowledged, seen from outside: strace shows the syncs that ended before each 200.
+//! Tests from the outside that data is durable before it is acknowledged: strace shows which syncs completed
+//! before each 200 response.
 
 use anyhow::ensure;
 use ullage_integration::clients::{find, skip};
@@ -12,8 +13,8 @@ use ullage_integration::syscalls::{Trace, wrapper};
 const BUCKET: &str = "traced";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_200_comes_after_the_syncs_it_stands_for() -> anyhow::Result<()> {
-    let name = "every_200_comes_after_the_syncs_it_stands_for";
+async fn writes_are_synced_before_they_are_acknowledged() -> anyhow::Result<()> {
+    let name = "writes_are_synced_before_they_are_acknowledged";
     let seed = seed::announce(name);
     if find("strace").is_none() {
         skip(name, "strace is not installed (`make test-tools` installs it)");
@@ -42,21 +43,21 @@ async fn every_200_comes_after_the_syncs_it_stands_for() -> anyhow::Result<()> {
     let trace = Trace::read(&output).await?;
 
     let (metad, vendors) = (layout::metad(&data), layout::vendor_directories(&data)?);
-    let check = |request: &str, answer: &str, to_vendors: bool| -> anyhow::Result<()> {
-        let synced = trace.synced_between(request, answer)?;
-        let below = |directory: &std::path::Path| {
+    let check = |request: &str, response: &str, to_vendors: bool| -> anyhow::Result<()> {
+        let synced = trace.synced_between(request, response)?;
+        let synced_under = |directory: &std::path::Path| {
             synced
                 .iter()
                 .any(|path| path.starts_with(&*directory.to_string_lossy()))
         };
         ensure!(
-            below(&metad),
-            "{request}: nothing of metad was synced before {answer}: {synced:?}"
+            synced_under(&metad),
+            "{request}: no metad file was synced before {response}: {synced:?}"
         );
-        let at = vendors.iter().filter(|vendor| below(vendor)).count();
+        let synced_vendors = vendors.iter().filter(|vendor| synced_under(vendor)).count();
         ensure!(
-            !to_vendors || at >= 2,
-            "{request}: synced at {at} vendors instead of 2 before {answer}: {synced:?}"
+            !to_vendors || synced_vendors >= 2,
+            "{request}: synced on {synced_vendors} vendors instead of 2 before {response}: {synced:?}"
         );
         Ok(())
     };

@@ -1,5 +1,5 @@
-//! Deleted objects free their space on every supported file system. The measure is the free space of the file system, since
-//! Btrfs lowers a file's `st_blocks` without freeing anything.
+//! Tests that deleting objects frees their space on every supported file system. The tests measure the free
+//! space of the file system, because Btrfs lowers a file's `st_blocks` without freeing anything.
 
 use anyhow::ensure;
 use ullage_integration::clients::skip;
@@ -11,7 +11,7 @@ use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "space";
 const MIB: u64 = 1 << 20;
-/// Objects of 1 MiB: they fill almost five segments.
+/// The number of 1 MiB objects. They fill almost five segments.
 const OBJECTS: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread")]

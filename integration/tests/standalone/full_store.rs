@@ -1,4 +1,5 @@
-//! A full store answers with a clear S3 error, reads and deletes go on, and room comes back after deletes.
+//! Tests that a full store returns a clear S3 error, keeps serving reads and deletes, and accepts writes
+//! again after deletes have freed space.
 
 use anyhow::{bail, ensure};
 use ullage_integration::clients::skip;
@@ -7,59 +8,59 @@ use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{patient, seed, settle};
+use ullage_integration::{retry, seed, settle};
 
 const BUCKET: &str = "full";
 const MIB: u64 = 1 << 20;
 const OBJECT_BYTES: u64 = 8 * MIB;
 
-/// Puts objects until one is refused; what was stored, and the refusal.
+/// Puts objects until one is rejected. Returns the stored objects and the error response.
 async fn fill(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<(Vec<(String, Content)>, Response)> {
     let mut stored = Vec::new();
     for index in 0..at_most {
         let key = format!("fill/{index:04}");
         let content = Content::new(seed, &key, OBJECT_BYTES);
-        // A copy that a full disk broke off may be answered by "try again" first, as SDKs do.
+        // A write that a full disk interrupts may first get a retryable error, so retry as the SDKs do.
         let request = Request::object("PUT", BUCKET, &key);
-        let (answer, _) = patient::send(s3, &request, Body::Content(content)).await?;
-        if answer.status() != 200 {
-            return Ok((stored, answer));
+        let (response, _) = retry::send(s3, &request, Body::Content(content)).await?;
+        if response.status() != 200 {
+            return Ok((stored, response));
         }
         stored.push((key, content));
     }
-    bail!("{at_most} objects of {OBJECT_BYTES} bytes went into a store too small for them")
+    bail!("{at_most} objects of {OBJECT_BYTES} bytes were accepted by a store that is too small for them")
 }
 
-fn assert_says_full(answer: &Response) {
-    assert_eq!(answer.status(), 507, "{}", answer.text());
+fn assert_insufficient_storage(response: &Response) {
+    assert_eq!(response.status(), 507, "{}", response.text());
     assert_eq!(
-        answer.element("Code").as_deref(),
+        response.element("Code").as_deref(),
         Some("InsufficientStorage"),
         "{}",
-        answer.text()
+        response.text()
     );
     assert!(
-        answer
+        response
             .element("Message")
             .is_some_and(|message| message.len() > 10),
         "{}",
-        answer.text()
+        response.text()
     );
 }
 
-/// Everything about a store that has become full.
+/// Fills the store, checks its error response and its contents, and checks that it recovers after deletes.
 async fn check_full_store(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<()> {
-    let (stored, refusal) = fill(s3, seed, at_most).await?;
-    println!("{} objects, then {}", stored.len(), refusal.text());
+    let (stored, rejection) = fill(s3, seed, at_most).await?;
+    println!("{} objects, then {}", stored.len(), rejection.text());
     ensure!(stored.len() >= 3, "full after {} objects", stored.len());
-    assert_says_full(&refusal);
+    assert_insufficient_storage(&rejection);
     for (key, content) in &stored {
         s3.check(BUCKET, key, *content).await?;
     }
     assert_eq!(
         s3.list_keys(BUCKET, "").await?.len(),
         stored.len(),
-        "the refused object does not show"
+        "the rejected object must not be listed"
     );
     for (key, _) in &stored {
         s3.delete(BUCKET, key).await?;
@@ -81,8 +82,8 @@ async fn check_full_store(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_at_its_capacity_says_so_and_recovers() -> anyhow::Result<()> {
-    let seed = seed::announce("a_store_at_its_capacity_says_so_and_recovers");
+async fn full_store_returns_507_and_recovers() -> anyhow::Result<()> {
+    let seed = seed::announce("full_store_returns_507_and_recovers");
     let options = Options {
         device_capacity: Some(512 * MIB),
         ..Options::single()
@@ -94,8 +95,8 @@ async fn a_store_at_its_capacity_says_so_and_recovers() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_copies_are_refused_when_only_one_fits() -> anyhow::Result<()> {
-    let seed = seed::announce("two_copies_are_refused_when_only_one_fits");
+async fn rejects_write_when_only_one_of_two_copies_fits() -> anyhow::Result<()> {
+    let seed = seed::announce("rejects_write_when_only_one_of_two_copies_fits");
     let options = Options {
         vendors: 2,
         devices_per_vendor: 1,
@@ -109,17 +110,17 @@ async fn two_copies_are_refused_when_only_one_fits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_ext4_reports_it_and_recovers() -> anyhow::Result<()> {
+async fn full_ext4_is_reported_and_recovers() -> anyhow::Result<()> {
     check_full_file_system(FileSystem::Ext4).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_xfs_reports_it_and_recovers() -> anyhow::Result<()> {
+async fn full_xfs_is_reported_and_recovers() -> anyhow::Result<()> {
     check_full_file_system(FileSystem::Xfs).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_btrfs_reports_it_and_recovers() -> anyhow::Result<()> {
+async fn full_btrfs_is_reported_and_recovers() -> anyhow::Result<()> {
     check_full_file_system(FileSystem::Btrfs).await
 }
 
@@ -132,7 +133,7 @@ async fn check_full_file_system(kind: FileSystem) -> anyhow::Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let disk = LoopFileSystem::create(kind, directory.path(), 1 << 30)?;
-    // More is promised than the disk has: the file system itself runs full.
+    // The configured capacity exceeds the size of the disk, so the file system itself fills up.
     let options = Options {
         device_capacity: Some(4 << 30),
         ..Options::single()

@@ -1,5 +1,5 @@
-//! `ullage keygen --kubernetes` against an API server that stands in for Kubernetes', under TLS on loopback: it makes the
-//! Secrets that are not there, needs no other right, and says what is wrong.
+//! Tests `ullage keygen --kubernetes` against a mock Kubernetes API server, over TLS on loopback. The command
+//! creates the missing Secrets, needs no other permission, and explains its errors.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -23,18 +23,18 @@ use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 
 const TOKEN: &str = "a-service-accounts-token";
 
-/// What the API server knows, and how it is to answer the next requests.
+/// The mock API server's data, and the errors that it returns next.
 #[derive(Default)]
 struct State {
-    /// Secrets by namespace/name.
+    /// The Secrets, keyed by `namespace/name`.
     secrets: BTreeMap<String, Value>,
-    /// Answers to give in place of doing anything, first one first.
-    refusals: Vec<(StatusCode, &'static str, &'static str)>,
-    /// Requests other than to make a Secret.
-    others: Vec<String>,
+    /// Errors to return, in order, instead of handling the next requests.
+    injected_errors: Vec<(StatusCode, &'static str, &'static str)>,
+    /// Any requests other than those that create a Secret.
+    other_requests: Vec<String>,
 }
 
-/// The stand-in, with the directory that a Pod would have.
+/// The mock API server, with the service account directory that a Pod would have.
 struct ApiServer {
     state: Arc<Mutex<State>>,
     address: SocketAddr,
@@ -71,9 +71,9 @@ impl ApiServer {
                     let Ok(stream) = acceptor.accept(stream).await else {
                         return;
                     };
-                    let service = service_fn(move |request| answer(Arc::clone(&state), request));
+                    let service = service_fn(move |request| handle_request(Arc::clone(&state), request));
                     let connection = hyper::server::conn::http1::Builder::new();
-                    // How the client ends the connection is no matter.
+                    // It does not matter how the client closes the connection.
                     let _ = connection.serve_connection(TokioIo::new(stream), service).await;
                 });
             }
@@ -86,7 +86,7 @@ impl ApiServer {
         })
     }
 
-    /// Runs `ullage keygen --kubernetes` as in a Pod, with further arguments.
+    /// Runs `ullage keygen --kubernetes` in the environment of a Pod, with additional arguments.
     async fn keygen(&self, arguments: &str) -> anyhow::Result<Output> {
         let mut command = ullage(&[])?;
         command
@@ -99,39 +99,48 @@ impl ApiServer {
         tokio::task::spawn_blocking(move || output_within(&mut command, ready_deadline())).await?
     }
 
-    /// The same, which must succeed and say `expected`; no secret may be shown.
-    async fn makes(&self, arguments: &str, expected: &[&str]) -> anyhow::Result<()> {
+    /// Runs the command, which must succeed, print all of `expected`, and print no secret.
+    async fn assert_succeeds(&self, arguments: &str, expected: &[&str]) -> anyhow::Result<()> {
         let output = self.keygen(arguments).await?;
-        let said = words(&output);
-        ensure!(output.status.success(), "{said}");
+        let printed = combined_output(&output);
+        ensure!(output.status.success(), "{printed}");
         for line in expected {
-            ensure!(said.contains(line), "{line:?} is missing in: {said}");
+            ensure!(printed.contains(line), "{line:?} is missing from: {printed}");
         }
-        self.shows_no_secret(&said)
+        self.assert_no_secret(&printed)
     }
 
-    /// The same, which must fail and say `expected`.
-    async fn fails(&self, arguments: &str, expected: &[&str]) -> anyhow::Result<()> {
+    /// Runs the command, which must fail, print all of `expected`, and print no secret.
+    async fn assert_fails(&self, arguments: &str, expected: &[&str]) -> anyhow::Result<()> {
         let output = self.keygen(arguments).await?;
-        let said = words(&output);
-        ensure!(!output.status.success(), "{said}");
-        for word in expected {
-            ensure!(said.contains(word), "{word:?} is missing in: {said}");
+        let printed = combined_output(&output);
+        ensure!(!output.status.success(), "{printed}");
+        for fragment in expected {
+            ensure!(
+                printed.contains(fragment),
+                "{fragment:?} is missing from: {printed}"
+            );
         }
-        self.shows_no_secret(&said)
+        self.assert_no_secret(&printed)
     }
 
-    fn shows_no_secret(&self, said: &str) -> anyhow::Result<()> {
-        ensure!(!said.contains(TOKEN), "the token is shown: {said}");
+    fn assert_no_secret(&self, printed: &str) -> anyhow::Result<()> {
         ensure!(
-            !said.contains('\u{1b}'),
-            "the server's words are not plain text: {said:?}"
+            !printed.contains(TOKEN),
+            "the output contains the token: {printed}"
+        );
+        ensure!(
+            !printed.contains('\u{1b}'),
+            "the output contains an escape sequence from the server: {printed:?}"
         );
         for secret in self.state().secrets.values() {
             // The marker has no values.
             let values = secret["stringData"].as_object().into_iter().flatten();
             for value in values.filter_map(|(_, value)| value.as_str()) {
-                ensure!(!said.contains(value), "a secret is shown: {said}");
+                ensure!(
+                    !printed.contains(value),
+                    "the output contains a secret: {printed}"
+                );
             }
         }
         Ok(())
@@ -141,8 +150,8 @@ impl ApiServer {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn refuse(&self, refusals: &[(StatusCode, &'static str, &'static str)]) {
-        self.state().refusals = refusals.to_vec();
+    fn inject_errors(&self, injected_errors: &[(StatusCode, &'static str, &'static str)]) {
+        self.state().injected_errors = injected_errors.to_vec();
     }
 }
 
@@ -157,23 +166,23 @@ fn pem(certificate: &[u8]) -> String {
     format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n")
 }
 
-fn words(output: &Output) -> String {
+fn combined_output(output: &Output) -> String {
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     text(&output.stdout) + &text(&output.stderr)
 }
 
-fn refusal(status: StatusCode, reason: &str, message: &str) -> Response<Full<Bytes>> {
+fn error_response(status: StatusCode, reason: &str, message: &str) -> Response<Full<Bytes>> {
     let body = json!({ "kind": "Status", "status": "Failure", "code": status.as_u16(), "reason": reason, "message": message });
-    answered(status, &body)
+    json_response(status, &body)
 }
 
-fn answered(status: StatusCode, body: &Value) -> Response<Full<Bytes>> {
+fn json_response(status: StatusCode, body: &Value) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
     *response.status_mut() = status;
     response
 }
 
-async fn answer(
+async fn handle_request(
     state: Arc<Mutex<State>>,
     request: Request<Incoming>,
 ) -> Result<Response<Full<Bytes>>, hyper::Error> {
@@ -185,46 +194,52 @@ async fn answer(
         .strip_prefix("/api/v1/namespaces/")
         .and_then(|rest| rest.strip_suffix("/secrets"));
     let (Some(namespace), &http::Method::POST) = (namespace, &head.method) else {
-        state.others.push(format!("{} {path}", head.method));
-        return Ok(refusal(
+        state.other_requests.push(format!("{} {path}", head.method));
+        return Ok(error_response(
             StatusCode::FORBIDDEN,
             "Forbidden",
             "only to create secrets",
         ));
     };
-    let shown = head.headers.get(header::AUTHORIZATION);
-    if shown.is_none_or(|shown| shown != format!("Bearer {TOKEN}").as_str()) {
-        return Ok(refusal(StatusCode::UNAUTHORIZED, "Unauthorized", "Unauthorized"));
+    let authorization = head.headers.get(header::AUTHORIZATION);
+    if authorization.is_none_or(|authorization| authorization != format!("Bearer {TOKEN}").as_str()) {
+        return Ok(error_response(
+            StatusCode::UNAUTHORIZED,
+            "Unauthorized",
+            "Unauthorized",
+        ));
     }
-    if !state.refusals.is_empty() {
-        let (status, reason, message) = state.refusals.remove(0);
-        return Ok(refusal(status, reason, message));
+    if !state.injected_errors.is_empty() {
+        let (status, reason, message) = state.injected_errors.remove(0);
+        return Ok(error_response(status, reason, message));
     }
     let secret: Value = serde_json::from_slice(&body).unwrap_or_default();
     let name = secret["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-    let place = format!("{namespace}/{name}");
-    if state.secrets.contains_key(&place) {
+    let qualified_name = format!("{namespace}/{name}");
+    if state.secrets.contains_key(&qualified_name) {
         let message = format!("secrets {name:?} already exists");
-        return Ok(refusal(StatusCode::CONFLICT, "AlreadyExists", &message));
+        return Ok(error_response(StatusCode::CONFLICT, "AlreadyExists", &message));
     }
     if head.uri.query() != Some("dryRun=All") {
-        state.secrets.insert(place, secret.clone());
+        state.secrets.insert(qualified_name, secret.clone());
     }
-    Ok(answered(StatusCode::CREATED, &secret))
+    Ok(json_response(StatusCode::CREATED, &secret))
 }
 
 const ALL: &str = "--namespace vineyard --cluster-secret u-cluster --kek u-kek/kek --join-key u-join --root-keys u-root \
                    --label app.kubernetes.io/name=ullage --label app.kubernetes.io/instance=u";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secrets_are_made_once_and_then_left_alone() -> anyhow::Result<()> {
+async fn creates_missing_secrets_and_keeps_existing_ones() -> anyhow::Result<()> {
     let server = ApiServer::start("127.0.0.1").await?;
     server
-        .makes("--kek u-kek", &["made the Secret cellar/u-kek"])
+        .assert_succeeds("--kek u-kek", &["made the Secret cellar/u-kek"])
         .await?;
     let names = ["u-cluster", "u-join", "u-kek", "u-root"];
-    let made = names.map(|name| format!("made the Secret vineyard/{name}"));
-    server.makes(ALL, &made.each_ref().map(String::as_str)).await?;
+    let created = names.map(|name| format!("made the Secret vineyard/{name}"));
+    server
+        .assert_succeeds(ALL, &created.each_ref().map(String::as_str))
+        .await?;
     let before = server.state().secrets.clone();
     ensure!(before.len() == 5, "{:?}", before.keys());
     for (name, keys) in [
@@ -239,7 +254,9 @@ async fn secrets_are_made_once_and_then_left_alone() -> anyhow::Result<()> {
             secret["metadata"]["labels"]["app.kubernetes.io/instance"] == "u",
             "{name}"
         );
-        let values = secret["stringData"].as_object().context("no values")?;
+        let values = secret["stringData"]
+            .as_object()
+            .context("the Secret has no stringData")?;
         ensure!(values.keys().eq(keys), "{name} has {:?}", values.keys());
         for (key, value) in values {
             let length = value.as_str().map_or(0, str::len);
@@ -252,19 +269,24 @@ async fn secrets_are_made_once_and_then_left_alone() -> anyhow::Result<()> {
         }
     }
     let again = names.map(|name| format!("the Secret vineyard/{name} is there already"));
-    server.makes(ALL, &again.each_ref().map(String::as_str)).await?;
-    ensure!(server.state().secrets == before, "what was there was changed");
+    server
+        .assert_succeeds(ALL, &again.each_ref().map(String::as_str))
+        .await?;
+    ensure!(server.state().secrets == before, "an existing Secret was changed");
     server.state().secrets.remove("vineyard/u-join");
     let expected = [
         "made the Secret vineyard/u-join",
         "the Secret vineyard/u-kek is there already",
     ];
-    server.makes(ALL, &expected).await?;
+    server.assert_succeeds(ALL, &expected).await?;
     let now = server.state().secrets.clone();
-    let others = server.state().others.clone();
+    let others = server.state().other_requests.clone();
     ensure!(now["vineyard/u-join"] != before["vineyard/u-join"]);
     ensure!(now["vineyard/u-kek"] == before["vineyard/u-kek"]);
-    ensure!(others.is_empty(), "other rights are needed: {others:?}");
+    ensure!(
+        others.is_empty(),
+        "these requests need additional permissions: {others:?}"
+    );
     Ok(())
 }
 
@@ -273,15 +295,21 @@ async fn deleted_kek_or_cluster_secret_is_not_regenerated() -> anyhow::Result<()
     let server = ApiServer::start("127.0.0.1").await?;
     let arguments = format!("{ALL} --marker u-marker");
     // An interrupted first run has left one Secret and no marker.
-    server.makes("--namespace vineyard --kek u-kek", &[]).await?;
     server
-        .makes(&arguments, &["made the Secret vineyard/u-cluster"])
+        .assert_succeeds("--namespace vineyard --kek u-kek", &[])
+        .await?;
+    server
+        .assert_succeeds(&arguments, &["made the Secret vineyard/u-cluster"])
         .await?;
     for name in ["vineyard/u-kek", "vineyard/u-cluster"] {
-        let deleted = server.state().secrets.remove(name).context("not created")?;
+        let deleted = server
+            .state()
+            .secrets
+            .remove(name)
+            .context("the Secret was not created")?;
         let before = server.state().secrets.clone();
         server
-            .fails(&arguments, &[name, "Restore", "vineyard/u-marker"])
+            .assert_fails(&arguments, &[name, "Restore", "vineyard/u-marker"])
             .await?;
         ensure!(server.state().secrets == before, "a Secret was created");
         server.state().secrets.insert(name.to_owned(), deleted);
@@ -290,22 +318,25 @@ async fn deleted_kek_or_cluster_secret_is_not_regenerated() -> anyhow::Result<()
     for name in ["vineyard/u-join", "vineyard/u-root"] {
         server.state().secrets.remove(name);
         server
-            .makes(&arguments, &[&format!("made the Secret {name}")])
+            .assert_succeeds(&arguments, &[&format!("made the Secret {name}")])
             .await?;
     }
     server.state().secrets.clear();
     server
-        .makes(&arguments, &["made the Secret vineyard/u-kek"])
+        .assert_succeeds(&arguments, &["made the Secret vineyard/u-kek"])
         .await?;
-    let others = server.state().others.clone();
-    ensure!(others.is_empty(), "other rights are needed: {others:?}");
+    let others = server.state().other_requests.clone();
+    ensure!(
+        others.is_empty(),
+        "these requests need additional permissions: {others:?}"
+    );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_the_api_server_refuses_is_explained_or_tried_again() -> anyhow::Result<()> {
+async fn api_server_errors_are_explained_or_retried() -> anyhow::Result<()> {
     let server = ApiServer::start("127.0.0.1").await?;
-    let passing = [
+    let transient = [
         (
             StatusCode::INTERNAL_SERVER_ERROR,
             "InternalError",
@@ -313,16 +344,16 @@ async fn what_the_api_server_refuses_is_explained_or_tried_again() -> anyhow::Re
         ),
         (StatusCode::CONFLICT, "Conflict", "the quota was changed"),
     ];
-    server.refuse(&passing);
+    server.inject_errors(&transient);
     let expected = ["Trying again", "leader changed", "made the Secret cellar/u-kek"];
-    server.makes("--kek u-kek", &expected).await?;
-    server.refuse(&passing);
+    server.assert_succeeds("--kek u-kek", &expected).await?;
+    server.inject_errors(&transient);
     server
-        .fails("--kek u-kek --wait 0", &["500", "leader changed"])
+        .assert_fails("--kek u-kek --wait 0", &["500", "leader changed"])
         .await?;
 
-    let cannot = "secrets is forbidden: User \"system:serviceaccount:cellar:u\" cannot create resource \"secrets\"\n\u{1b}[2J";
-    server.refuse(&[(StatusCode::FORBIDDEN, "Forbidden", cannot)]);
+    let forbidden = "secrets is forbidden: User \"system:serviceaccount:cellar:u\" cannot create resource \"secrets\"\n\u{1b}[2J";
+    server.inject_errors(&[(StatusCode::FORBIDDEN, "Forbidden", forbidden)]);
     let expected = [
         "cellar/u-join",
         "403",
@@ -330,62 +361,62 @@ async fn what_the_api_server_refuses_is_explained_or_tried_again() -> anyhow::Re
         "\"create\" for \"secrets\"",
         "serviceaccount:cellar:u",
     ];
-    server.fails("--join-key u-join", &expected).await?;
-    server.refuse(&[(
+    server.assert_fails("--join-key u-join", &expected).await?;
+    server.inject_errors(&[(
         StatusCode::NOT_FOUND,
         "NotFound",
         "namespaces \"attic\" not found",
     )]);
     let expected = ["404", "is there a namespace attic?"];
     server
-        .fails("--namespace attic --join-key u-join", &expected)
+        .assert_fails("--namespace attic --join-key u-join", &expected)
         .await?;
-    server.refuse(&[]);
+    server.inject_errors(&[]);
     std::fs::write(server.account.path().join("token"), "another")?;
     let token = server.account.path().join("token").display().to_string();
-    server.fails("--join-key u-join", &["401", &token]).await?;
+    server.assert_fails("--join-key u-join", &["401", &token]).await?;
     ensure!(
         server.state().secrets.len() == 1,
         "{:?}",
         server.state().secrets.keys()
     );
 
-    // Somebody else at the address is told nothing.
+    // Nothing is sent to a server whose certificate is not trusted.
     let other = ApiServer::start("127.0.0.1").await?;
     std::fs::copy(
         other.account.path().join("ca.crt"),
         server.account.path().join("ca.crt"),
     )?;
     let expected = ["cannot reach the API server", "certificate"];
-    server.fails("--join-key u-join --wait 0", &expected).await
+    server.assert_fails("--join-key u-join --wait 0", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_api_server_that_is_not_there_yet_is_waited_for() -> anyhow::Result<()> {
+async fn retries_while_api_server_is_unreachable() -> anyhow::Result<()> {
     let mut server = ApiServer::start("127.0.0.1").await?;
-    let there = server.address;
-    server.address = SocketAddr::new(there.ip(), 1);
+    let address = server.address;
+    server.address = SocketAddr::new(address.ip(), 1);
     let expected = [
         "Trying again",
         "cannot reach the API server at https://127.0.0.1:1",
     ];
-    server.fails("--kek u-kek --wait 3s", &expected).await
+    server.assert_fails("--kek u-kek --wait 3s", &expected).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_api_server_may_have_an_ipv6_address() -> anyhow::Result<()> {
+async fn supports_api_server_with_ipv6_address() -> anyhow::Result<()> {
     if TcpListener::bind("[::1]:0").await.is_err() {
-        ullage_integration::clients::skip("an_api_server_may_have_an_ipv6_address", "there is no IPv6 here");
+        ullage_integration::clients::skip("supports_api_server_with_ipv6_address", "IPv6 is not available");
         return Ok(());
     }
     let server = ApiServer::start("::1").await?;
     server
-        .makes("--kek u-kek", &["made the Secret cellar/u-kek"])
+        .assert_succeeds("--kek u-kek", &["made the Secret cellar/u-kek"])
         .await
 }
 
 #[test]
-fn outside_of_a_pod_it_says_what_is_missing() -> anyhow::Result<()> {
+fn reports_what_is_missing_outside_a_pod() -> anyhow::Result<()> {
     let run = |account: &Path, host: Option<&str>| -> anyhow::Result<String> {
         let mut command = ullage(&[])?;
         command
@@ -397,20 +428,23 @@ fn outside_of_a_pod_it_says_what_is_missing() -> anyhow::Result<()> {
             command.env("KUBERNETES_SERVICE_HOST", host);
         }
         let output = output_within(&mut command, ready_deadline())?;
-        let said = words(&output);
-        ensure!(output.status.code() == Some(2), "{said}");
-        Ok(said)
+        let printed = combined_output(&output);
+        ensure!(output.status.code() == Some(2), "{printed}");
+        Ok(printed)
     };
     let directory = tempfile::tempdir()?;
-    let said = run(directory.path(), None)?;
-    ensure!(said.contains("KUBERNETES_SERVICE_HOST is not set"), "{said}");
-    let said = run(directory.path(), Some("127.0.0.1"))?;
+    let printed = run(directory.path(), None)?;
     ensure!(
-        said.contains("ca.crt") && said.contains("automountServiceAccountToken"),
-        "{said}"
+        printed.contains("KUBERNETES_SERVICE_HOST is not set"),
+        "{printed}"
+    );
+    let printed = run(directory.path(), Some("127.0.0.1"))?;
+    ensure!(
+        printed.contains("ca.crt") && printed.contains("automountServiceAccountToken"),
+        "{printed}"
     );
     std::fs::write(directory.path().join("ca.crt"), "no certificate")?;
-    let said = run(directory.path(), Some("127.0.0.1"))?;
-    ensure!(said.contains("there is no certificate in it"), "{said}");
+    let printed = run(directory.path(), Some("127.0.0.1"))?;
+    ensure!(printed.contains("there is no certificate in it"), "{printed}");
     Ok(())
 }

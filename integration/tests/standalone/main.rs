@@ -1,11 +1,12 @@
-//! The whole store in one process: one module for each thing that it shows (docs/internals/testing.md).
+//! Tests of the whole store running in one process, with one module per topic (docs/internals/testing.md).
 //!
-//! All of them are one binary: a binary for each would link the same crates again and again.
+//! The modules share one test binary, because separate binaries would each have to link the same crates.
 
-/// Tests start in the order of their names. These take long, and would otherwise run alone at the end.
+/// Tests start in alphabetical order. These are slow, so this module's name makes them start first instead of
+/// running alone at the end.
 #[path = "."]
 mod ahead {
-    mod main_job;
+    mod common_clients;
     mod released_data;
     mod slow_reader;
 }
@@ -18,11 +19,11 @@ mod closed_output;
 mod command_line;
 mod config;
 mod crash;
-mod cut_off;
 mod doctor;
 mod durability_strace;
 mod file_systems;
 mod full_store;
+mod interrupted_uploads;
 mod keygen;
 mod many_chunks;
 mod memory;

@@ -1,5 +1,5 @@
-//! Sizes that a careless design falls over: an object of very many chunks is deleted while others work,
-//! and a listing stays fast after masses of deletes.
+//! Tests sizes that break a naive design: an object with very many chunks is deleted while other clients
+//! write, and a listing stays fast after mass deletes.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,12 +16,12 @@ use ullage_integration::{metrics, seed, settle};
 
 const BUCKET: &str = "many";
 const MIB: u64 = 1 << 20;
-/// The largest Raft entry that may ever be.
+/// The maximum size of a Raft entry.
 const ENTRY_BYTES: &str = "1048576";
-/// How much slower others' PUTs may become while a large object is released.
+/// The factor by which other PUTs may slow down while a large object is garbage collected.
 const SLOWDOWN: u32 = 4;
 
-/// Small PUTs one after the other until told to stop; their latencies.
+/// Sends small PUTs sequentially until the returned flag is set. The task returns their latencies.
 fn steady_puts(
     s3: &S3,
     name: &'static str,
@@ -37,10 +37,10 @@ fn steady_puts(
         let mut number = 0;
         while !stopped.load(Ordering::Relaxed) {
             let content = Content::new(seed, name, 10_000);
-            let begun = Instant::now();
+            let started = Instant::now();
             s3.put(BUCKET, &format!("{name}/{number}"), Body::Content(content))
                 .await?;
-            latencies.record(begun.elapsed());
+            latencies.record(started.elapsed());
             number += 1;
         }
         Ok(latencies)
@@ -63,12 +63,12 @@ async fn measure_puts_during(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes() -> anyhow::Result<()> {
-    let seed = seed::announce("deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes");
-    // 10,000 before a release; fewer show the same in less time.
+async fn deleting_object_with_many_chunks_is_fast_and_blocks_no_writes() -> anyhow::Result<()> {
+    let seed = seed::announce("deleting_object_with_many_chunks_is_fast_and_blocks_no_writes");
+    // Use 10,000 before a release. Fewer chunks show the same behaviour in less time.
     let chunks = seed::number_from_env("ULLAGE_TEST_CHUNKS", 1_000);
     let standalone = Standalone::start(Options::single()).await?;
-    let (s3, admin) = (standalone.s3()?, Admin::of(&standalone)?);
+    let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     admin.run(&[
         "class",
         "set",
@@ -84,23 +84,24 @@ async fn deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes() -> an
     s3.put_multipart(BUCKET, "large", content, 100 * MIB).await?;
     assert_eq!(admin.fat_show(BUCKET, "large")?.chunks.len() as u64, chunks);
 
-    // What else the machine does comes and goes, so the measure is a store that releases nothing, in the same seconds.
+    // The load on the machine varies, so the baseline is a second store, without garbage collection, measured
+    // at the same time.
     let other = Standalone::start(Options::single()).await?;
     other.s3()?.create_bucket(BUCKET).await?;
-    let (stop, calm) = steady_puts(&other.s3()?, "calm", seed);
+    let (stop, baseline) = steady_puts(&other.s3()?, "calm", seed);
     let during = measure_puts_during(&s3, "during", seed, async {
-        let begun = Instant::now();
+        let started = Instant::now();
         s3.delete(BUCKET, "large").await?;
         ensure!(
-            begun.elapsed() < Duration::from_secs(10),
+            started.elapsed() < Duration::from_secs(10),
             "the DELETE took {:?}",
-            begun.elapsed()
+            started.elapsed()
         );
         settle::until(settle::deadline(), async || {
             let status = admin.status()?;
             ensure!(
                 status.release_queue == 0 && status.room.erasing == 0,
-                "still releasing: {status:?}"
+                "garbage collection is still running: {status:?}"
             );
             Ok(())
         })
@@ -108,13 +109,14 @@ async fn deleting_an_object_of_many_chunks_is_quick_and_blocks_no_writes() -> an
     })
     .await?;
     stop.store(true, Ordering::Relaxed);
-    let calm = calm.await??.quantile(0.9);
-    println!("90 % of PUTs within {calm:?} when calm, {during:?} during the release");
-    // Below 100 ms nobody is disturbed, whatever the ratio: others on the machine move a fast figure.
-    assert!(during <= calm * SLOWDOWN || during < Duration::from_millis(100));
+    let baseline = baseline.await??.quantile(0.9);
+    println!("p90 PUT latency: {baseline:?} for the baseline, {during:?} during garbage collection");
+    // Any latency below 100 ms is acceptable regardless of the ratio, because other load on the machine
+    // distorts such small figures.
+    assert!(during <= baseline * SLOWDOWN || during < Duration::from_millis(100));
     let page = standalone.metrics().await?;
     let above = metrics::above(&page, "ullage_metad_raft_entry_bytes", ENTRY_BYTES);
-    assert_eq!(above, Some(0.0), "Raft entries above 1 MiB");
+    assert_eq!(above, Some(0.0), "no Raft entry may exceed 1 MiB");
     assert!(admin.status()?.room.used >= before.room.used);
     Ok(())
 }
@@ -132,14 +134,14 @@ async fn delete_many(s3: &S3, keys: impl Iterator<Item = String>) -> anyhow::Res
         let request = Request::object("POST", BUCKET, "")
             .query(&[("delete", "")])
             .headers(&headers);
-        let answer = s3
+        let response = s3
             .send(&request, Body::Bytes(xml.as_bytes()))
             .await?
             .expect(200)?;
         ensure!(
-            answer.element("Error").is_none() && answer.element("Code").is_none(),
+            response.element("Error").is_none() && response.element("Code").is_none(),
             "{}",
-            answer.text()
+            response.text()
         );
     }
     Ok(())
@@ -147,7 +149,7 @@ async fn delete_many(s3: &S3, keys: impl Iterator<Item = String>) -> anyhow::Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn listing_ten_keys_is_fast_after_masses_were_deleted() -> anyhow::Result<()> {
-    // A million in the long run.
+    // Use a million for the long test run.
     let keys = seed::number_from_env("ULLAGE_TEST_KEYS", 20_000);
     let writers = 32;
     let standalone = Standalone::start(Options::single()).await?;
@@ -167,26 +169,26 @@ async fn listing_ten_keys_is_fast_after_masses_were_deleted() -> anyhow::Result<
     for task in tasks {
         task.await??;
     }
-    let left: Vec<String> = (0..10)
+    let remaining: Vec<String> = (0..10)
         .map(|index| format!("mass/{:08}", index * keys / 10 + keys / 20))
         .collect();
     delete_many(
         &s3,
         (0..keys)
             .map(|number| format!("mass/{number:08}"))
-            .filter(|key| !left.contains(key)),
+            .filter(|key| !remaining.contains(key)),
     )
     .await?;
     let mut times = Vec::new();
     for _ in 0..9 {
-        let begun = Instant::now();
-        assert_eq!(s3.list_keys(BUCKET, "mass/").await?, left);
-        times.push(begun.elapsed());
+        let started = Instant::now();
+        assert_eq!(s3.list_keys(BUCKET, "mass/").await?, remaining);
+        times.push(started.elapsed());
     }
     times.sort();
-    println!("LIST of 10 keys left of {keys}: {times:?}");
-    // The median, because others on the machine hold up this or that one; each would be slow in a listing that
-    // wades through what was deleted.
+    println!("LIST of the 10 keys remaining out of {keys}: {times:?}");
+    // Use the median, because other load on the machine delays individual requests. If the listing scanned
+    // the deleted keys, every request would be slow.
     assert!(times[4] < Duration::from_millis(500), "LIST took {times:?}");
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! What `make package` makes works where nothing else of the checkout is: unpacked elsewhere, its program and its settings
-//! run the three services, which store and give back; and both packages have the same files.
+//! Tests that the output of `make package` works without the source tree. Unpacked elsewhere, its binary and
+//! configuration files run the three services, which store and return an object. Both packages must contain
+//! the same files.
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;
@@ -11,34 +12,34 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::clients::{find, repository, skip};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
-use ullage_integration::daemon::{Daemon, apart, binary, output_within, ready_deadline};
+use ullage_integration::daemon::{Daemon, binary, isolated_command, output_within, ready_deadline};
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::S3;
 
-/// Runs a command; returns what it printed.
+/// Runs a command and returns its standard output.
 fn run(command: &mut Command) -> anyhow::Result<String> {
     let output = output_within(command, ready_deadline())?;
-    let complaint = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{command:?}: {complaint}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?}: {stderr}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Makes both packages; the tarball is the first.
+/// Builds both packages. The tarball comes first.
 fn packages(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut package = Command::new(repository().join("packaging/package.sh"));
-    let made = run(package.arg(binary()?).arg(directory))?;
-    Ok(made.lines().map(PathBuf::from).collect())
+    let stdout = run(package.arg(binary()?).arg(directory))?;
+    Ok(stdout.lines().map(PathBuf::from).collect())
 }
 
-/// The files below `root` by their names, without the paths that differ between packages.
+/// Returns the files under `root`, keyed by file name, because the paths differ between the packages.
 fn files(root: &Path) -> BTreeMap<String, Vec<u8>> {
     let mut files = BTreeMap::new();
     visit_files(root, &mut |path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         let name = name.replace("copyright", "LICENSE");
         let bytes = std::fs::read(path).unwrap_or_default();
-        // The units of the .deb start the program where it lies there.
+        // The units in the .deb refer to the binary by a different path.
         let bytes = match String::from_utf8(bytes) {
             Ok(text) => text.replace("/usr/local/bin/", "/usr/bin/").into_bytes(),
             Err(program) => program.into_bytes(),
@@ -49,8 +50,8 @@ fn files(root: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
-    let name = "an_unpacked_package_runs_a_store";
+async fn unpacked_package_runs_working_store() -> anyhow::Result<()> {
+    let name = "unpacked_package_runs_working_store";
     if find("dpkg-deb").is_none() || find("dpkg-shlibdeps").is_none() {
         skip(
             name,
@@ -60,9 +61,9 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
     }
     let directory = tempfile::tempdir()?;
     let (deb, tar) = (directory.path().join("deb"), directory.path().join("tar"));
-    let made = packages(directory.path())?;
-    let [tarball, package] = made.as_slice() else {
-        anyhow::bail!("made {made:?}");
+    let built = packages(directory.path())?;
+    let [tarball, package] = built.as_slice() else {
+        anyhow::bail!("expected two packages, got {built:?}");
     };
     run(Command::new("dpkg-deb").arg("--extract").args([package, &deb]))?;
     std::fs::create_dir(&tar)?;
@@ -70,17 +71,22 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
         .arg("--extract")
         .arg("--directory")
         .args([&tar, Path::new("--file"), tarball]))?;
-    let (of_deb, of_tar) = (files(&deb), files(&tar));
-    assert!(of_deb == of_tar, "{:?} and {:?}", of_deb.keys(), of_tar.keys());
+    let (deb_files, tar_files) = (files(&deb), files(&tar));
+    assert!(
+        deb_files == tar_files,
+        "the packages differ: {:?} and {:?}",
+        deb_files.keys(),
+        tar_files.keys()
+    );
     for completion in ["ullage.bash", "_ullage", "ullage.fish"] {
         assert!(
-            String::from_utf8_lossy(&of_deb[completion]).contains("what-if"),
+            String::from_utf8_lossy(&deb_files[completion]).contains("what-if"),
             "{completion}"
         );
     }
-    let licenses = of_deb
+    let licenses = deb_files
         .get("LICENSES-OF-LIBRARIES")
-        .context("no licences of libraries")?;
+        .context("the package has no LICENSES-OF-LIBRARIES")?;
     let licenses = String::from_utf8_lossy(licenses);
     for library in ["\nrocksdb, in ", "\njemalloc, in ", "\nopenraft 0.", "\ntokio 1."] {
         assert!(licenses.contains(library), "{library}");
@@ -88,12 +94,12 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
     let fields = run(Command::new("dpkg-deb").arg("--field").arg(package))?;
     assert!(fields.contains("libc6 (>= "), "{fields}");
 
-    let store = Installed::new(&deb, directory.path())?;
+    let store = InstalledPackage::new(&deb, directory.path())?;
     let mut services = vec![store.start("metad", 9311)?, store.start("gateway", 9001)?];
     for service in &mut services {
         service.wait_ready(ready_deadline()).await?;
     }
-    store.secret("join-token", &store.admin(&["invite", "vendor"])?)?;
+    store.write_secret("join-token", &store.admin(&["invite", "vendor"])?)?;
     services.push(store.start("vendor-agent", 9321)?);
     if let Some(vendor) = services.last_mut() {
         vendor.wait_ready(ready_deadline()).await?;
@@ -106,7 +112,7 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
             .trim()
             .to_owned(),
     };
-    let s3 = S3::new(store.at(9000).parse()?, credentials);
+    let s3 = S3::new(store.address(9000).parse()?, credentials);
     s3.create_bucket("cellar").await?;
     let content = Content::new(1, "large", 9_000_000);
     s3.put("cellar", "large", Body::Content(content)).await?;
@@ -117,15 +123,15 @@ async fn an_unpacked_package_runs_a_store() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// A package that was unpacked, with its settings changed to paths and addresses of this test alone.
-struct Installed {
+/// An unpacked package whose configuration has been changed to use this test's own paths and addresses.
+struct InstalledPackage {
     program: PathBuf,
     etc: PathBuf,
     data: PathBuf,
     host: String,
 }
 
-impl Installed {
+impl InstalledPackage {
     fn new(root: &Path, data: &Path) -> anyhow::Result<Self> {
         let host = format!("127.21.{}.{}", rand::random::<u8>(), rand::random_range(1..=254));
         let etc = root.join("etc/ullage");
@@ -143,27 +149,27 @@ impl Installed {
             data: data.to_owned(),
             host,
         };
-        for secret in ["cluster.secret", "kek", "root-secret-key"] {
-            run(installed.ullage().arg("keygen").arg(installed.etc.join(secret)))?;
+        for name in ["cluster.secret", "kek", "root-secret-key"] {
+            run(installed.ullage().arg("keygen").arg(installed.etc.join(name)))?;
         }
         Ok(installed)
     }
 
     fn ullage(&self) -> Command {
-        apart(&[], &self.program)
+        isolated_command(&[], &self.program)
     }
 
-    fn at(&self, port: u16) -> String {
+    fn address(&self, port: u16) -> String {
         format!("{}:{port}", self.host)
     }
 
-    fn secret(&self, name: &str, text: &str) -> anyhow::Result<()> {
+    fn write_secret(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let file = self.etc.join(name);
         std::fs::write(&file, text)?;
         Ok(std::fs::set_permissions(&file, Permissions::from_mode(0o600))?)
     }
 
-    /// Starts a service with what its unit gives it.
+    /// Starts a service with the environment and arguments of its systemd unit.
     fn start(&self, service: &str, health: u16) -> anyhow::Result<Daemon> {
         let unit = self.program.parent().and_then(Path::parent).context("no /usr")?;
         let unit = unit.join(format!("lib/systemd/system/ullage-{service}.service"));
@@ -175,7 +181,9 @@ impl Installed {
         let mut command = self.ullage();
         let etc = self.etc.to_string_lossy();
         for variable in unit.lines().filter_map(|line| line.strip_prefix("Environment=")) {
-            let (name, value) = variable.split_once('=').context("a variable without a value")?;
+            let (name, value) = variable
+                .split_once('=')
+                .context("an Environment= line has no value")?;
             let value = match value.strip_prefix("/run/credentials/%n/") {
                 Some(credential) => credentials[credential].replace("/etc/ullage", &etc),
                 None => value.replace("/var/lib", &self.data.to_string_lossy()),
@@ -185,13 +193,13 @@ impl Installed {
         let start = format!("ExecStart=/usr/bin/ullage {service} --config /etc/ullage/{service}.toml");
         ensure!(
             unit.lines().any(|line| line == start),
-            "{service} starts otherwise: {unit}"
+            "the unit of {service} has an unexpected ExecStart: {unit}"
         );
         command
             .args([service, "--config"])
             .arg(self.etc.join(format!("{service}.toml")));
         let log = self.data.join(format!("{service}.log"));
-        let mut daemon = Daemon::new(service.to_owned(), log, self.at(health).parse()?);
+        let mut daemon = Daemon::new(service.to_owned(), log, self.address(health).parse()?);
         daemon.spawn(command)?;
         Ok(daemon)
     }
@@ -201,7 +209,7 @@ impl Installed {
         command
             .env("ULLAGE_ROOT_ACCESS_KEY", "root")
             .env("ULLAGE_ROOT_SECRET_KEY_FILE", self.etc.join("root-secret-key"))
-            .env("ULLAGE_ADMIN_LISTEN", self.at(9001));
+            .env("ULLAGE_ADMIN_LISTEN", self.address(9001));
         run(command.arg("admin").args(arguments))
     }
 }

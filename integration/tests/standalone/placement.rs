@@ -1,5 +1,6 @@
-//! Placement by class, seen from outside: S3 clients name a class, the FAT shows that every chunk lies as the
-//! class says, listings show the class, and what no vendor can keep is refused, by the rule's name.
+//! Tests placement by class from the outside. S3 clients specify a class, the FAT shows that every chunk is
+//! placed as the class requires, and listings show the class. A write whose class the vendors cannot satisfy
+//! is rejected.
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::{Admin, FatObject};
@@ -10,7 +11,7 @@ use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
 
 const BUCKET: &str = "cellar";
-/// Two chunks and a bit.
+/// Slightly more than two chunks.
 const BYTES: u64 = (8 << 20) + 17;
 
 async fn put(s3: &S3, class: &str, key: &str, content: Content) -> anyhow::Result<Response> {
@@ -19,23 +20,28 @@ async fn put(s3: &S3, class: &str, key: &str, content: Content) -> anyhow::Resul
     s3.send(&request, Body::Content(content)).await
 }
 
-/// Stores an object of a class, reads it by GET, HEAD and a listing, and answers where it lies.
-async fn stored(s3: &S3, admin: &Admin, class: &str, content: Content) -> anyhow::Result<FatObject> {
+/// Stores an object in `class`, checks it with GET, HEAD and a listing, and returns its placement.
+async fn store_and_locate(
+    s3: &S3,
+    admin: &Admin,
+    class: &str,
+    content: Content,
+) -> anyhow::Result<FatObject> {
     let key = format!("of-{class}");
     put(s3, class, &key, content).await?.expect(200)?;
     s3.check(BUCKET, &key, content).await?;
     for method in ["HEAD", "GET"] {
-        let answer = s3
+        let response = s3
             .send(&Request::object(method, BUCKET, &key), Body::Empty)
             .await?;
-        let shown = answer
+        let reported = response
             .expect(200)?
             .head
             .header("x-amz-storage-class")
             .map(str::to_owned);
         ensure!(
-            shown.as_deref() == Some(class),
-            "{method} shows {shown:?}, not {class}"
+            reported.as_deref() == Some(class),
+            "{method} shows {reported:?}, not {class}"
         );
     }
     let query = [("list-type", "2"), ("prefix", key.as_str())];
@@ -53,16 +59,16 @@ async fn stored(s3: &S3, admin: &Admin, class: &str, content: Content) -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() -> anyhow::Result<()> {
-    let seed = seed::announce("a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused");
-    // Three vendors of two ssd devices each, every one in a zone of its own.
+async fn class_controls_placement_and_unsatisfiable_writes_are_rejected() -> anyhow::Result<()> {
+    let seed = seed::announce("class_controls_placement_and_unsatisfiable_writes_are_rejected");
+    // There are three vendors, each with two SSD devices and in its own zone.
     let standalone = Standalone::start(Options::default()).await?;
-    let (s3, admin) = (standalone.s3()?, Admin::of(&standalone)?);
+    let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     s3.create_bucket(BUCKET).await?.expect(200)?;
     let content = |name: &str| Content::new(seed, name, BYTES);
 
     admin.run(&["class", "set", "SPREAD", "--copies", "3", "--zones", "3"])?;
-    let object = stored(&s3, &admin, "SPREAD", content("SPREAD")).await?;
+    let object = store_and_locate(&s3, &admin, "SPREAD", content("SPREAD")).await?;
     for chunk in &object.chunks {
         let mut vendors: Vec<_> = chunk.copies.iter().map(|copy| copy.vendor.clone()).collect();
         vendors.sort();
@@ -80,12 +86,12 @@ async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() 
         "--device-class",
         "ssd",
     ])?;
-    let object = stored(&s3, &admin, "CUT", content("CUT")).await?;
+    let object = store_and_locate(&s3, &admin, "CUT", content("CUT")).await?;
     for chunk in &object.chunks {
-        // The last chunk is one frame, which cannot be cut.
-        let least = if chunk.length > 32 << 10 { 2 } else { 1 };
+        // The last chunk is a single frame, which cannot be split.
+        let min_pieces = if chunk.length > 32 << 10 { 2 } else { 1 };
         ensure!(
-            chunk.copies.len() == 1 && chunk.copies[0].pieces >= least,
+            chunk.copies.len() == 1 && chunk.copies[0].pieces >= min_pieces,
             "{chunk:?}"
         );
     }
@@ -97,13 +103,18 @@ async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() 
     ];
     for (class, rule) in impossible {
         admin.run(&[&["class", "set", class], rule].concat())?;
-        let answer = put(&s3, class, class, content(class)).await?;
-        let code = answer.element("Code").context("no code")?;
-        ensure!(answer.status() == 507, "{class}: {} {code}", answer.status());
+        let response = put(&s3, class, class, content(class)).await?;
+        let code = response
+            .element("Code")
+            .context("the response has no error code")?;
+        ensure!(response.status() == 507, "{class}: {} {code}", response.status());
         let missing = s3
             .send(&Request::object("HEAD", BUCKET, class), Body::Empty)
             .await?;
-        ensure!(missing.status() == 404, "{class} was stored after all");
+        ensure!(
+            missing.status() == 404,
+            "{class} was stored although the PUT was rejected"
+        );
     }
 
     let unknown = put(&s3, "NONE", "unknown", content("NONE")).await?.expect(400)?;
@@ -112,7 +123,7 @@ async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() 
         "{}",
         unknown.text()
     );
-    // A rule out of bounds is not taken.
+    // A rule with an out-of-range value is rejected.
     for rule in [
         ["--copies", "0"],
         ["--copies", "17"],
@@ -125,12 +136,12 @@ async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() 
         } else {
             arguments
         };
-        ensure!(admin.run(&arguments).is_err(), "{rule:?} was taken");
+        ensure!(admin.run(&arguments).is_err(), "{rule:?} was accepted");
     }
 
-    // A class that is given another rule: what comes from then on lies by that one.
+    // After a class is changed, new writes are placed by the new rule.
     admin.run(&["class", "set", "SPREAD", "--copies", "1"])?;
-    let object = stored(&s3, &admin, "SPREAD", content("again")).await?;
+    let object = store_and_locate(&s3, &admin, "SPREAD", content("again")).await?;
     ensure!(
         object.chunks.iter().all(|chunk| chunk.copies.len() == 1),
         "{object:?}"
@@ -138,7 +149,7 @@ async fn a_class_decides_where_objects_lie_and_what_cannot_be_kept_is_refused() 
     admin.run(&[
         "class", "set", "SPREAD", "--copies", "2", "--zones", "2", "--pieces", "2",
     ])?;
-    let object = stored(&s3, &admin, "SPREAD", content("once more")).await?;
+    let object = store_and_locate(&s3, &admin, "SPREAD", content("once more")).await?;
     ensure!(
         object.chunks.iter().all(|chunk| chunk.copies.len() == 2),
         "{object:?}"

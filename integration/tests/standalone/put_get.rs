@@ -1,5 +1,5 @@
-//! The first thing that anybody does: store an object and get it back. Sizes around every border,
-//! ranges, overwriting, deleting, listing, conditions, keys that other stores choke on.
+//! Tests the basics of storing an object and reading it back: sizes around every boundary, ranges,
+//! overwrites, deletes, listings, conditional requests, and keys that other stores mishandle.
 
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
@@ -10,27 +10,31 @@ use ullage_integration::standalone::Standalone;
 const KIB: u64 = 1 << 10;
 const MIB: u64 = 1 << 20;
 
-async fn bucket(standalone: &Standalone) -> anyhow::Result<S3> {
+async fn create_bucket(standalone: &Standalone) -> anyhow::Result<S3> {
     let s3 = standalone.s3()?;
     s3.create_bucket("first").await?;
     Ok(s3)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn objects_of_all_sizes_come_back_byte_identical() -> anyhow::Result<()> {
-    let seed = seed::announce("objects_of_all_sizes_come_back_byte_identical");
+async fn objects_of_all_sizes_round_trip() -> anyhow::Result<()> {
+    let seed = seed::announce("objects_of_all_sizes_round_trip");
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
-    // Around the inline limit, the frame, the chunk.
-    let borders = [4 * KIB, 32 * KIB, 64 * KIB, 4 * MIB, 8 * MIB];
-    let around = borders
+    let s3 = create_bucket(&standalone).await?;
+    // Sizes around the inline limit, the frame size and the chunk size.
+    let boundaries = [4 * KIB, 32 * KIB, 64 * KIB, 4 * MIB, 8 * MIB];
+    let around = boundaries
         .into_iter()
-        .flat_map(|border| [border - 1, border, border + 1]);
+        .flat_map(|boundary| [boundary - 1, boundary, boundary + 1]);
     for length in [0, 1, 2, 100].into_iter().chain(around).chain([33 * MIB + 7]) {
         let key = format!("sizes/{length}");
         let content = Content::new(seed, &key, length);
-        let answer = s3.put("first", &key, Body::Content(content)).await?;
-        assert_eq!(answer.etag(), content.md5_hex(), "the ETag of {key} is its MD5");
+        let response = s3.put("first", &key, Body::Content(content)).await?;
+        assert_eq!(
+            response.etag(),
+            content.md5_hex(),
+            "the ETag of {key} must be its MD5"
+        );
         s3.check("first", &key, content).await?;
         let head = s3
             .send(&Request::object("HEAD", "first", &key), Body::Empty)
@@ -46,10 +50,10 @@ async fn objects_of_all_sizes_come_back_byte_identical() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ranges_give_just_the_bytes_asked_for() -> anyhow::Result<()> {
-    let seed = seed::announce("ranges_give_just_the_bytes_asked_for");
+async fn range_requests_return_only_requested_bytes() -> anyhow::Result<()> {
+    let seed = seed::announce("range_requests_return_only_requested_bytes");
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     let length = 9 * MIB + 123;
     let content = Content::new(seed, "ranged", length);
     s3.put("first", "ranged", Body::Content(content)).await?;
@@ -64,31 +68,31 @@ async fn ranges_give_just_the_bytes_asked_for() -> anyhow::Result<()> {
     ] {
         let headers = [("range", range.as_str())];
         let request = Request::object("GET", "first", "ranged").headers(&headers);
-        let answer = s3.send(&request, Body::Empty).await?.expect(206)?;
-        assert_eq!(answer.body.len() as u64, count, "{range}");
-        assert_eq!(content.check(offset, &answer.body), Ok(()), "{range}");
-        let want = format!("bytes {offset}-{}/{length}", offset + count - 1);
-        assert_eq!(answer.head.header("content-range"), Some(want.as_str()));
+        let response = s3.send(&request, Body::Empty).await?.expect(206)?;
+        assert_eq!(response.body.len() as u64, count, "{range}");
+        assert_eq!(content.check(offset, &response.body), Ok(()), "{range}");
+        let expected = format!("bytes {offset}-{}/{length}", offset + count - 1);
+        assert_eq!(response.head.header("content-range"), Some(expected.as_str()));
     }
     let headers = [("range", "bytes=99999999-")];
-    let answer = s3
+    let response = s3
         .send(
             &Request::object("GET", "first", "ranged").headers(&headers),
             Body::Empty,
         )
         .await?;
     assert_eq!(
-        (answer.status(), answer.element("Code").as_deref()),
+        (response.status(), response.element("Code").as_deref()),
         (416, Some("InvalidRange"))
     );
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn overwriting_and_deleting_show_at_once_everywhere() -> anyhow::Result<()> {
-    let seed = seed::announce("overwriting_and_deleting_show_at_once_everywhere");
+async fn overwrites_and_deletes_are_visible_immediately() -> anyhow::Result<()> {
+    let seed = seed::announce("overwrites_and_deletes_are_visible_immediately");
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     for length in [100, 100_000, 6 * MIB] {
         let key = format!("overwritten/{length}");
         for version in 0..4 {
@@ -109,9 +113,9 @@ async fn overwriting_and_deleting_show_at_once_everywhere() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_are_kept_literally_and_listed_in_byte_order() -> anyhow::Result<()> {
+async fn keys_are_stored_verbatim_and_listed_in_byte_order() -> anyhow::Result<()> {
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     let long = "k".repeat(1024);
     let mut keys = vec![
         "..",
@@ -139,8 +143,8 @@ async fn keys_are_kept_literally_and_listed_in_byte_order() -> anyhow::Result<()
         s3.put("first", key, Body::Bytes(key.as_bytes())).await?;
     }
     for key in &keys {
-        let answer = s3.get("first", key).await?.expect(200)?;
-        assert_eq!(answer.body, key.as_bytes(), "{key:?}");
+        let response = s3.get("first", key).await?.expect(200)?;
+        assert_eq!(response.body, key.as_bytes(), "{key:?}");
     }
     keys.sort_unstable_by_key(|key| key.as_bytes());
     assert_eq!(s3.list_keys("first", "").await?, keys);
@@ -158,11 +162,11 @@ async fn keys_are_kept_literally_and_listed_in_byte_order() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conditions_are_decided_by_what_is_stored() -> anyhow::Result<()> {
+async fn conditional_requests_are_evaluated_against_stored_object() -> anyhow::Result<()> {
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
-    let none_yet = [("if-none-match", "*")];
-    let put = Request::object("PUT", "first", "once").headers(&none_yet);
+    let s3 = create_bucket(&standalone).await?;
+    let if_absent = [("if-none-match", "*")];
+    let put = Request::object("PUT", "first", "once").headers(&if_absent);
     let first = s3.send(&put, Body::Bytes(b"one")).await?.expect(200)?;
     let second = s3.send(&put, Body::Bytes(b"two")).await?;
     assert_eq!(
@@ -198,9 +202,9 @@ async fn conditions_are_decided_by_what_is_stored() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_conditional_puts_at_once_exactly_one_wins() -> anyhow::Result<()> {
+async fn exactly_one_concurrent_conditional_put_succeeds() -> anyhow::Result<()> {
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     for round in 0..10 {
         let key = format!("raced/{round}");
         let mut racers = Vec::new();
@@ -216,20 +220,21 @@ async fn of_many_conditional_puts_at_once_exactly_one_wins() -> anyhow::Result<(
         let mut winner = None;
         for racer in racers {
             match racer.await?? {
-                (content, 200) => assert_eq!(winner.replace(content), None, "two winners of {key}"),
-                // S3 names both: 412 to those that came late, 409 to those that came at the same time.
+                (content, 200) => assert_eq!(winner.replace(content), None, "two PUTs of {key} succeeded"),
+                // S3 specifies both: 412 for a request that arrives later, and 409 for a concurrent one.
                 (_, status) => assert!(matches!(status, 409 | 412), "status {status}"),
             }
         }
-        s3.check("first", &key, winner.expect("a winner")).await?;
+        s3.check("first", &key, winner.expect("one PUT must succeed"))
+            .await?;
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn metadata_and_system_headers_come_back() -> anyhow::Result<()> {
+async fn metadata_and_system_headers_are_returned() -> anyhow::Result<()> {
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     let headers = [
         ("cache-control", "max-age=60"),
         ("content-disposition", "attachment; filename=\"x\""),
@@ -247,12 +252,12 @@ async fn metadata_and_system_headers_come_back() -> anyhow::Result<()> {
     .await?
     .expect(200)?;
     for method in ["GET", "HEAD"] {
-        let answer = s3
+        let response = s3
             .send(&Request::object(method, "first", "described"), Body::Empty)
             .await?
             .expect(200)?;
         for (name, value) in headers {
-            assert_eq!(answer.head.header(name), Some(value), "{method} {name}");
+            assert_eq!(response.head.header(name), Some(value), "{method} {name}");
         }
     }
     Ok(())
@@ -262,7 +267,7 @@ async fn metadata_and_system_headers_come_back() -> anyhow::Result<()> {
 async fn multipart_uploads_are_complete_or_absent() -> anyhow::Result<()> {
     let seed = seed::announce("multipart_uploads_are_complete_or_absent");
     let standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     let content = Content::new(seed, "parts", 23 * MIB + 11);
     let upload = s3.create_upload("first", "parts").await?;
     let mut etags = Vec::new();
@@ -280,7 +285,7 @@ async fn multipart_uploads_are_complete_or_absent() -> anyhow::Result<()> {
         assert_eq!(
             s3.get("first", "parts").await?.status(),
             404,
-            "nothing shows before it is complete"
+            "the object must not be visible before the upload is completed"
         );
     }
     let done = s3.complete_upload("first", "parts", &upload, &etags).await?;
@@ -291,7 +296,7 @@ async fn multipart_uploads_are_complete_or_absent() -> anyhow::Result<()> {
     assert_eq!(
         again.element("ETag").unwrap_or_default(),
         etag,
-        "a repeated complete answers the same"
+        "repeating CompleteMultipartUpload must return the same ETag"
     );
 
     let aborted = s3.create_upload("first", "aborted").await?;
@@ -310,10 +315,10 @@ async fn multipart_uploads_are_complete_or_absent() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn everything_is_there_after_a_restart() -> anyhow::Result<()> {
-    let seed = seed::announce("everything_is_there_after_a_restart");
+async fn objects_and_credentials_survive_restart() -> anyhow::Result<()> {
+    let seed = seed::announce("objects_and_credentials_survive_restart");
     let mut standalone = Standalone::start_default().await?;
-    let s3 = bucket(&standalone).await?;
+    let s3 = create_bucket(&standalone).await?;
     let contents: Vec<_> = [0, 10, 5_000, 70_000, 5 * MIB]
         .map(|length| Content::new(seed, "kept", length))
         .to_vec();

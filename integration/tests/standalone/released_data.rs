@@ -1,8 +1,10 @@
-//! Data that a release wrote opens whole in every later one: `integration/tests/released/` has a data directory of each
-//! format level, and what its own release found in it. Here today's binary opens it, is used, goes over to today's
-//! format level, and must find everything at every step.
+//! Tests that data written by a release can be opened, without loss, by every later release.
+//! `integration/tests/released/` holds a data directory for each format level, with the inventory that its
+//! own release took of it. The current binary opens the directory, serves requests and upgrades it to the
+//! current format level. The inventory must match at every step.
 //!
-//! `ULLAGE_RELEASED_BIN`, the binary of a release, shows the way back too, with the data of its level and those before.
+//! If `ULLAGE_RELEASED_BIN` names the binary of a release, the test also checks the rollback to that release,
+//! with the data of its format level and of earlier ones.
 
 mod inventory;
 mod make;
@@ -24,23 +26,24 @@ use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_model::namespace::FEATURES_LEVEL;
 
-/// Keys that the test writes to begin with it; all others stay as they were.
+/// The prefix of the keys that this test modifies. All other keys must stay unchanged.
 const TODAY: &str = "today/";
-/// Shortest part that may have others after it.
+/// The minimum size of any part except the last.
 const PART_BYTES: u64 = 5 << 20;
 
-/// What must be found in the data of a release.
+/// The expected contents of a release's data directory.
 #[derive(Serialize, Deserialize)]
 struct Golden {
     format_level: u32,
     users: Vec<User>,
-    repeated: Repeated,
+    repeated: CompletedUpload,
     inventory: Inventory,
 }
 
-/// A multipart upload that was completed shortly before: completing it again answers the same.
+/// A multipart upload that was completed shortly before the data was captured. Completing it again must
+/// return the same result.
 #[derive(Serialize, Deserialize)]
-struct Repeated {
+struct CompletedUpload {
     key: String,
     upload: String,
     body: String,
@@ -53,13 +56,13 @@ fn run_upgrade(admin: &Admin, command: &str) -> anyhow::Result<Upgrade> {
 }
 
 /// The binary of an earlier release.
-struct Released {
+struct ReleasedBinary {
     binary: PathBuf,
-    /// The newest that it knows.
+    /// The highest format level that it supports.
     format_level: u32,
 }
 
-impl Released {
+impl ReleasedBinary {
     async fn from_environment() -> anyhow::Result<Option<Self>> {
         let Some(binary) = std::env::var_os("ULLAGE_RELEASED_BIN").map(PathBuf::from) else {
             return Ok(None);
@@ -69,13 +72,13 @@ impl Released {
             ..Options::single()
         })
         .await?;
-        // The release before the command knows level 1 only.
+        // The release that predates the `upgrade` command supports only level 1.
         let format_level =
-            run_upgrade(&Admin::of(&store)?, "status").map_or(1, |upgrade| upgrade.known_by_all);
+            run_upgrade(&Admin::for_standalone(&store)?, "status").map_or(1, |upgrade| upgrade.known_by_all);
         Ok(Some(Self { binary, format_level }))
     }
 
-    /// What starts it on `data`.
+    /// Returns the options that start this binary on `data`.
     fn options(&self, data: &Path) -> Options {
         Options {
             binary: Some(self.binary.clone()),
@@ -84,18 +87,21 @@ impl Released {
     }
 }
 
-/// Has boto3 `write` or `read` what came with format level 6, if data of `format_level` has that.
-async fn features(store: &Standalone, format_level: u32, verb: &'static str) -> anyhow::Result<()> {
+/// Uses boto3 to `write` or `read` the features that were added in format level 6, if `format_level` supports
+/// them.
+async fn exercise_features(store: &Standalone, format_level: u32, verb: &'static str) -> anyhow::Result<()> {
     if format_level < FEATURES_LEVEL {
         return Ok(());
     }
-    let Some(python) = Client::of("the features in released data", "python", store)? else {
+    let Some(python) = Client::for_standalone("the features in released data", "python", store)? else {
         return Ok(());
     };
-    let python = python.with("ULLAGE_BIN", &binary()?.to_string_lossy()).with(
-        "ULLAGE_ADMIN_ENDPOINT",
-        &format!("http://{}", store.admin_address()),
-    );
+    let python = python
+        .with_env("ULLAGE_BIN", &binary()?.to_string_lossy())
+        .with_env(
+            "ULLAGE_ADMIN_ENDPOINT",
+            &format!("http://{}", store.admin_address()),
+        );
     let program = repository().join("integration/tests/clients/features/released.py");
     let work = tempfile::tempdir()?;
     let run = move || python.run(work.path(), &[&program.to_string_lossy(), verb]);
@@ -112,7 +118,7 @@ fn options(data: &Path) -> Options {
     Options::default().at(data)
 }
 
-/// The directories of all releases whose data is kept.
+/// Returns the directories of all releases whose data is checked in.
 fn releases() -> anyhow::Result<Vec<PathBuf>> {
     let all = repository().join("integration/tests/released");
     let entries = std::fs::read_dir(&all).with_context(|| format!("read {}", all.display()))?;
@@ -122,7 +128,7 @@ fn releases() -> anyhow::Result<Vec<PathBuf>> {
         .filter(|path| path.is_dir())
         .collect();
     found.sort();
-    ensure!(!found.is_empty(), "there is no data");
+    ensure!(!found.is_empty(), "no released data was found");
     Ok(found)
 }
 
@@ -141,11 +147,11 @@ fn unpack(release: &Path, into: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Completes, for a store of today, what a client of the release began: one upload as it is, one with a part that is
-/// sent now before the one there. Aborts another.
+/// Uses the current binary to finish the uploads that were started under the old release. One is completed as
+/// it is, one is completed with a new part ahead of the existing one, and one is aborted.
 async fn finish_uploads(s3: &S3, golden: &Golden) -> anyhow::Result<()> {
     for upload in &golden.inventory.buckets["parts"].uploads {
-        let [_, _, etag, length] = upload.parts.first().context("an upload without parts")?;
+        let [_, _, etag, length] = upload.parts.first().context("the upload has no parts")?;
         let (key, etag, length) = (
             upload.key.as_str(),
             etag.trim_matches('"').to_owned(),
@@ -165,7 +171,7 @@ async fn finish_uploads(s3: &S3, golden: &Golden) -> anyhow::Result<()> {
                 let body = s3.get("parts", key).await?.expect(200)?.body;
                 ensure!(
                     body == [new.to_vec(), old.to_vec()].concat(),
-                    "{key} has other bytes"
+                    "{key} has the wrong content"
                 );
             }
             "today/aborted" => {
@@ -178,20 +184,20 @@ async fn finish_uploads(s3: &S3, golden: &Golden) -> anyhow::Result<()> {
     }
     let query = [("uploadId", golden.repeated.upload.as_str())];
     let again = Request::object("POST", "parts", &golden.repeated.key).query(&query);
-    let answer = s3
+    let response = s3
         .send(&again, Body::Bytes(golden.repeated.body.as_bytes()))
         .await?
         .expect(200)?;
     ensure!(
-        answer.element("ETag").as_ref() == Some(&golden.repeated.etag),
+        response.element("ETag").as_ref() == Some(&golden.repeated.etag),
         "{}",
-        answer.text()
+        response.text()
     );
     Ok(())
 }
 
-/// Writes, overwrites, copies and deletes among the old objects; answers what the store holds afterwards.
-async fn work(store: &Standalone, golden: &Golden) -> anyhow::Result<Inventory> {
+/// Writes, overwrites, copies and deletes objects alongside the old ones. Returns the resulting inventory.
+async fn modify_objects(store: &Standalone, golden: &Golden) -> anyhow::Result<Inventory> {
     let s3 = store.s3()?;
     for (key, length) in [
         ("today/fat", 45_000),
@@ -205,28 +211,29 @@ async fn work(store: &Standalone, golden: &Golden) -> anyhow::Result<Inventory> 
     s3.delete("plain", "today/vendors").await?;
     ensure!(
         s3.get("plain", "today/vendors").await?.status() == 404,
-        "a deleted object is there"
+        "a deleted object is still readable"
     );
 
-    // The old versions of a key go one by one, after a delete marker came and went.
+    // Add a delete marker and remove it again, then delete the key's oldest version. Each call removes one
+    // more old version.
     let key = "today/versions";
     let newest = content("newest", 6000);
     s3.put("versions", key, Body::Content(newest)).await?;
     let marker = s3.delete("versions", key).await?;
     ensure!(
         s3.get("versions", key).await?.status() == 404,
-        "a delete marker hides nothing"
+        "the delete marker does not hide the object"
     );
     let marker = marker
         .head
         .header("x-amz-version-id")
-        .context("a delete marker without a name")?;
+        .context("the delete marker has no version ID")?;
     let oldest = Inventory::take(store, &golden.users).await?;
     let oldest = oldest.buckets["versions"]
         .versions
         .iter()
         .rfind(|version| version.key == key);
-    let oldest = &oldest.context("no old version")?.version;
+    let oldest = &oldest.context("the key has no old version")?.version;
     for version in [marker, oldest] {
         let query = [("versionId", version)];
         let delete = Request::object("DELETE", "versions", key).query(&query);
@@ -245,25 +252,25 @@ async fn work(store: &Standalone, golden: &Golden) -> anyhow::Result<Inventory> 
     golden
         .inventory
         .without(TODAY)
-        .expect(&now.without(TODAY), "after new writes")?;
+        .assert_matches(&now.without(TODAY), "after new writes")?;
     Ok(now)
 }
 
-/// Opens the data with the release that wrote it, and uses it there.
-async fn go_back(released: &Options, golden: &Golden, now: &Inventory) -> anyhow::Result<Inventory> {
+/// Opens the data with the earlier release's binary and modifies it there.
+async fn roll_back(released: &Options, golden: &Golden, now: &Inventory) -> anyhow::Result<Inventory> {
     let mut released = Standalone::start(released.clone()).await?;
-    now.expect(
+    now.assert_matches(
         &Inventory::take(&released, &golden.users).await?,
-        "with the release before again",
+        "after rolling back to the earlier release",
     )?;
-    let now = work(&released, golden).await?;
+    let now = modify_objects(&released, golden).await?;
     released.stop().await?;
     Ok(now)
 }
 
-/// Waits until nothing is left to be erased and each vendor has just what the FAT says.
-async fn agree(store: &Standalone) -> anyhow::Result<()> {
-    let admin = Admin::of(store)?;
+/// Waits until no deletion is pending and each vendor holds exactly the copies that the FAT lists.
+async fn wait_for_consistency(store: &Standalone) -> anyhow::Result<()> {
+    let admin = Admin::for_standalone(store)?;
     settle::until(settle::deadline(), async || {
         let status = admin.status()?;
         ensure!(
@@ -275,8 +282,8 @@ async fn agree(store: &Standalone) -> anyhow::Result<()> {
     .await
 }
 
-async fn open(release: &Path, released: Option<&Released>) -> anyhow::Result<()> {
-    let golden = std::fs::read(release.join("inventory.json")).context("read what must be found")?;
+async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> anyhow::Result<()> {
+    let golden = std::fs::read(release.join("inventory.json")).context("read the expected inventory")?;
     let golden: Golden = serde_json::from_slice(&golden)?;
     let directory = tempfile::tempdir()?;
     unpack(release, directory.path())?;
@@ -284,55 +291,55 @@ async fn open(release: &Path, released: Option<&Released>) -> anyhow::Result<()>
     let users = &golden.users;
 
     let mut store = Standalone::start(options(&data)).await?;
-    let admin = Admin::of(&store)?;
+    let admin = Admin::for_standalone(&store)?;
     golden
         .inventory
-        .expect(&Inventory::take(&store, users).await?, "at the first start")?;
-    features(&store, golden.format_level, "read").await?;
+        .assert_matches(&Inventory::take(&store, users).await?, "at the first start")?;
+    exercise_features(&store, golden.format_level, "read").await?;
     finish_uploads(&store.s3()?, &golden).await?;
-    let mut now = work(&store, &golden).await?;
+    let mut now = modify_objects(&store, &golden).await?;
     store.stop().await?;
     if let Some(released) = released.filter(|it| it.format_level >= golden.format_level) {
-        now = go_back(&released.options(&data), &golden, &now).await?;
+        now = roll_back(&released.options(&data), &golden, &now).await?;
     }
     store.restart().await?;
-    now.expect(&Inventory::take(&store, users).await?, "after a restart")?;
+    now.assert_matches(&Inventory::take(&store, users).await?, "after a restart")?;
 
     let upgrade = run_upgrade(&admin, "status")?;
     ensure!(
         upgrade.format_level == golden.format_level,
-        "the format level rose by itself"
+        "the format level was raised without `upgrade finalize`"
     );
     let finalized = run_upgrade(&admin, "finalize")?;
     ensure!(
         finalized.format_level == upgrade.known_by_all,
-        "the format level did not rise"
+        "`upgrade finalize` did not raise the format level"
     );
-    now.expect(&Inventory::take(&store, users).await?, "at the new format level")?;
-    let now = work(&store, &golden).await?;
+    now.assert_matches(&Inventory::take(&store, users).await?, "at the new format level")?;
+    let now = modify_objects(&store, &golden).await?;
     store.kill()?;
     if let Some(released) = released.filter(|it| it.format_level < finalized.format_level) {
-        // Which harms nothing.
-        let refused = Standalone::start(released.options(&data)).await.err();
-        let refused = refused.context("the release before opened data of a later format level")?;
-        ensure!(format!("{refused:#}").contains("format level"), "{refused:#}");
+        // The earlier release must refuse to start, without damaging the data.
+        let error = Standalone::start(released.options(&data)).await.err();
+        let error = error.context("the earlier release opened data of a later format level")?;
+        ensure!(format!("{error:#}").contains("format level"), "{error:#}");
     }
     store.restart().await?;
-    now.expect(
+    now.assert_matches(
         &Inventory::take(&store, users).await?,
         "after a crash at the new format level",
     )?;
-    agree(&store).await?;
-    features(&store, golden.format_level, "read").await?;
-    now.expect(&Inventory::take(&store, users).await?, "at the end")
+    wait_for_consistency(&store).await?;
+    exercise_features(&store, golden.format_level, "read").await?;
+    now.assert_matches(&Inventory::take(&store, users).await?, "at the end")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn data_of_every_release_opens_whole() -> anyhow::Result<()> {
-    let released = Released::from_environment().await?;
-    // Side by side: each waits most of its time for its killed session to end.
+async fn opens_data_of_every_release_without_loss() -> anyhow::Result<()> {
+    let released = ReleasedBinary::from_environment().await?;
+    // Run concurrently, because each one spends most of its time waiting for its killed session to expire.
     let opened = releases()?.into_iter().map(async |release| {
-        open(&release, released.as_ref())
+        check_release(&release, released.as_ref())
             .await
             .with_context(|| format!("{}", release.display()))
     });

@@ -1,4 +1,5 @@
-//! A gateway reloads its root keys when their files change, as they do when a mounted Kubernetes Secret is edited.
+//! Tests that a gateway reloads its root keys when their files change, as they do when a mounted Kubernetes
+//! Secret is edited.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,5 +1,5 @@
-//! What lies on the disks: no plaintext of objects, no user's secret, and no object names at vendors.
-//! A wrong key-encryption key refuses to start.
+//! Tests what is stored on disk: no object plaintext, no user's secret key, and no object names on vendors.
+//! With a wrong key-encryption key, the store refuses to start.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,7 +18,7 @@ use ullage_integration::standalone::Standalone;
 
 const BUCKET: &str = "secrets";
 
-/// A word that no compressor shortens and no accident repeats.
+/// Returns a random string that does not compress and does not occur by chance.
 fn marker(random: &mut rand::rngs::StdRng) -> String {
     const LETTERS: &[u8] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789";
     (0..32)
@@ -26,18 +26,18 @@ fn marker(random: &mut rand::rngs::StdRng) -> String {
         .collect()
 }
 
-/// Files below a directory that contain a word.
-fn files_with(directory: &Path, word: &str) -> Vec<PathBuf> {
+/// Returns the files under `directory` whose path or content contains `needle`.
+fn files_containing(directory: &Path, needle: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     visit_files(directory, &mut |path| {
         let parts = read_sparse(path).unwrap_or_default();
-        let has_it = |(_, bytes): &(u64, Vec<u8>)| {
-            let word = word.as_bytes();
+        let contains_needle = |(_, bytes): &(u64, Vec<u8>)| {
+            let needle = needle.as_bytes();
             bytes
-                .windows(word.len())
-                .any(|window| window[0] == word[0] && window == word)
+                .windows(needle.len())
+                .any(|window| window[0] == needle[0] && window == needle)
         };
-        if path.to_string_lossy().contains(word) || parts.iter().any(has_it) {
+        if path.to_string_lossy().contains(needle) || parts.iter().any(contains_needle) {
             found.push(path.to_owned());
         }
     });
@@ -45,11 +45,11 @@ fn files_with(directory: &Path, word: &str) -> Vec<PathBuf> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_plaintext_no_secret_and_no_names_at_vendors() -> anyhow::Result<()> {
-    let seed = seed::announce("no_plaintext_no_secret_and_no_names_at_vendors");
+async fn disks_hold_no_plaintext_or_secrets_and_vendors_no_object_names() -> anyhow::Result<()> {
+    let seed = seed::announce("disks_hold_no_plaintext_or_secrets_and_vendors_no_object_names");
     let mut random = seed::generator(seed, 1);
     let mut standalone = Standalone::start_default().await?;
-    let (s3, admin) = (standalone.s3()?, Admin::of(&standalone)?);
+    let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     s3.create_bucket(BUCKET).await?;
     let (plaintext, name, secret) = (marker(&mut random), marker(&mut random), marker(&mut random));
     for repeats in [1, 100, 3_000, 200_000] {
@@ -77,53 +77,57 @@ async fn no_plaintext_no_secret_and_no_names_at_vendors() -> anyhow::Result<()> 
         .expect(200)?;
     let root_secret = standalone.credentials()?.secret_key;
 
-    let look = |standalone: &Standalone| {
+    let check_files = |standalone: &Standalone| {
         let data = standalone.data();
         assert_eq!(
-            files_with(data, &plaintext),
+            files_containing(data, &plaintext),
             [] as [PathBuf; 0],
-            "plaintext of an object"
+            "found the plaintext of an object"
         );
-        assert_eq!(files_with(data, &secret), [] as [PathBuf; 0], "a user's secret");
         assert_eq!(
-            files_with(data, &root_secret),
+            files_containing(data, &secret),
+            [] as [PathBuf; 0],
+            "found a user's secret key"
+        );
+        assert_eq!(
+            files_containing(data, &root_secret),
             [layout::credentials(data)],
-            "the root secret"
+            "the root secret key must be only in the credentials file"
         );
         assert_eq!(
-            files_with(&layout::vendors(data), &name),
+            files_containing(&layout::vendors(data), &name),
             [] as [PathBuf; 0],
-            "an object's name at a vendor"
+            "found an object name on a vendor"
         );
         assert_eq!(
-            files_with(&layout::vendors(data), BUCKET),
+            files_containing(&layout::vendors(data), BUCKET),
             [] as [PathBuf; 0],
-            "a bucket's name at a vendor"
+            "found a bucket name on a vendor"
         );
     };
-    look(&standalone);
-    // A stop flushes what was in memory; a restart may rewrite it.
+    check_files(&standalone);
+    // Stopping flushes the data in memory, and a restart may rewrite it.
     standalone.stop().await?;
-    look(&standalone);
+    check_files(&standalone);
     standalone.restart().await?;
-    look(&standalone);
+    check_files(&standalone);
     for secret in [&plaintext, &secret, &root_secret] {
         let log = standalone.log()?;
         let mentions: Vec<_> = log
             .lines()
             .filter(|line| line.contains(secret.as_str()))
             .collect();
-        // The first start shows the root keys once; that is how their owner learns them.
+        // The first start prints the root keys once, which is how the operator obtains them.
         assert!(
             mentions.is_empty() || *secret == root_secret,
-            "the log tells a secret: {mentions:?}"
+            "the log contains a secret: {mentions:?}"
         );
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn secret_files_are_for_their_owner_alone() -> anyhow::Result<()> {
+async fn secret_files_are_accessible_only_to_owner() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let standalone = Standalone::start_default().await?;
     for path in [
@@ -137,22 +141,25 @@ async fn secret_files_are_for_their_owner_alone() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_wrong_kek_refuses_to_start_and_changes_nothing() -> anyhow::Result<()> {
+async fn wrong_kek_prevents_start_and_changes_nothing() -> anyhow::Result<()> {
     let mut standalone = Standalone::start_default().await?;
     let s3 = standalone.s3()?;
     s3.create_bucket(BUCKET).await?;
     s3.put(BUCKET, "key", Body::Bytes(b"value")).await?;
     standalone.stop().await?;
     let kek = layout::kek(standalone.data());
-    let right = std::fs::read(&kek)?;
+    let original = std::fs::read(&kek)?;
     std::fs::remove_file(&kek)?;
-    let made = Command::new(binary()?).arg("keygen").arg(&kek).output()?;
+    let output = Command::new(binary()?).arg("keygen").arg(&kek).output()?;
     ensure!(
-        made.status.success(),
+        output.status.success(),
         "keygen: {}",
-        String::from_utf8_lossy(&made.stderr)
+        String::from_utf8_lossy(&output.stderr)
     );
-    ensure!(std::fs::read(&kek)? != right, "keygen made the same key again");
+    ensure!(
+        std::fs::read(&kek)? != original,
+        "keygen generated the same key again"
+    );
 
     standalone.spawn()?;
     let status = standalone.wait_exit(ready_deadline()).await?;
@@ -160,10 +167,10 @@ async fn a_wrong_kek_refuses_to_start_and_changes_nothing() -> anyhow::Result<()
     let log = standalone.log_tail().to_lowercase();
     assert!(
         log.contains("kek") || log.contains("key-encryption key"),
-        "the refusal names the key:\n{log}"
+        "the error must mention the key:\n{log}"
     );
 
-    std::fs::write(&kek, right)?;
+    std::fs::write(&kek, original)?;
     standalone.restart().await?;
     assert_eq!(standalone.s3()?.get(BUCKET, "key").await?.body, b"value");
     Ok(())

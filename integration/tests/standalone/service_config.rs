@@ -1,13 +1,14 @@
-//! Settings of the services: file, environment, flags, in that order; unknown ones refused by name; every one in
-//! `--help`. Bad ones exit 2 before anything is made.
+//! Tests the services' settings. Flags override the environment, which overrides the file. Unknown settings
+//! are rejected by name, and `--help` lists every setting. Invalid settings cause exit code 2 before anything
+//! is created.
 
 use std::path::Path;
 use std::process::Output;
 
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 
-/// A file that is sound for each service, but for `data`.
-const SOUND: [(&str, &str); 3] = [
+/// A valid configuration file for each service, except that `data` is missing.
+const VALID_CONFIGS: [(&str, &str); 3] = [
     (
         "metad",
         "peers = [\"127.0.0.1:9310\"]\nadvertise = \"127.0.0.1:9310\"\ncluster_secret_file = \"secret\"\n",
@@ -30,67 +31,67 @@ fn run(arguments: &[&str], environment: &[(&str, &str)]) -> anyhow::Result<Outpu
     output_within(&mut command, ready_deadline())
 }
 
-fn assert_refused(output: &Output, words: &[&str]) {
+fn assert_rejected(output: &Output, fragments: &[&str]) {
     let text = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(2), "{text}");
-    for word in words {
-        assert!(text.contains(word), "{word:?} is missing in: {text}");
+    for fragment in fragments {
+        assert!(text.contains(fragment), "{fragment:?} is missing from: {text}");
     }
     assert!(!text.contains("panicked"), "{text}");
 }
 
-fn assert_sound(output: &Output) {
-    let complaint = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert!(output.status.success(), "{complaint}");
+fn assert_success(output: &Output) {
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert!(output.status.success(), "{stderr}");
 }
 
-/// Writes a sound file with `more` in front; answers its path.
-fn write(directory: &Path, sound: &str, more: &str) -> anyhow::Result<String> {
+/// Writes a valid configuration file with `more` at the top, and returns its path.
+fn write_config(directory: &Path, valid: &str, more: &str) -> anyhow::Result<String> {
     let path = directory.join("settings.toml");
     let data = directory.join("data");
-    std::fs::write(&path, format!("data = {data:?}\n{more}\n{sound}"))?;
+    std::fs::write(&path, format!("data = {data:?}\n{more}\n{valid}"))?;
     Ok(path.to_string_lossy().into_owned())
 }
 
 #[test]
-fn bad_settings_are_named_with_their_file_and_make_nothing() -> anyhow::Result<()> {
+fn invalid_settings_are_reported_with_their_file_and_create_nothing() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    for (service, sound) in SOUND {
-        let path = write(directory.path(), sound, "")?;
-        assert_sound(&run(&[service, "--check-config", "--config", &path], &[])?);
-        for (line, word) in [
+    for (service, valid) in VALID_CONFIGS {
+        let path = write_config(directory.path(), valid, "")?;
+        assert_success(&run(&[service, "--check-config", "--config", &path], &[])?);
+        for (line, fragment) in [
             ("brightness = 11", "brightness"),
             ("admin_listen = 7", "admin_listen"),
             ("listen = [\"a\"]", "listen"),
             ("listen = \"nowhere\"", "listen"),
             ("unfinished = \"", "line 2"),
         ] {
-            let path = write(directory.path(), sound, line)?;
-            // Refused as much when it would start.
-            assert_refused(&run(&[service, "--config", &path], &[])?, &[word, &path]);
+            let path = write_config(directory.path(), valid, line)?;
+            // A real start, without `--check-config`, rejects them too.
+            assert_rejected(&run(&[service, "--config", &path], &[])?, &[fragment, &path]);
         }
         let missing = directory.path().join("missing.toml");
         let missing = missing.to_string_lossy().into_owned();
-        assert_refused(&run(&[service, "--config", &missing], &[])?, &[&missing]);
-        // What must be there and is not.
+        assert_rejected(&run(&[service, "--config", &missing], &[])?, &[&missing]);
+        // A required setting is missing.
         std::fs::write(&path, "")?;
-        let lacking = run(&[service, "--check-config", "--config", &path], &[])?;
+        let incomplete = run(&[service, "--check-config", "--config", &path], &[])?;
         let first = if service == "gateway" { "--metad" } else { "--data" };
-        assert_refused(&lacking, &["missing", first, &path]);
+        assert_rejected(&incomplete, &["missing", first, &path]);
     }
     assert!(
         !directory.path().join("data").exists(),
-        "a refused start made the directory"
+        "a rejected start created the data directory"
     );
     Ok(())
 }
 
-/// As Notepad and PowerShell save files, and as people write sizes, times and addresses.
+/// Covers files as Notepad and PowerShell save them, and sizes, durations and addresses as people write them.
 #[test]
-fn settings_are_taken_as_people_save_and_write_them() -> anyhow::Result<()> {
+fn accepts_windows_encodings_and_human_readable_values() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    for (service, sound) in SOUND {
-        let sound = sound
+    for (service, valid) in VALID_CONFIGS {
+        let valid = valid
             .replace("[\"127.0.0.1:9310\"]", "[\"https://127.0.0.1:9310\"]")
             .replace("capacity = 1000000000", "capacity = \"1.5 GB\"");
         let more = match service {
@@ -98,46 +99,46 @@ fn settings_are_taken_as_people_save_and_write_them() -> anyhow::Result<()> {
             "gateway" => "upload_memory = \"1GiB\"",
             _ => "lost_after_s = \"2 min\"",
         };
-        let path = write(directory.path(), &sound, more)?;
+        let path = write_config(directory.path(), &valid, more)?;
         let text = std::fs::read_to_string(&path)?.replace('\n', "\r\n");
-        let marked = format!("\u{feff}{text}");
-        let units = || marked.encode_utf16();
+        let with_bom = format!("\u{feff}{text}");
+        let units = || with_bom.encode_utf16();
         let check = [service, "--check-config", "--config", &path];
         for saved in [
-            marked.as_bytes().to_vec(),
+            with_bom.as_bytes().to_vec(),
             units().flat_map(u16::to_le_bytes).collect(),
             units().flat_map(u16::to_be_bytes).collect(),
         ] {
             std::fs::write(&path, saved)?;
-            assert_sound(&run(&check, &[])?);
+            assert_success(&run(&check, &[])?);
         }
         std::fs::write(&path, [text.as_bytes(), b"# K\xfche\r\n"].concat())?;
-        assert_refused(&run(&check, &[])?, &[&path, "Windows-1252", "UTF-8"]);
-        // Services reach each other under TLS only.
-        let plain = sound.replace("https://", "http://");
-        let path = write(directory.path(), &plain, more)?;
-        assert_refused(&run(&check, &[])?, &[&path, "http://127.0.0.1:9310", "TLS"]);
+        assert_rejected(&run(&check, &[])?, &[&path, "Windows-1252", "UTF-8"]);
+        // Services connect to each other only over TLS.
+        let plain = valid.replace("https://", "http://");
+        let path = write_config(directory.path(), &plain, more)?;
+        assert_rejected(&run(&check, &[])?, &[&path, "http://127.0.0.1:9310", "TLS"]);
     }
     Ok(())
 }
 
 #[test]
-fn flags_win_over_the_environment_and_that_over_the_file() -> anyhow::Result<()> {
+fn flags_override_environment_which_overrides_file() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    for (service, sound) in SOUND {
-        let path = write(directory.path(), sound, "listen = \"file\"")?;
+    for (service, valid) in VALID_CONFIGS {
+        let path = write_config(directory.path(), valid, "listen = \"file\"")?;
         let start = [service, "--check-config", "--config", &path];
-        // What is refused is what holds.
-        assert_refused(&run(&start, &[])?, &["file"]);
-        assert_refused(&run(&start, &[("ULLAGE_LISTEN", "variable")])?, &["variable"]);
+        // Every value is invalid, so the error shows which one took effect.
+        assert_rejected(&run(&start, &[])?, &["file"]);
+        assert_rejected(&run(&start, &[("ULLAGE_LISTEN", "variable")])?, &["variable"]);
         let flags = [&start[..], &["--listen", "flag"]].concat();
-        assert_refused(&run(&flags, &[("ULLAGE_LISTEN", "127.0.0.1:1")])?, &["flag"]);
+        assert_rejected(&run(&flags, &[("ULLAGE_LISTEN", "127.0.0.1:1")])?, &["flag"]);
     }
     Ok(())
 }
 
 #[test]
-fn help_names_every_setting_of_the_contract() -> anyhow::Result<()> {
+fn help_lists_every_stable_setting() -> anyhow::Result<()> {
     let contract = [
         (
             "metad",
@@ -189,7 +190,7 @@ fn help_names_every_setting_of_the_contract() -> anyhow::Result<()> {
     ];
     for (service, settings) in contract {
         let help = run(&[service, "--help"], &[])?;
-        assert_sound(&help);
+        assert_success(&help);
         let text = String::from_utf8_lossy(&help.stdout).into_owned();
         for setting in settings {
             assert!(
@@ -207,18 +208,18 @@ fn help_names_every_setting_of_the_contract() -> anyhow::Result<()> {
 }
 
 #[test]
-fn secrets_that_are_not_there_or_open_to_others_are_refused_by_name() -> anyhow::Result<()> {
+fn rejects_missing_or_world_readable_secret_files_by_name() -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
     let directory = tempfile::tempdir()?;
-    for (service, sound) in SOUND {
+    for (service, valid) in VALID_CONFIGS {
         if service == "vendor-agent" {
             continue;
         }
         let secret = directory.path().join("secret");
         let text = secret.to_string_lossy().into_owned();
-        let path = write(
+        let path = write_config(
             directory.path(),
-            sound,
+            valid,
             "listen = \"127.0.0.1:0\"\nadmin_listen = \"127.0.0.1:0\"",
         )?;
         let start = [service, "--config", &path, "--cluster-secret-file", &text];
@@ -226,20 +227,20 @@ fn secrets_that_are_not_there_or_open_to_others_are_refused_by_name() -> anyhow:
         let kek = kek.to_string_lossy().into_owned();
         let mut start = start.to_vec();
         if service == "gateway" {
-            assert_sound(&run(&["keygen", &kek], &[])?);
+            assert_success(&run(&["keygen", &kek], &[])?);
             start.extend(["--kek-file", &kek]);
         }
-        assert_refused(&run(&start, &[])?, &["cluster_secret_file", &text]);
+        assert_rejected(&run(&start, &[])?, &["cluster_secret_file", &text]);
         std::fs::write(&secret, "0123\n")?;
-        assert_refused(&run(&start, &[])?, &["cluster_secret_file", &text]);
+        assert_rejected(&run(&start, &[])?, &["cluster_secret_file", &text]);
         std::fs::remove_file(&secret)?;
-        assert_sound(&run(&["keygen", &text], &[])?);
+        assert_success(&run(&["keygen", &text], &[])?);
         std::fs::set_permissions(&secret, std::fs::Permissions::from_mode(0o644))?;
-        assert_refused(&run(&start, &[])?, &["cluster_secret_file", "644"]);
+        assert_rejected(&run(&start, &[])?, &["cluster_secret_file", "644"]);
         std::fs::remove_file(&secret)?;
     }
-    let (service, sound) = SOUND[1];
-    let path = write(directory.path(), sound, "")?;
+    let (service, valid) = VALID_CONFIGS[1];
+    let path = write_config(directory.path(), valid, "")?;
     let key = directory.path().join("root-secret-key");
     std::fs::write(&key, "from-a-file\n")?;
     let text = key.to_string_lossy().into_owned();
@@ -251,13 +252,13 @@ fn secrets_that_are_not_there_or_open_to_others_are_refused_by_name() -> anyhow:
         "--root-secret-key-file",
         &text,
     ];
-    for (mode, sound) in [(0o644, false), (0o600, true)] {
+    for (mode, valid) in [(0o644, false), (0o600, true)] {
         std::fs::set_permissions(&key, std::fs::Permissions::from_mode(mode))?;
         let checked = run(&check, &[])?;
-        if sound {
-            assert_sound(&checked);
+        if valid {
+            assert_success(&checked);
         } else {
-            assert_refused(&checked, &["root_secret_key_file", &text, "644"]);
+            assert_rejected(&checked, &["root_secret_key_file", &text, "644"]);
         }
     }
     Ok(())

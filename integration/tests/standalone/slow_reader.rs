@@ -1,4 +1,5 @@
-//! A GET that takes its time while its object is deleted or overwritten: it ends byte-identical.
+//! Tests that a slow GET returns the original bytes even if its object is deleted or overwritten while it is
+//! being read.
 
 use std::time::Duration;
 
@@ -7,10 +8,11 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::Standalone;
-use ullage_integration::{patient, seed};
+use ullage_integration::{retry, seed};
 
 const BUCKET: &str = "slow";
-/// Receive buffer of the slow reader: what the kernel takes off the server without being read.
+/// The slow reader's receive buffer, which limits how much the kernel accepts from the server before the test
+/// reads it.
 const RECEIVE_BYTES: u32 = 64 << 10;
 
 struct SlowReader {
@@ -22,7 +24,7 @@ struct SlowReader {
 
 impl SlowReader {
     async fn start(s3: &S3, key: &str, content: Content) -> anyhow::Result<Self> {
-        let mut connection = Connection::open_narrow(s3.address(), RECEIVE_BYTES).await?;
+        let mut connection = Connection::open_with_receive_buffer(s3.address(), RECEIVE_BYTES).await?;
         connection
             .send(
                 s3.head_bytes(&Request::object("GET", BUCKET, key), 0),
@@ -39,7 +41,7 @@ impl SlowReader {
         })
     }
 
-    /// Reads on until `end`, checking each byte, with a pause after each `pause_every` bytes.
+    /// Reads up to offset `end`, checking every byte and pausing after every `pause_every` bytes.
     async fn read_to(&mut self, end: u64, pause_every: u64, pause: Duration) -> anyhow::Result<()> {
         let mut next_pause = self.offset + pause_every;
         while self.offset < end {
@@ -64,49 +66,63 @@ impl SlowReader {
         let sixteenth = (self.content.length / 16).max(1);
         self.read_to(u64::MAX, sixteenth, Duration::from_millis(500))
             .await?;
-        assert_eq!(self.offset, self.content.length, "the GET must end whole");
+        assert_eq!(
+            self.offset, self.content.length,
+            "the GET must return the whole object"
+        );
         Ok(())
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
-    let seed = seed::announce("a_slow_get_survives_delete_and_overwrite");
-    // As many chunks as the large file has, so several pages of their places, in a quarter of the bytes.
+async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
+    let seed = seed::announce("slow_get_survives_delete_and_overwrite");
+    // Use as many chunks as the large file has, with a quarter of the bytes, so that their locations span
+    // several pages.
     let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", 1024) << 20) / 4;
     let standalone = Standalone::start_default().await?;
-    Admin::of(&standalone)?.run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--chunk", "1MiB"])?;
+    Admin::for_standalone(&standalone)?.run(&[
+        "class",
+        "set",
+        DEFAULT_CLASS,
+        "--copies",
+        "2",
+        "--chunk",
+        "1MiB",
+    ])?;
     let s3 = standalone.s3()?;
     s3.create_bucket(BUCKET).await?;
     let old = Content::new(seed, "old", length);
     for key in ["deleted", "overwritten"] {
         s3.put_multipart(BUCKET, key, old, 16 << 20).await?;
     }
-    let mut of_deleted = SlowReader::start(&s3, "deleted", old).await?;
-    let mut of_overwritten = SlowReader::start(&s3, "overwritten", old).await?;
+    let mut deleted_reader = SlowReader::start(&s3, "deleted", old).await?;
+    let mut overwritten_reader = SlowReader::start(&s3, "overwritten", old).await?;
     let first = length / 8;
-    of_deleted.read_to(first, u64::MAX / 2, Duration::ZERO).await?;
-    of_overwritten
+    deleted_reader
+        .read_to(first, u64::MAX / 2, Duration::ZERO)
+        .await?;
+    overwritten_reader
         .read_to(first, u64::MAX / 2, Duration::ZERO)
         .await?;
 
     s3.delete(BUCKET, "deleted").await?;
     let new = Content::new(seed, "new", 5 << 20);
-    patient::put(&s3, BUCKET, "overwritten", Body::Content(new)).await?;
+    retry::put(&s3, BUCKET, "overwritten", Body::Content(new)).await?;
     assert_eq!(
         s3.get(BUCKET, "deleted").await?.status(),
         404,
-        "the delete shows at once"
+        "the delete must be visible immediately"
     );
     s3.check(BUCKET, "overwritten", new).await?;
-    // Other work goes on meanwhile, so that the log moves and releases are looked at.
+    // Run other requests in the meantime, so that the log advances and garbage collection runs.
     for index in 0..50 {
         let content = Content::new(seed, &format!("{index}"), 200_000);
-        patient::put(&s3, BUCKET, &format!("other/{index}"), Body::Content(content)).await?;
+        retry::put(&s3, BUCKET, &format!("other/{index}"), Body::Content(content)).await?;
         s3.delete(BUCKET, &format!("other/{index}")).await?;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let (one, other) = tokio::join!(of_deleted.read_to_end(), of_overwritten.read_to_end());
+    let (one, other) = tokio::join!(deleted_reader.read_to_end(), overwritten_reader.read_to_end());
     one?;
     other?;
     s3.check(BUCKET, "overwritten", new).await

@@ -1,4 +1,4 @@
-//! The packaged units under a real systemd.
+//! Tests the packaged units under a real systemd.
 
 use std::process::Command;
 use std::time::Duration;
@@ -9,10 +9,10 @@ use ullage_integration::daemon::{binary, output_within};
 use ullage_integration::process::visit_files;
 
 #[test]
-fn the_install_guide_works_under_systemd_and_a_reload_adds_a_disk() -> anyhow::Result<()> {
+fn install_guide_works_under_systemd_and_reload_adds_disk() -> anyhow::Result<()> {
     if !rustix::process::geteuid().is_root() || find("systemd-nspawn").is_none() {
         skip(
-            "the_install_guide_works_under_systemd_and_a_reload_adds_a_disk",
+            "install_guide_works_under_systemd_and_reload_adds_disk",
             "needs root and systemd-nspawn (Debian's package systemd-container)",
         );
         return Ok(());
@@ -33,7 +33,7 @@ fn the_install_guide_works_under_systemd_and_a_reload_adds_a_disk() -> anyhow::R
 
 /// Ubuntu 22.04 has systemd 249, which ignores a line with a newer specifier such as `%d`.
 #[test]
-fn the_units_use_no_specifier_but_the_unit_name() -> anyhow::Result<()> {
+fn units_use_no_specifier_except_unit_name() -> anyhow::Result<()> {
     let mut units = Vec::new();
     for folder in ["docs/examples/cluster/systemd", "packaging/units"] {
         visit_files(&repository().join(folder), &mut |path| {

@@ -1,4 +1,5 @@
-//! Files that operators type: policies keep their scalars, empty values are errors, and no message shows a secret.
+//! Tests handwritten files: scalars in policies keep their text, empty values are errors, and no error
+//! message reveals a secret.
 
 use std::process::Output;
 
@@ -51,19 +52,23 @@ fn json_of(output: &Output) -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Requires exit code 2 and a one-line message that has `words`, but neither the secret nor terms of a parser's API.
+/// Asserts exit code 2 and a one-line message that contains `fragments`, but neither the secret nor any
+/// parser internals.
 #[track_caller]
-fn assert_refused(output: &Output, words: &[&str]) {
+fn assert_rejected(output: &Output, fragments: &[&str]) {
     let message = String::from_utf8_lossy(&output.stderr);
     assert_eq!(
         (output.status.code(), message.lines().count()),
         (Some(2), 1),
         "{message}"
     );
-    for word in words {
-        assert!(message.contains(word), "{word:?} is missing in: {message}");
+    for fragment in fragments {
+        assert!(
+            message.contains(fragment),
+            "{fragment:?} is missing from: {message}"
+        );
     }
-    for word in [
+    for fragment in [
         SECRET,
         "Option",
         "from_",
@@ -72,7 +77,10 @@ fn assert_refused(output: &Output, words: &[&str]) {
         "deserialize",
         "budget",
     ] {
-        assert!(!message.contains(word), "{word:?} is in: {message}");
+        assert!(
+            !message.contains(fragment),
+            "{fragment:?} must not appear in: {message}"
+        );
     }
 }
 
@@ -164,10 +172,10 @@ users:
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rights_are_reported_and_never_come_from_an_empty_value() -> anyhow::Result<()> {
+async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
     let user = format!("users:\n  - access_key: ann\n    secret_key: {SECRET}\n");
-    for (document, words) in [
+    for (document, fragments) in [
         (
             format!("{user}    policy:\n"),
             ["line 4, column 5", "`policy` is empty"],
@@ -199,7 +207,7 @@ async fn rights_are_reported_and_never_come_from_an_empty_value() -> anyhow::Res
             ["line 4", "`condition` is empty"],
         ),
     ] {
-        assert_refused(&apply(&store, &document)?, &words);
+        assert_rejected(&apply(&store, &document)?, &fragments);
     }
     assert_eq!(json_of(&admin(&store, &["--json", "user", "list"])?)?, json!([]));
 
@@ -212,13 +220,13 @@ async fn rights_are_reported_and_never_come_from_an_empty_value() -> anyhow::Res
         printed.contains("readwrite") && printed.contains("every S3 action"),
         "{printed}"
     );
-    let made = admin(&store, &["--json", "user", "create", "eve", "--policy", "none"])?;
-    assert_eq!(json_of(&made)?["policy"], "none");
+    let created = admin(&store, &["--json", "user", "create", "eve", "--policy", "none"])?;
+    assert_eq!(json_of(&created)?["policy"], "none");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_anchor_may_be_used_often_but_alias_bombs_are_refused() -> anyhow::Result<()> {
+async fn accepts_many_aliases_but_rejects_alias_bombs() -> anyhow::Result<()> {
     let store = Standalone::start_default().await?;
     let mut document = "buckets:\n- {name: first, quota: &quota {bytes: 1GiB}}\n".to_owned();
     document.extend((0..150).map(|n| format!("- {{name: bucket-{n}, quota: *quota}}\n")));
@@ -233,13 +241,13 @@ async fn an_anchor_may_be_used_often_but_alias_bombs_are_refused() -> anyhow::Re
     nested.extend((0..30).map(|n| format!("a{0}: &a{0} [*a{n}, *a{n}, *a{n}]\n", n + 1)));
     let long = format!("a: &a {}\nb: [{}]\n", "x".repeat(100_000), "*a, ".repeat(2000));
     for bomb in [nested, long] {
-        assert_refused(&apply(&store, &bomb)?, &["too large"]);
+        assert_rejected(&apply(&store, &bomb)?, &["too large"]);
     }
     Ok(())
 }
 
 #[test]
-fn mistakes_near_a_secret_are_reported_by_position_only() -> anyhow::Result<()> {
+fn errors_near_secret_are_reported_by_position_only() -> anyhow::Result<()> {
     let endpoint = free_addresses()?.0.to_string();
     // The document is read before any request is sent.
     let apply = [
@@ -272,7 +280,7 @@ fn mistakes_near_a_secret_are_reported_by_position_only() -> anyhow::Result<()> 
         "{access_key: ann, secret_key: SECRET}\nclasses: {A: {copies: x}}",
     ] {
         let document = format!("users:\n  - {}\n", user.replace("SECRET", SECRET));
-        assert_refused(&with_file(&apply, &document)?, &["typed: line ", ", column "]);
+        assert_rejected(&with_file(&apply, &document)?, &["typed: line ", ", column "]);
     }
     for service in ["gateway", "standalone", "metad", "vendor-agent"] {
         for line in [
@@ -285,7 +293,7 @@ fn mistakes_near_a_secret_are_reported_by_position_only() -> anyhow::Result<()> 
             "abcSECRET==",
         ] {
             let output = with_file(&[service, "--config"], &line.replace("SECRET", SECRET))?;
-            assert_refused(&output, &["typed: line ", ", column "]);
+            assert_rejected(&output, &["typed: line ", ", column "]);
         }
     }
     let mut command = ullage(&[])?;
@@ -293,7 +301,7 @@ fn mistakes_near_a_secret_are_reported_by_position_only() -> anyhow::Result<()> 
         .args(["admin", "--endpoint", &endpoint, "status"])
         .env("ULLAGE_ROOT_ACCESS_KEY", "root");
     command.env("ULLAGE_ROOT_SECRET_KEY_FILE", SECRET.repeat(5));
-    assert_refused(
+    assert_rejected(
         &output_within(&mut command, ready_deadline())?,
         &["must be the path of a file"],
     );

@@ -1,5 +1,6 @@
-//! What lifecycle rules cost in the full bucket. The node is stopped, and the leader's steps are decided on its RocksDB in this
-//! thread, so that every read is counted. Raft, and the leader's rests between steps, are not in the times.
+//! Measures the cost of lifecycle rules on the filled bucket. The node is stopped, and this thread runs the
+//! leader's steps directly against its RocksDB, so that every read is counted. The times exclude Raft and the
+//! leader's pauses between steps.
 
 use crate::fakes::{Gateway, Node, ROOT};
 use crate::key;
@@ -24,42 +25,45 @@ use ullage_model::reply::Reply;
 use ullage_model::step::LogPosition;
 use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
 
-/// Objects that expire tomorrow. They lie all over the bucket; the others expire in a year, so each has a task too.
+/// Number of objects that expire tomorrow. They are spread across the bucket. All other objects expire in a
+/// year, so each of those has a task too.
 const DUE: u64 = 100;
-/// Commands between two lines of progress.
+/// Number of commands between two progress messages.
 const PROGRESS_EVERY: u64 = 10_000;
 
-/// Sets rules on the gateway's bucket, and prints what the walk and the passes of the next two days cost. Ends the node.
-pub async fn measure(home: &Path, node: Node, gateway: &Gateway) -> Result<(), Box<dyn Error>> {
+/// Sets lifecycle rules on the gateway's bucket, and prints the cost of the initial scan and of the passes on
+/// the next two days. Shuts the node down.
+pub async fn measure(data_dir: &Path, node: Node, gateway: &Gateway) -> Result<(), Box<dyn Error>> {
     let index = tag_due_objects(&node, gateway).await?;
     node.metad.shutdown().await;
-    let home = home.join("state");
+    let data_dir = data_dir.join("state");
     let states = States::open(
-        &home,
+        &data_dir,
         &Budget::new(32 << 20, 64 << 20),
         Steps::default(),
         RAFT_ROWS,
     )?;
     let state = states.current();
     let mut leader = Leader {
-        rows: Counted {
+        rows: CountingReader {
             state: &state,
             read: Cell::new(0),
         },
         agenda: StepPlanner::default(),
         index,
     };
-    let now = ledger::now(&leader.rows, cluster_time(&leader.rows)?)?.ok_or("the node has noted no time")?;
+    let now = ledger::now(&leader.rows, cluster_time(&leader.rows)?)?
+        .ok_or("the node has not recorded a wall-clock time")?;
     leader.apply(&set_rules(gateway, now))?;
 
     println!("\nlifecycle | commands | rows read | rows written | time");
-    let before = disk_bytes(&home)?;
-    leader.work_after(1, "the walk")?;
+    let before = disk_bytes(&data_dir)?;
+    leader.run_after(1, "initial scan")?;
     state.flush()?;
-    let grown = disk_bytes(&home)?.saturating_sub(before);
-    leader.work_after(DAY_MS, &format!("{DUE} are due"))?;
-    leader.work_after(DAY_MS, "none is due")?;
-    println!("the walk added {} MiB on disk", grown >> 20);
+    let grown = disk_bytes(&data_dir)?.saturating_sub(before);
+    leader.run_after(DAY_MS, &format!("{DUE} objects due"))?;
+    leader.run_after(DAY_MS, "no objects due")?;
+    println!("the initial scan added {} MiB on disk", grown >> 20);
     match lifecycle::status(&leader.rows)? {
         Some(status) if status.done.expired == DUE => Ok(()),
         status => Err(format!("{DUE} objects should have expired: {status:?}").into()),
@@ -70,7 +74,7 @@ fn due_tags() -> Vec<(String, String)> {
     vec![("due".to_owned(), "tomorrow".to_owned())]
 }
 
-/// Answers the log index of the last change.
+/// Returns the log index of the last change.
 async fn tag_due_objects(node: &Node, gateway: &Gateway) -> Result<u64, Box<dyn Error>> {
     let mut last = 0;
     for serial in 0..DUE {
@@ -84,7 +88,7 @@ async fn tag_due_objects(node: &Node, gateway: &Gateway) -> Result<u64, Box<dyn 
         });
         last = match gateway.submit_indexed(node, tag).await {
             Ok((index, Reply::Changed { .. })) => index,
-            other => return Err(format!("tag an object: {other:?}").into()),
+            other => return Err(format!("cannot tag an object: {other:?}").into()),
         };
     }
     Ok(last)
@@ -118,14 +122,14 @@ fn set_rules(gateway: &Gateway, now: WallTime) -> Command {
 }
 
 struct Leader<'a> {
-    rows: Counted<'a>,
+    rows: CountingReader<'a>,
     agenda: StepPlanner,
     index: u64,
 }
 
 impl Leader<'_> {
-    /// Lets `ms` pass, takes all steps that are due then, and prints their line of the table.
-    fn work_after(&mut self, ms: u64, name: &str) -> Result<(), Box<dyn Error>> {
+    /// Advances the time by `ms`, runs all steps that are then due, and prints one row of the results table.
+    fn run_after(&mut self, ms: u64, name: &str) -> Result<(), Box<dyn Error>> {
         let to = cluster_time(&self.rows)?.plus(ms);
         self.apply(&Command::Tick { to })?;
         self.rows.read.set(0);
@@ -145,7 +149,7 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Answers how many rows the command changed.
+    /// Returns the number of rows that the command changed.
     fn apply(&mut self, command: &Command) -> Result<usize, Box<dyn Error>> {
         self.index += 1;
         let at = LogPosition {
@@ -165,19 +169,19 @@ impl Leader<'_> {
     }
 }
 
-/// The state, and how many rows were read from the columns that a node does not hold in memory.
-struct Counted<'a> {
+/// Wraps the state, and counts the rows read from columns that a node does not keep in memory.
+struct CountingReader<'a> {
     state: &'a StateDatabase,
     read: Cell<u64>,
 }
 
-impl Counted<'_> {
+impl CountingReader<'_> {
     fn count(&self, column: Column) {
         self.read.set(self.read.get() + u64::from(!column.is_hot()));
     }
 }
 
-impl Read for Counted<'_> {
+impl Read for CountingReader<'_> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.count(column);
         self.state.get(column, key)

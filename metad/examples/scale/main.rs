@@ -1,9 +1,12 @@
-//! Measures what commits, pages of a listing and snapshots cost at 10^5, 10^6, … objects; at the last size also deleting a
-//! tenth of them, a restart, and lifecycle rules.
+//! Measures the cost of commits, listing pages and snapshots at 10^5, 10^6, … objects. At the largest size,
+//! it also measures deleting a tenth of the objects, a restart, and lifecycle rules.
 //!
-//! `cargo build --release --workspace --locked --example scale && target/release/examples/scale [OBJECTS] [DIRECTORY]`:
-//! up to OBJECTS (default 10^6) in a directory that is made below DIRECTORY and removed. Objects are kept in the FAT,
-//! 100 bytes each; their keys come in random order. 10^7 take a quarter of an hour and some 10 GB.
+//! `cargo build --release --workspace --locked --example scale && target/release/examples/scale [OBJECTS]
+//! [DIRECTORY]`
+//!
+//! Stores up to OBJECTS objects (default 10^6) in a temporary directory under DIRECTORY. Each object is 100
+//! bytes long and is stored inline in the FAT. Keys are written in random order. 10^7 objects take about 15
+//! minutes and 10 GB.
 
 #[allow(dead_code, reason = "this program uses only some of the helpers")]
 #[path = "../../tests/metad/fakes/mod.rs"]
@@ -21,16 +24,16 @@ use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// As the binary has it.
+/// The same allocator as in the `ullage` binary.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Commits under way at a time.
+/// Number of concurrent commits.
 const CLIENTS: usize = 256;
-/// Commits between two signs of life of the session: about as many as a busy gateway has.
+/// Commits between two session renewals, about as many as on a busy gateway.
 const ROUND: usize = 15 * CLIENTS;
 const FIRST_SIZE: u64 = 100_000;
-/// Pages that are measured at each size.
+/// Number of listing pages that are timed at each size.
 const PAGES: u64 = 200;
 const KEYS_PER_PAGE: usize = 1000;
 
@@ -46,50 +49,61 @@ fn main() -> Result<(), Box<dyn Error>> {
     let parent = arguments
         .next()
         .unwrap_or_else(|| std::env::temp_dir().display().to_string());
-    let home = tempfile::tempdir_in(parent)?;
+    let data_dir = tempfile::tempdir_in(parent)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    runtime.block_on(measure(home.path(), objects))
+    runtime.block_on(measure(data_dir.path(), objects))
 }
 
-async fn measure(home: &Path, objects: u64) -> Result<(), Box<dyn Error>> {
+async fn measure(data_dir: &Path, objects: u64) -> Result<(), Box<dyn Error>> {
     if objects < FIRST_SIZE {
-        return Err(format!("OBJECTS must be {FIRST_SIZE} at least").into());
+        return Err(format!("OBJECTS must be at least {FIRST_SIZE}").into());
     }
-    let node = start(home).await;
+    let node = start(data_dir).await;
     let gateway = Gateway::open(&node).await;
     println!(
-        "objects | commits/s | CPU per commit | of that compacting | page of {KEYS_PER_PAGE} keys: median | longest | snapshot | memory | disk"
+        "objects | commits/s | CPU per commit | of which compaction | page of {KEYS_PER_PAGE} keys: median | max | snapshot | memory | disk"
     );
     let (mut stored, mut size) = (0, FIRST_SIZE);
     while stored < objects {
-        // All of the second half is measured: a compaction takes seconds, and a short run has all of one or none.
+        // Measure the entire second half. A compaction takes seconds, so a short run would include either a
+        // whole one or none.
         let half = stored.max(size / 2);
         commit(&node, &gateway, Work::Put, stored..half).await?;
-        print_row(home, &node, &gateway, Work::Put, half..size).await?;
+        print_row(data_dir, &node, &gateway, Work::Put, half..size).await?;
         (stored, size) = (size, objects.min(size * 10));
     }
-    print_row(home, &node, &gateway, Work::Delete, stored - stored / 10..stored).await?;
+    print_row(
+        data_dir,
+        &node,
+        &gateway,
+        Work::Delete,
+        stored - stored / 10..stored,
+    )
+    .await?;
 
     let began = Instant::now();
     node.metad.shutdown().await;
     let stopped = began.elapsed();
-    let node = start(home).await;
+    let node = start(data_dir).await;
     let gateway = Gateway::open(&node).await;
     println!(
-        "\nstopped in {stopped:.2?}; first commit {:.2?} after the next start",
+        "\nstopped in {stopped:.2?}; first commit {:.2?} after the restart",
         began.elapsed() - stopped
     );
-    lifecycle::measure(home, node, &gateway).await
+    lifecycle::measure(data_dir, node, &gateway).await
 }
 
-/// A node with the memory of `ullage metad`.
-async fn start(home: &Path) -> Node {
-    Node::start_with(home, |config| *config = config.clone().for_dedicated_process()).await
+/// Starts a node with the same memory budget as `ullage metad`.
+async fn start(data_dir: &Path) -> Node {
+    Node::start_with(data_dir, |config| {
+        *config = config.clone().for_dedicated_process()
+    })
+    .await
 }
 
-/// Does `work` on the objects with these numbers, and prints its line of the table.
+/// Applies `work` to the objects with the given serial numbers, and prints one row of the results table.
 async fn print_row(
-    home: &Path,
+    data_dir: &Path,
     node: &Node,
     gateway: &Gateway,
     work: Work,
@@ -111,28 +125,30 @@ async fn print_row(
         pages[pages.len() - 1],
         snapshot.map_or("none".to_owned(), |mean| format!("{mean:.0?}")),
         usage::resident_mib()?,
-        usage::disk_bytes(home)? >> 20,
+        usage::disk_bytes(data_dir)? >> 20,
     );
     Ok(())
 }
 
-/// How many snapshots the node has made, and in what time together.
+/// Returns the number of snapshots that the node has taken, and their total duration.
 fn snapshots(node: &Node) -> Result<(u32, Duration), Box<dyn Error>> {
     let families = node.registry.gather();
     let family = families
         .iter()
         .find(|it| it.name().ends_with("raft_snapshot_seconds"));
     let metric = family.and_then(|it| it.get_metric().first());
-    let times = metric.ok_or("snapshots are not counted")?.get_histogram();
+    let times = metric
+        .ok_or("the metric raft_snapshot_seconds is missing")?
+        .get_histogram();
     Ok((
         times.get_sample_count().try_into()?,
         Duration::from_secs_f64(times.get_sample_sum()),
     ))
 }
 
-/// The key of an object: numbers in an order of their own, spread evenly over all keys.
+/// Returns the key of an object. Consecutive serial numbers are scattered evenly over the key space.
 fn key(serial: u64) -> String {
-    // The finalizer of SplitMix64, which maps numbers one to one.
+    // The SplitMix64 finalizer is a bijection, so keys never collide.
     let mut mixed = serial.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -169,7 +185,7 @@ async fn commit(
     Ok(())
 }
 
-/// How long pages from all over the bucket took, the shortest first.
+/// Lists pages from across the bucket and returns their latencies in ascending order.
 async fn pages(node: &Node, gateway: &Gateway) -> Result<Vec<Duration>, Box<dyn Error>> {
     let mut took = Vec::new();
     for page in 0..PAGES {
@@ -181,13 +197,13 @@ async fn pages(node: &Node, gateway: &Gateway) -> Result<Vec<Duration>, Box<dyn 
             limit: KEYS_PER_PAGE,
         };
         let began = Instant::now();
-        let answer = node.ask(Query::List(request)).await;
+        let response = node.query(Query::List(request)).await;
         took.push(began.elapsed());
-        let QueryResponse::List(page) = answer else {
-            return Err("not a listing".into());
+        let QueryResponse::List(page) = response else {
+            return Err("unexpected response to a list query".into());
         };
         drop(page);
-        // The session must outlive the pages, however slow they are.
+        // Keep the session alive, however slow the listing is.
         gateway
             .renew(node, 0)
             .await

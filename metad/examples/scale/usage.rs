@@ -1,11 +1,11 @@
-//! What this process and its directory take of the machine, as Linux tells.
+//! Memory, CPU and disk usage of this process, as reported by Linux.
 
 use std::fs;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-/// Anonymous resident memory, in MiB.
+/// Returns the anonymous resident memory of this process.
 pub fn resident_mib() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
@@ -13,27 +13,27 @@ pub fn resident_mib() -> io::Result<u64> {
     Ok(kib.ok_or_else(|| io::Error::other("/proc/self/status has no RssAnon"))? / 1024)
 }
 
-/// Processor time so far, clients included.
+/// Returns the CPU time that this process has used, including the clients' share.
 pub fn cpu_time() -> io::Result<Duration> {
-    Ok(time_of(&fs::read_to_string("/proc/self/stat")?))
+    Ok(parse_cpu_time(&fs::read_to_string("/proc/self/stat")?))
 }
 
-/// Of that, the time of RocksDB's threads, which flush and compact.
+/// Returns the part of the CPU time that was used by RocksDB's flush and compaction threads.
 pub fn compaction_time() -> io::Result<Duration> {
     let mut time = Duration::ZERO;
     for thread in fs::read_dir("/proc/self/task")? {
-        // Other threads come and go.
+        // Other threads may exit while the directory is being read.
         if let Ok(stat) = fs::read_to_string(thread?.path().join("stat"))
             && stat.contains("(rocksdb:")
         {
-            time += time_of(&stat);
+            time += parse_cpu_time(&stat);
         }
     }
     Ok(time)
 }
 
-/// `utime` and `stime` of `proc_pid_stat(5)`, in ticks of 10 ms.
-fn time_of(stat: &str) -> Duration {
+/// Returns the sum of `utime` and `stime` from `proc_pid_stat(5)`, which are in ticks of 10 ms.
+fn parse_cpu_time(stat: &str) -> Duration {
     let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
     let ticks = fields
         .skip(11)
@@ -42,14 +42,14 @@ fn time_of(stat: &str) -> Duration {
     Duration::from_millis(ticks.sum::<u64>() * 10)
 }
 
-/// Bytes of the files at and below `path`. One that a snapshot shares counts twice.
+/// Returns the total size of the files under `path`. A file that is shared with a snapshot is counted twice.
 pub fn disk_bytes(path: &Path) -> io::Result<u64> {
-    let bytes = fs::metadata(path).and_then(|about| match about.is_dir() {
+    let bytes = fs::metadata(path).and_then(|metadata| match metadata.is_dir() {
         true => fs::read_dir(path)?.map(|entry| disk_bytes(&entry?.path())).sum(),
-        false => Ok(about.len()),
+        false => Ok(metadata.len()),
     });
     match bytes {
-        // Compacted away meanwhile.
+        // A compaction has deleted the file in the meantime.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(0),
         bytes => bytes,
     }

@@ -1,5 +1,5 @@
-//! The metadata's own disk runs full: what adds data is refused, what gives back goes on, and when there is
-//! room again everything is as before.
+//! When the metadata disk fills up, commands that add data are rejected and commands that free space still
+//! work. Normal operation resumes once there is free space again.
 
 use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
 use std::fs::File;
@@ -12,7 +12,7 @@ use ullage_protocol::metad::MetadError;
 
 const MIB: u64 = 1 << 20;
 
-/// A small ext4 on a loop device; unmounted when dropped.
+/// A small ext4 file system on a loop device. It is unmounted on drop.
 struct SmallDisk {
     mount: TempDir,
     _image: TempDir,
@@ -30,12 +30,12 @@ impl SmallDisk {
                 .status()
                 .is_ok_and(|status| status.success())
         };
-        let made = run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))
+        let mounted = run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))
             && run(Command::new("mount")
                 .args(["-o", "loop"])
                 .arg(&image)
                 .arg(mount.path()));
-        if made {
+        if mounted {
             return Some(Self {
                 mount,
                 _image: images,
@@ -46,7 +46,7 @@ impl SmallDisk {
             Ok("true"),
             "CI must be able to mount a loop device"
         );
-        eprintln!("SKIPPED: cannot mount a loop device (not root?); the test of a full disk did not run");
+        eprintln!("SKIPPED: cannot mount a loop device (not root?); the full-disk test did not run");
         None
     }
 
@@ -57,9 +57,9 @@ impl SmallDisk {
     /// Fills the disk until about `left` bytes are free.
     fn fill(&self, left: u64) {
         let free = free(self.mount.path());
-        let hog = File::create(self.hog()).unwrap();
+        let filler = File::create(self.filler()).unwrap();
         rustix::fs::fallocate(
-            &hog,
+            &filler,
             rustix::fs::FallocateFlags::empty(),
             0,
             free.saturating_sub(left),
@@ -68,10 +68,10 @@ impl SmallDisk {
     }
 
     fn empty(&self) {
-        std::fs::remove_file(self.hog()).unwrap();
+        std::fs::remove_file(self.filler()).unwrap();
     }
 
-    fn hog(&self) -> std::path::PathBuf {
+    fn filler(&self) -> std::path::PathBuf {
         self.mount.path().join("hog")
     }
 }
@@ -88,26 +88,26 @@ fn free(path: &Path) -> u64 {
     found.f_bavail * found.f_frsize
 }
 
-fn is_full<T>(answer: &Result<T, MetadError>) -> bool {
-    matches!(answer, Err(MetadError::NoRoom(reason)) if reason.contains("disk is full"))
+fn is_full<T>(result: &Result<T, MetadError>) -> bool {
+    matches!(result, Err(MetadError::NoRoom(reason)) if reason.contains("disk is full"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_refuses_data_and_takes_deletes_until_there_is_room_again() {
+async fn full_disk_rejects_writes_but_accepts_deletes_until_space_is_freed() {
     let Some(disk) = SmallDisk::new(512) else {
         return;
     };
-    let home = disk.data();
-    let node = Node::start_with(&home, |config| {
+    let data_dir = disk.data();
+    let node = Node::start_with(&data_dir, |config| {
         config.free_mark_bytes = 48 * MIB;
         config.ballast_bytes = 64 * MIB;
     })
     .await;
-    let ballast = home.join("ballast");
-    let laid = std::fs::metadata(&ballast).unwrap().len();
+    let ballast = data_dir.join("ballast");
+    let ballast_bytes = std::fs::metadata(&ballast).unwrap().len();
     assert!(
-        (8 * MIB..=16 * MIB).contains(&laid),
-        "at most a 32nd of the disk: {laid}"
+        (8 * MIB..=16 * MIB).contains(&ballast_bytes),
+        "the ballast must be at most 1/32 of the disk, but is {ballast_bytes} bytes"
     );
     let vendors = [
         Vendor::register(&node, "a", GIB).await,
@@ -133,17 +133,20 @@ async fn a_full_disk_refuses_data_and_takes_deletes_until_there_is_room_again() 
     }
 
     disk.fill(30 * MIB);
-    eventually("the disk counts as full", async || {
+    eventually("the disk is reported as full", async || {
         node.metric("ullage_metad_disk_low", &[]) == Some(1.0)
     })
     .await;
-    assert!(ballast.exists(), "there is room for deletes yet");
+    assert!(
+        ballast.exists(),
+        "the ballast must stay while there is still space for deletes"
+    );
     assert!(is_full(&gateway.put_inline(&node, "more").await));
-    assert!(is_full(&node.metad.allocate(gateway.asking(MIB)).await));
+    assert!(is_full(&node.metad.allocate(gateway.allocate_request(MIB)).await));
     gateway.delete(&node, "key 0").await;
 
     std::fs::write(disk.mount.path().join("hog2"), vec![1; 24 << 20]).unwrap();
-    eventually("the ballast is given up", async || !ballast.exists()).await;
+    eventually("the ballast file is deleted", async || !ballast.exists()).await;
     assert!(is_full(&gateway.put_inline(&node, "more").await));
     for object in 1..40 {
         gateway.delete(&node, &format!("key {object}")).await;
@@ -151,22 +154,25 @@ async fn a_full_disk_refuses_data_and_takes_deletes_until_there_is_room_again() 
     gateway.renew(&node, u64::MAX).await.unwrap();
     let returned = SessionCommand::ReturnLease { lease: fat.lease };
     assert_eq!(gateway.submit(&node, returned).await, Ok(Reply::Done));
-    eventually("all room is free again on a full disk", async || {
-        gateway.renew(&node, u64::MAX).await.unwrap();
-        for vendor in &vendors {
-            vendor.heartbeat(&node).await;
-        }
-        let rooms = node.vendors().await;
-        rooms.iter().all(|(_, _, room)| room.free() == room.capacity)
-    })
+    eventually(
+        "all vendor space is free again, although the metadata disk is full",
+        async || {
+            gateway.renew(&node, u64::MAX).await.unwrap();
+            for vendor in &vendors {
+                vendor.heartbeat(&node).await;
+            }
+            let spaces = node.vendors().await;
+            spaces.iter().all(|(_, _, space)| space.free() == space.capacity)
+        },
+    )
     .await;
 
     disk.empty();
     std::fs::remove_file(disk.mount.path().join("hog2")).unwrap();
-    eventually("data is taken again", async || {
+    eventually("writes are accepted again", async || {
         gateway.put_inline(&node, "more").await.is_ok()
     })
     .await;
-    eventually("the ballast is laid down again", async || ballast.exists()).await;
-    node.stop(&home).await;
+    eventually("the ballast file is recreated", async || ballast.exists()).await;
+    node.stop(&data_dir).await;
 }

@@ -1,5 +1,5 @@
-//! A group of one on real databases: what is acknowledged is there, after a restart and after a kill; bounds
-//! hold; failures are told apart.
+//! Tests a single-node Raft group on real databases: acknowledged writes survive a restart and a kill, limits
+//! are enforced, and different failures return different errors.
 
 use crate::support::{put, start, start_proposing};
 use bytes::Bytes;
@@ -18,11 +18,14 @@ use ullage_metad::store::{Step, Steps};
 use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_model::store::{Column, Read};
 
-const CHILD_HOME: &str = "ULLAGE_TEST_CHILD_HOME";
+const CHILD_DATA_DIR: &str = "ULLAGE_TEST_CHILD_HOME";
 
 async fn stop(group: Arc<Group>, proposer: Proposer) {
     drop(proposer);
-    Arc::into_inner(group).expect("the only handle").shutdown().await;
+    Arc::into_inner(group)
+        .expect("no other handle to the group should remain")
+        .shutdown()
+        .await;
 }
 
 fn value(group: &Group, key: &str) -> Option<Bytes> {
@@ -34,9 +37,9 @@ fn value(group: &Group, key: &str) -> Option<Bytes> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_acknowledged_write_is_read_at_once_and_after_a_restart() {
-    let home = tempfile::tempdir().unwrap();
-    let (group, proposer) = start_proposing(home.path()).await.unwrap();
+async fn acknowledged_write_is_readable_immediately_and_after_restart() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let (group, proposer) = start_proposing(data_dir.path()).await.unwrap();
     let reads = Reads::new(Arc::clone(&group), Duration::from_secs(5));
     for round in 0..20 {
         let text = format!("value {round}");
@@ -58,7 +61,7 @@ async fn an_acknowledged_write_is_read_at_once_and_after_a_restart() {
             Some(Bytes::from(text))
         );
     }
-    // The round that larger groups take works in a group of one, too, and says the same.
+    // The read-index round that larger groups use also works in a single-node group, with the same result.
     let index = group.read_index(Duration::from_secs(5)).await.unwrap();
     group.wait_applied(index, Duration::from_secs(5)).await.unwrap();
     assert!(group.applied_index() >= index.0);
@@ -68,13 +71,13 @@ async fn an_acknowledged_write_is_read_at_once_and_after_a_restart() {
             .propose_many(many)
             .await
             .into_iter()
-            .all(|answer| answer.is_ok())
+            .all(|result| result.is_ok())
     );
     let identity = group.status().identity;
     drop(reads);
     stop(group, proposer).await;
 
-    let (group, proposer) = start_proposing(home.path()).await.unwrap();
+    let (group, proposer) = start_proposing(data_dir.path()).await.unwrap();
     assert_eq!(group.status().identity, identity);
     assert_eq!(value(&group, "key"), Some(Bytes::from("value 19")));
     assert_eq!(value(&group, "many/299"), Some(Bytes::from("x")));
@@ -83,20 +86,20 @@ async fn an_acknowledged_write_is_read_at_once_and_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarts_from_snapshot_plus_log() {
-    let home = tempfile::tempdir().unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
     let config = GroupConfig {
         snapshot_after_bytes: 200_000,
         keep_log_bytes: 100_000,
         ..GroupConfig::default()
     };
-    let group = Arc::new(start(home.path(), &config, Steps::default()).await.unwrap());
+    let group = Arc::new(start(data_dir.path(), &config, Steps::default()).await.unwrap());
     let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
     let deadline = Instant::now() + Duration::from_secs(60);
     let mut written = 0_u64;
     while group.status().purged_index.is_none_or(|purged| purged < 500) {
         assert!(
             Instant::now() < deadline,
-            "the log is never purged: {:?}",
+            "the log was never purged: {:?}",
             group.status()
         );
         let commands = (written..written + 100).map(|at| put(format!("k{at}").as_bytes(), &[9; 400]));
@@ -105,30 +108,37 @@ async fn restarts_from_snapshot_plus_log() {
                 .propose_many(commands)
                 .await
                 .into_iter()
-                .all(|answer| answer.is_ok())
+                .all(|result| result.is_ok())
         );
         written += 100;
     }
     let kept = group.metrics().log_bytes.get();
     let status = group.status();
     assert!(status.purged_index <= status.snapshot_index, "{status:?}");
-    assert!(kept >= 100_000, "{kept} bytes of log are kept");
+    assert!(kept >= 100_000, "only {kept} bytes of log were retained");
     stop(group, proposer).await;
 
-    let group = Arc::new(start(home.path(), &config, Steps::default()).await.unwrap());
+    let group = Arc::new(start(data_dir.path(), &config, Steps::default()).await.unwrap());
     for at in 0..written {
-        assert!(value(&group, &format!("k{at}")).is_some(), "k{at} of {written}");
+        assert!(
+            value(&group, &format!("k{at}")).is_some(),
+            "k{at} of {written} is missing"
+        );
     }
     let count = group.state().get(Column::System, b"count").unwrap().unwrap();
-    assert_eq!(count, written.to_be_bytes().as_slice(), "each is applied once");
+    assert_eq!(
+        count,
+        written.to_be_bytes().as_slice(),
+        "each command must be applied exactly once"
+    );
     let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
     proposer.propose_bytes(put(b"after", b"x")).await.unwrap();
     stop(group, proposer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn too_much_is_refused_before_raft_sees_it() {
-    let home = tempfile::tempdir().unwrap();
+async fn rejects_proposals_over_the_limits_before_they_reach_raft() {
+    let data_dir = tempfile::tempdir().unwrap();
     let hangs = Arc::new(AtomicBool::new(false));
     let hook = Arc::clone(&hangs);
     let steps = Steps::hooked(move |step| {
@@ -137,7 +147,11 @@ async fn too_much_is_refused_before_raft_sees_it() {
         }
         Ok(())
     });
-    let group = Arc::new(start(home.path(), &GroupConfig::default(), steps).await.unwrap());
+    let group = Arc::new(
+        start(data_dir.path(), &GroupConfig::default(), steps)
+            .await
+            .unwrap(),
+    );
     let limits = ProposalLimits {
         count: 10,
         bytes: 2000,
@@ -152,15 +166,15 @@ async fn too_much_is_refused_before_raft_sees_it() {
 
     hangs.store(true, Ordering::SeqCst);
     let many = (0..12).map(|at| put(format!("k{at}").as_bytes(), b"x"));
-    let answers = proposer.propose_many(many).await;
-    let unknown = |answer: &&Result<Bytes, Error>| matches!(answer, Err(Error::OutcomeUnknown { .. }));
-    assert_eq!(answers.iter().filter(unknown).count(), 10);
+    let results = proposer.propose_many(many).await;
+    let unknown = |result: &&Result<Bytes, Error>| matches!(result, Err(Error::OutcomeUnknown { .. }));
+    assert_eq!(results.iter().filter(unknown).count(), 10);
     assert!(
-        answers[10..]
+        results[10..]
             .iter()
-            .all(|answer| matches!(answer, Err(Error::Overloaded)))
+            .all(|result| matches!(result, Err(Error::Overloaded)))
     );
-    // Their callers are gone, but they still are in flight.
+    // The callers have timed out, but their proposals are still in flight.
     assert!(matches!(
         proposer.propose_bytes(put(b"later", b"x")).await,
         Err(Error::Overloaded)
@@ -178,15 +192,20 @@ async fn too_much_is_refused_before_raft_sees_it() {
     assert_eq!(
         value(&group, "k9"),
         Some(Bytes::from("x")),
-        "an unknown outcome may be success"
+        "a proposal with an unknown outcome may still be applied"
     );
-    assert_eq!(value(&group, "k10"), None, "a refused proposal was not appended");
+    assert_eq!(
+        value(&group, "k10"),
+        None,
+        "a rejected proposal must not be appended"
+    );
     let wide = put(b"wide", &[0; 2500]);
     assert!(
         matches!(proposer.propose_bytes(wide).await, Err(Error::Overloaded)),
-        "bytes are bounded, too"
+        "the bytes in flight must be limited too"
     );
-    // A sync may outlast this proposer's patience: that there is room again shows in what is applied.
+    // A sync may take longer than this proposer's timeout. To check that proposals are admitted again, wait
+    // for this one to be applied.
     let later = proposer.propose_bytes(put(b"later", b"x")).await;
     let deadline = Instant::now() + Duration::from_secs(60);
     while value(&group, "later").is_none() {
@@ -197,15 +216,19 @@ async fn too_much_is_refused_before_raft_sees_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failed_sync_stops_the_node_and_acknowledges_nothing() {
-    let home = tempfile::tempdir().unwrap();
+async fn failed_sync_stops_the_node_without_acknowledging() {
+    let data_dir = tempfile::tempdir().unwrap();
     let fails = Arc::new(AtomicBool::new(false));
     let hook = Arc::clone(&fails);
     let steps = Steps::hooked(move |step| match step {
         Step::LogSync if hook.load(Ordering::SeqCst) => Err(std::io::Error::other("no disk")),
         _ => Ok(()),
     });
-    let group = Arc::new(start(home.path(), &GroupConfig::default(), steps).await.unwrap());
+    let group = Arc::new(
+        start(data_dir.path(), &GroupConfig::default(), steps)
+            .await
+            .unwrap(),
+    );
     let limits = ProposalLimits {
         timeout: Duration::from_secs(5),
         ..ProposalLimits::default()
@@ -216,13 +239,14 @@ async fn a_failed_sync_stops_the_node_and_acknowledges_nothing() {
     let lost = proposer.propose_bytes(put(b"lost", b"x")).await;
     assert!(matches!(lost, Err(Error::OutcomeUnknown { .. })), "{lost:?}");
     fails.store(false, Ordering::SeqCst);
-    // Until Raft has wound up, a proposal may still get into its queue: its outcome is unknown then.
+    // Until Raft has shut down, a proposal can still enter its queue. The outcome of such a proposal is
+    // unknown.
     let deadline = Instant::now() + Duration::from_secs(10);
     loop {
         match proposer.propose_bytes(put(b"after", b"x")).await {
             Err(Error::Stopped { .. }) => break,
             Err(Error::OutcomeUnknown { .. }) => assert!(Instant::now() < deadline),
-            answer => panic!("a stopped node answered {answer:?}"),
+            result => panic!("a stopped node returned {result:?}"),
         }
     }
     assert!(
@@ -232,32 +256,33 @@ async fn a_failed_sync_stops_the_node_and_acknowledges_nothing() {
             .is_some_and(|failure| failure.contains("no disk"))
     );
     stop(group, proposer).await;
-    let (group, proposer) = start_proposing(home.path()).await.unwrap();
+    let (group, proposer) = start_proposing(data_dir.path()).await.unwrap();
     assert!(value(&group, "before").is_some());
     assert!(value(&group, "after").is_none());
     stop(group, proposer).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_second_user_of_the_directory_is_refused() {
-    let home = tempfile::tempdir().unwrap();
-    let first = start(home.path(), &GroupConfig::default(), Steps::default())
+async fn rejects_data_directory_that_is_already_in_use() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let first = start(data_dir.path(), &GroupConfig::default(), Steps::default())
         .await
         .unwrap();
-    let second = start(home.path(), &GroupConfig::default(), Steps::default()).await;
+    let second = start(data_dir.path(), &GroupConfig::default(), Steps::default()).await;
     assert!(matches!(second, Err(Error::InUse { .. })));
     first.shutdown().await;
-    start(home.path(), &GroupConfig::default(), Steps::default())
+    start(data_dir.path(), &GroupConfig::default(), Steps::default())
         .await
         .unwrap()
         .shutdown()
         .await;
 }
 
-/// Runs only as a child of the next test: proposes until it is killed and prints what was acknowledged.
+/// Runs only as a child process of the next test. It proposes writes until it is killed, and prints each
+/// acknowledged write.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn child_that_proposes_until_it_is_killed() {
-    let Ok(home) = std::env::var(CHILD_HOME) else {
+async fn child_that_proposes_until_killed() {
+    let Ok(data_dir) = std::env::var(CHILD_DATA_DIR) else {
         return;
     };
     let config = GroupConfig {
@@ -265,7 +290,11 @@ async fn child_that_proposes_until_it_is_killed() {
         keep_log_bytes: 80_000,
         ..GroupConfig::default()
     };
-    let group = Arc::new(start(Path::new(&home), &config, Steps::default()).await.unwrap());
+    let group = Arc::new(
+        start(Path::new(&data_dir), &config, Steps::default())
+            .await
+            .unwrap(),
+    );
     let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
     let mut clients = Vec::new();
     for client in 0..16_u32 {
@@ -291,18 +320,18 @@ async fn child_that_proposes_until_it_is_killed() {
 }
 
 #[test]
-fn after_a_kill_everything_acknowledged_is_there() {
-    let home = tempfile::tempdir().unwrap();
+fn acknowledged_writes_survive_a_kill() {
+    let data_dir = tempfile::tempdir().unwrap();
     let mut acknowledged: HashMap<String, (u32, u64)> = HashMap::new();
     for round in 0..6_u64 {
         let child = Command::new(std::env::current_exe().unwrap())
             .args([
                 "--exact",
-                "group::child_that_proposes_until_it_is_killed",
+                "group::child_that_proposes_until_killed",
                 "--nocapture",
                 "--test-threads=1",
             ])
-            .env(CHILD_HOME, home.path())
+            .env(CHILD_DATA_DIR, data_dir.path())
             .stdout(Stdio::piped())
             .spawn();
         let mut child = child.unwrap();
@@ -314,7 +343,7 @@ fn after_a_kill_everything_acknowledged_is_there() {
                 continue;
             };
             let fields: Vec<&str> = rest.split(' ').collect();
-            // The kill may cut the last line short; what it would have said is not claimed.
+            // The kill may truncate the last line. A truncated line does not count as an acknowledgement.
             let [key, run, serial] = fields[..] else { continue };
             let (Ok(run), Ok(serial)) = (run.parse(), serial.parse()) else {
                 continue;
@@ -328,26 +357,27 @@ fn after_a_kill_everything_acknowledged_is_there() {
         child.wait().unwrap();
         assert!(
             seen >= wanted,
-            "round {round}: the child stopped by itself after {seen}"
+            "round {round}: the child exited on its own after {seen} writes"
         );
-        verify(home.path(), &acknowledged, round);
+        verify(data_dir.path(), &acknowledged, round);
     }
 }
 
-fn verify(home: &Path, acknowledged: &HashMap<String, (u32, u64)>, round: u64) {
+fn verify(data_dir: &Path, acknowledged: &HashMap<String, (u32, u64)>, round: u64) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime.block_on(async {
-        let (group, proposer) = start_proposing(home).await.unwrap();
+        let (group, proposer) = start_proposing(data_dir).await.unwrap();
         for (key, (run, serial)) in acknowledged {
-            let found = value(&group, key).unwrap_or_else(|| panic!("round {round}: {key} is gone"));
+            let found = value(&group, key).unwrap_or_else(|| panic!("round {round}: {key} is missing"));
             let text = String::from_utf8(found.to_vec()).unwrap();
             let mut fields = text.split(' ');
             let (found_run, found_serial) = (fields.next().unwrap(), fields.next().unwrap());
-            // A later write of the same key may have been applied without its answer being printed.
+            // A later write to the same key may have been applied before its acknowledgement could be
+            // printed.
             let newer = found_run == run.to_string() && found_serial.parse::<u64>().unwrap() >= *serial;
             assert!(
                 newer,
-                "round {round}: {key} is {text:.40}, acknowledged was {run} {serial}"
+                "round {round}: {key} is {text:.40}, but {run} {serial} was acknowledged"
             );
         }
         stop(group, proposer).await;

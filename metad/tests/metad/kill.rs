@@ -1,5 +1,6 @@
-//! The service killed in the middle of storing, deleting, closing and erasing: what was acknowledged holds, the
-//! table's sums hold, and in the end all room comes back.
+//! Kills the service while it is storing and deleting objects, closing leases and deleting copies.
+//! Acknowledged changes must survive, the FAT's totals must stay consistent, and all space must be freed in
+//! the end.
 
 use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ use ullage_model::namespace::lookup::ObjectLookup;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-const CHILD_HOME: &str = "ULLAGE_TEST_CHILD_HOME";
+const CHILD_DATA_DIR: &str = "ULLAGE_TEST_CHILD_HOME";
 const ROUNDS: usize = 5;
 
 async fn vendors(node: &Node) -> [Arc<Vendor>; 2] {
@@ -24,7 +25,8 @@ async fn vendors(node: &Node) -> [Arc<Vendor>; 2] {
     ]
 }
 
-/// One gateway that stores, deletes, gives up and returns without end, and says what was acknowledged.
+/// Runs one gateway that endlessly stores and deletes objects, abandons blobs and returns leases. Prints each
+/// acknowledged store and delete.
 async fn work(node: &Node, gateway: &Gateway, vendors: &[Arc<Vendor>; 2]) {
     let both = [&*vendors[0], &*vendors[1]];
     let class = gateway.class(node).await;
@@ -54,19 +56,19 @@ async fn work(node: &Node, gateway: &Gateway, vendors: &[Arc<Vendor>; 2]) {
     }
 }
 
-/// Runs only as a child of the next test.
+/// Runs only as a child process of the next test.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn child_that_works_until_it_is_killed() {
-    let Ok(home) = std::env::var(CHILD_HOME) else {
+async fn child_that_works_until_killed() {
+    let Ok(data_dir) = std::env::var(CHILD_DATA_DIR) else {
         return;
     };
-    let node = Node::start(Path::new(&home)).await;
+    let node = Node::start(Path::new(&data_dir)).await;
     let vendors = vendors(&node).await;
     for vendor in &vendors {
         vendor.heartbeat(&node).await;
     }
     let (one, two) = (Gateway::open(&node).await, Gateway::open(&node).await);
-    let beats = async {
+    let heartbeats = async {
         loop {
             for vendor in &vendors {
                 vendor.heartbeat(&node).await;
@@ -74,10 +76,15 @@ async fn child_that_works_until_it_is_killed() {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::join!(work(&node, &one, &vendors), work(&node, &two, &vendors), beats);
+    tokio::join!(
+        work(&node, &one, &vendors),
+        work(&node, &two, &vendors),
+        heartbeats
+    );
 }
 
-/// What the child has acknowledged: objects that must be there, and those that may be gone or must be.
+/// The keys that the child has printed. A `stored` object must exist, unless it is in `deleting` (it may be
+/// gone) or in `deleted` (it must be gone).
 #[derive(Default)]
 struct Acknowledged {
     stored: BTreeSet<String>,
@@ -86,12 +93,12 @@ struct Acknowledged {
 }
 
 impl Acknowledged {
-    fn hear(&mut self, line: &str) {
-        let mut words = line.split_whitespace().rev();
-        let (Some(key), Some(word)) = (words.next(), words.next()) else {
+    fn record_line(&mut self, line: &str) {
+        let mut fields = line.split_whitespace().rev();
+        let (Some(key), Some(action)) = (fields.next(), fields.next()) else {
             return;
         };
-        let set = match word {
+        let set = match action {
             "stored" => &mut self.stored,
             "deleting" => &mut self.deleting,
             "deleted" => &mut self.deleted,
@@ -101,39 +108,39 @@ impl Acknowledged {
     }
 }
 
-fn run_and_kill(home: &Path, lines_wanted: usize, acknowledged: &mut Acknowledged) {
+fn run_and_kill(data_dir: &Path, lines_wanted: usize, acknowledged: &mut Acknowledged) {
     let child = Command::new(std::env::current_exe().unwrap())
         .args([
             "--exact",
-            "kill::child_that_works_until_it_is_killed",
+            "kill::child_that_works_until_killed",
             "--nocapture",
             "--test-threads=1",
         ])
-        .env(CHILD_HOME, home)
+        .env(CHILD_DATA_DIR, data_dir)
         .stdout(Stdio::piped())
         .spawn();
     let mut child = child.unwrap();
     let mut output = BufReader::new(child.stdout.take().unwrap());
-    let (mut line, mut heard) = (String::new(), 0);
+    let (mut line, mut lines_read) = (String::new(), 0);
     while output.read_line(&mut line).unwrap() > 0 {
-        // The kill may cut the last line short; what it would have said is not claimed.
+        // The kill may truncate the last line. A truncated line does not count as an acknowledgement.
         if line.ends_with('\n') {
-            acknowledged.hear(&line);
+            acknowledged.record_line(&line);
         }
         line.clear();
-        heard += 1;
-        if heard == lines_wanted {
+        lines_read += 1;
+        if lines_read == lines_wanted {
             child.kill().unwrap();
         }
     }
     child.wait().unwrap();
     assert!(
-        heard >= lines_wanted,
-        "the child stopped by itself after {heard} lines"
+        lines_read >= lines_wanted,
+        "the child exited on its own after {lines_read} lines"
     );
 }
 
-async fn is_there(node: &Node, gateway: &Gateway, key: &str) -> bool {
+async fn object_exists(node: &Node, gateway: &Gateway, key: &str) -> bool {
     let object = Query::Object {
         bucket: gateway.bucket.bucket,
         key: key.to_owned(),
@@ -141,29 +148,35 @@ async fn is_there(node: &Node, gateway: &Gateway, key: &str) -> bool {
         range: None,
     };
     matches!(
-        node.ask(object).await,
+        node.query(object).await,
         QueryResponse::Object(ObjectLookup::Object(_))
     )
 }
 
-async fn verify(home: &Path, acknowledged: &Acknowledged) {
-    let node = Node::start(home).await;
+async fn verify(data_dir: &Path, acknowledged: &Acknowledged) {
+    let node = Node::start(data_dir).await;
     let gateway = Gateway::open(&node).await;
     for key in acknowledged.stored.difference(&acknowledged.deleting) {
-        assert!(is_there(&node, &gateway, key).await, "{key} was stored");
+        assert!(
+            object_exists(&node, &gateway, key).await,
+            "{key} was stored but is missing"
+        );
     }
     for key in &acknowledged.deleted {
-        assert!(!is_there(&node, &gateway, key).await, "{key} was deleted");
+        assert!(
+            !object_exists(&node, &gateway, key).await,
+            "{key} was deleted but still exists"
+        );
     }
     node.metad.end_session(gateway.session).await.unwrap();
-    node.stop(home).await;
+    node.stop(data_dir).await;
 }
 
-/// Deletes everything and lets everybody go: all room must come back.
-async fn clean_up(home: &Path) {
-    let node = Node::start(home).await;
+/// Expires the old sessions, deletes all objects, and checks that all space becomes free.
+async fn clean_up(data_dir: &Path) {
+    let node = Node::start(data_dir).await;
     let vendors = vendors(&node).await;
-    node.pass(SESSION_MS + 1000).await;
+    node.advance_time(SESSION_MS + 1000).await;
     let gateway = Gateway::open(&node).await;
     loop {
         let list = Query::List(ullage_model::namespace::lookup::ListRequest {
@@ -173,8 +186,8 @@ async fn clean_up(home: &Path) {
             after: None,
             limit: 100,
         });
-        let QueryResponse::List(page) = node.ask(list).await else {
-            panic!("no list")
+        let QueryResponse::List(page) = node.query(list).await else {
+            panic!("unexpected response to a list query")
         };
         if page.objects.is_empty() {
             break;
@@ -183,26 +196,26 @@ async fn clean_up(home: &Path) {
             gateway.delete(&node, &key).await;
         }
     }
-    eventually("all room is free", async || {
+    eventually("all space is free", async || {
         gateway.renew(&node, u64::MAX).await.unwrap();
         for vendor in &vendors {
             vendor.heartbeat(&node).await;
         }
-        let rooms = node.vendors().await;
-        rooms.iter().all(|(_, _, room)| room.free() == room.capacity)
+        let spaces = node.vendors().await;
+        spaces.iter().all(|(_, _, space)| space.free() == space.capacity)
     })
     .await;
-    node.stop(home).await;
+    node.stop(data_dir).await;
 }
 
 #[test]
-fn after_kills_what_was_acknowledged_holds_and_all_room_comes_back() {
-    let home = TempDir::new().unwrap();
+fn acknowledged_changes_survive_kills_and_no_space_leaks() {
+    let data_dir = TempDir::new().unwrap();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let mut acknowledged = Acknowledged::default();
     for round in 0..ROUNDS {
-        run_and_kill(home.path(), 60 + 70 * round, &mut acknowledged);
-        runtime.block_on(verify(home.path(), &acknowledged));
+        run_and_kill(data_dir.path(), 60 + 70 * round, &mut acknowledged);
+        runtime.block_on(verify(data_dir.path(), &acknowledged));
     }
-    runtime.block_on(clean_up(home.path()));
+    runtime.block_on(clean_up(data_dir.path()));
 }

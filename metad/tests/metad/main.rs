@@ -1,14 +1,14 @@
-//! The metadata service's tests. They are one program, so that the helpers are compiled and the service is linked only
-//! once. Only `tests/big_delete.rs` needs to run alone.
+//! Tests of the metadata service. They form one program, so that the helpers are compiled and the service is
+//! linked only once. Only `tests/big_delete.rs` needs to run alone.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod fakes;
 mod full_disk;
 mod group;
+mod in_memory_store;
 mod kill;
 mod loopback;
-mod memory_twin;
 mod raft_cluster;
 mod service;
 mod service_cluster;

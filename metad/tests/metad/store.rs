@@ -1,5 +1,5 @@
-//! The RocksDB store is the reference store: the same rows after the same changes, whatever lies in
-//! memtables, tables or behind a restart.
+//! The RocksDB store must behave like the reference store. The same changes produce the same rows, whether
+//! they are in memtables or SST files, and across restarts.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -13,7 +13,7 @@ use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 const COLUMNS: [Column; 3] = [Column::Live, Column::Inline, Column::System];
 
 #[derive(Clone, Debug)]
-enum Act {
+enum Operation {
     Write(Vec<Change>),
     Flush,
     Reopen,
@@ -22,7 +22,8 @@ enum Act {
 }
 
 fn key() -> impl Strategy<Value = Bytes> {
-    // Few and near each other, with prefixes of each other and the borders of a byte among them.
+    // Use a few similar keys, including keys that are prefixes of each other and the lowest and highest byte
+    // values.
     vec(prop_oneof![Just(0_u8), Just(1), Just(b'a'), Just(255)], 0..4).prop_map(Bytes::from)
 }
 
@@ -34,7 +35,7 @@ fn change() -> impl Strategy<Value = Change> {
     let value = prop_oneof![
         Just(None),
         vec(any::<u8>(), 0..40).prop_map(|value| Some(Bytes::from(value))),
-        // Long enough for a blob file.
+        // Long enough to be stored in a blob file.
         (600..1500_usize, any::<u8>()).prop_map(|(length, byte)| Some(Bytes::from(vec![byte; length]))),
     ];
     (column(), key(), value).prop_map(|(column, key, value)| Change { column, key, value })
@@ -48,19 +49,19 @@ fn bound() -> impl Strategy<Value = Bound<Bytes>> {
     ]
 }
 
-fn act() -> impl Strategy<Value = Act> {
+fn operation() -> impl Strategy<Value = Operation> {
     let range = prop_oneof![
         (bound(), bound()).prop_map(|(start, end)| KeyRange { start, end }),
         key().prop_map(|prefix| KeyRange::prefix(&prefix)),
     ];
     let direction = prop_oneof![Just(Direction::Forward), Just(Direction::Backward)];
     prop_oneof![
-        6 => vec(change(), 0..12).prop_map(Act::Write),
-        1 => Just(Act::Flush),
-        1 => Just(Act::Reopen),
-        4 => (column(), key()).prop_map(|(column, key)| Act::Read(column, key)),
+        6 => vec(change(), 0..12).prop_map(Operation::Write),
+        1 => Just(Operation::Flush),
+        1 => Just(Operation::Reopen),
+        4 => (column(), key()).prop_map(|(column, key)| Operation::Read(column, key)),
         8 => (column(), range, direction, 1..30_usize)
-            .prop_map(|(column, range, direction, most)| Act::Scan(column, range, direction, most)),
+            .prop_map(|(column, range, direction, limit)| Operation::Scan(column, range, direction, limit)),
     ]
 }
 
@@ -69,12 +70,12 @@ fn scan(
     column: Column,
     range: &KeyRange,
     direction: Direction,
-    most: usize,
+    limit: usize,
 ) -> Vec<(Bytes, Bytes)> {
     let mut found = Vec::new();
     let visit = &mut |key: &[u8], value: &[u8]| {
         found.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-        if found.len() == most {
+        if found.len() == limit {
             ControlFlow::Break(())
         } else {
             ControlFlow::Continue(())
@@ -100,17 +101,17 @@ fn behaves_like_the_reference_store() {
         cases: 40,
         ..Config::default()
     });
-    let check = |acts: Vec<Act>| {
-        let home = tempfile::tempdir().unwrap();
-        let open = || States::open(home.path(), &budget, Steps::default(), &[]).unwrap();
+    let check = |operations: Vec<Operation>| {
+        let data_dir = tempfile::tempdir().unwrap();
+        let open = || States::open(data_dir.path(), &budget, Steps::default(), &[]).unwrap();
         let mut states = open();
         let mut memory = Memory::default();
-        for act in acts {
+        for operation in operations {
             let state = states.current();
-            match act {
-                Act::Write(changes) => {
+            match operation {
+                Operation::Write(changes) => {
                     let before = state.snapshot();
-                    let shown = scan(
+                    let before_write = scan(
                         &before,
                         Column::Live,
                         &KeyRange::all(),
@@ -119,35 +120,35 @@ fn behaves_like_the_reference_store() {
                     );
                     memory.apply(changes.clone());
                     write(&state, changes);
-                    let still = scan(
+                    let after_write = scan(
                         &before,
                         Column::Live,
                         &KeyRange::all(),
                         Direction::Forward,
                         usize::MAX,
                     );
-                    assert_eq!(shown, still, "a snapshot does not move");
+                    assert_eq!(before_write, after_write, "a snapshot must not see later writes");
                 }
-                Act::Flush => state.flush().unwrap(),
-                Act::Reopen => {
+                Operation::Flush => state.flush().unwrap(),
+                Operation::Reopen => {
                     drop(state);
                     drop(states);
                     states = open();
                 }
-                Act::Read(column, key) => {
+                Operation::Read(column, key) => {
                     let expected = memory.get(column, &key).unwrap();
                     assert_eq!(state.get(column, &key).unwrap(), expected);
                     assert_eq!(state.snapshot().get(column, &key).unwrap(), expected);
                 }
-                Act::Scan(column, range, direction, most) => {
-                    let expected = scan(&memory, column, &range, direction, most);
+                Operation::Scan(column, range, direction, limit) => {
+                    let expected = scan(&memory, column, &range, direction, limit);
                     assert_eq!(
-                        scan(&**state, column, &range, direction, most),
+                        scan(&**state, column, &range, direction, limit),
                         expected,
                         "{range:?}"
                     );
                     assert_eq!(
-                        scan(&state.snapshot(), column, &range, direction, most),
+                        scan(&state.snapshot(), column, &range, direction, limit),
                         expected,
                         "{range:?}"
                     );
@@ -156,16 +157,16 @@ fn behaves_like_the_reference_store() {
         }
         Ok(())
     };
-    runner.run(&vec(act(), 1..60), check).unwrap();
+    runner.run(&vec(operation(), 1..60), check).unwrap();
 }
 
-/// A listing of the few rows left after a mass deletion must not wade through what was deleted.
+/// After a mass deletion, listing the few remaining rows must not scan all the tombstones.
 #[test]
 fn scans_stay_fast_after_mass_deletes() {
     const ROWS: u32 = 300_000;
-    let home = tempfile::tempdir().unwrap();
+    let data_dir = tempfile::tempdir().unwrap();
     let states = States::open(
-        home.path(),
+        data_dir.path(),
         &Budget::new(32 << 20, 64 << 20),
         Steps::default(),
         &[],
@@ -201,10 +202,10 @@ fn scans_stay_fast_after_mass_deletes() {
         start.elapsed()
     };
     let first = list();
-    // What the task that also condenses the log does every now and then.
+    // In production, the task that compacts the log calls this periodically.
     assert!(
         state.flush_tombstones_if_needed().unwrap(),
-        "so many deletions in memory have it flushed"
+        "this many tombstones in the memtable must trigger a flush"
     );
     assert!(!state.flush_tombstones_if_needed().unwrap());
     let deadline = Instant::now() + Duration::from_secs(30);

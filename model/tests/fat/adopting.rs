@@ -1,8 +1,8 @@
-//! Copies that have moved since the backup from which the metadata were restored: their vendors offer them, and those that a
-//! chunk lacks count again.
+//! After a restore, vendors offer the copies that have moved since the backup was taken. The FAT adopts those
+//! that an under-replicated chunk needs.
 
-use crate::epochs::{NOW, judged, restored};
-use crate::scene::{Scene, raise_to};
+use crate::epochs::{NOW, restored, verdict};
+use crate::fixture::{ClusterFixture, raise_to};
 use crate::support::{HDD, World, class};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
@@ -15,19 +15,20 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::units::disk_space;
 
-/// Two copies each of some chunks at the first two of four vendors, at the newest format level.
-fn scene(chunks: usize) -> (Scene, Vec<ChunkLocation>) {
-    let mut scene = Scene::new(class(2, 0), &["", "", "", ""]);
-    raise_to(&mut scene.world, FORMAT_LEVEL);
-    let places = (0..chunks).map(|_| scene.store(&[0, 1])).collect();
-    (scene, places)
+/// Returns a cluster of four vendors at the newest format level, with `chunks` chunks that each have a copy
+/// on the first two vendors.
+fn fixture(chunks: usize) -> (ClusterFixture, Vec<ChunkLocation>) {
+    let mut fixture = ClusterFixture::new(class(2, 0), &["", "", "", ""]);
+    raise_to(&mut fixture.world, FORMAT_LEVEL);
+    let places = (0..chunks).map(|_| fixture.store(&[0, 1])).collect();
+    (fixture, places)
 }
 
-fn offer_of(scene: &Scene, place: ChunkLocation, copy: CopyId) -> OfferedCopy {
+fn offer_of(fixture: &ClusterFixture, place: ChunkLocation, copy: CopyId) -> OfferedCopy {
     OfferedCopy {
         place,
         copy,
-        digest: scene.chunk(place).row.digest,
+        digest: fixture.chunk(place).row.digest,
         device_class: HDD.to_owned(),
         pieces: 1,
     }
@@ -38,22 +39,22 @@ fn adopt(world: &mut World, vendor: VendorId, offered: &[OfferedCopy]) -> Reply 
     world.decide(&Command::AdoptCopies { vendor, offered })
 }
 
-/// Empties the first two vendors; answers the copy that the chunk has at each vendor then.
-fn move_away(scene: &mut Scene, place: ChunkLocation) -> Vec<(VendorId, CopyId)> {
+/// Drains the first two vendors, and returns the chunk's new copies with their vendors.
+fn move_away(fixture: &mut ClusterFixture, place: ChunkLocation) -> Vec<(VendorId, CopyId)> {
     for at in [0, 1] {
-        let vendor = scene.vendors[at];
+        let vendor = fixture.vendors[at];
         let (drain, forced) = (true, false);
         let command = Command::DrainVendor {
             vendor,
             drain,
             forced,
         };
-        assert_eq!(scene.world.decide(&command), Reply::Done);
-        scene.survey();
-        assert!(matches!(scene.give(place), Some(2 | 3)));
-        scene.world.erase_all(vendor);
+        assert_eq!(fixture.world.decide(&command), Reply::Done);
+        fixture.run_scans();
+        assert!(matches!(fixture.replicate(place), Some(2 | 3)));
+        fixture.world.acknowledge_deletions(vendor);
     }
-    let row = scene.chunk(place).row;
+    let row = fixture.chunk(place).row;
     row.copies
         .iter()
         .map(|copy| (copy.vendor, row.copy_id(copy)))
@@ -61,46 +62,52 @@ fn move_away(scene: &mut Scene, place: ChunkLocation) -> Vec<(VendorId, CopyId)>
 }
 
 #[test]
-fn moved_copies_make_a_lost_chunk_whole_again() {
-    let (mut scene, places) = scene(2);
+fn adopting_moved_copies_recovers_a_lost_chunk() {
+    let (mut fixture, places) = fixture(2);
     let (moved, kept) = (places[0], places[1]);
-    let backup = scene.world.clone();
-    let copies = move_away(&mut scene, moved);
+    let backup = fixture.world.clone();
+    let copies = move_away(&mut fixture, moved);
     assert_eq!(copies.len(), 2);
     assert!(
         copies
             .iter()
-            .all(|(vendor, _)| scene.vendors[2..].contains(vendor))
+            .all(|(vendor, _)| fixture.vendors[2..].contains(vendor))
     );
 
-    scene.world = restored(&backup, NOW);
-    let is_lacking = |scene: &Scene| {
-        query::under_replicated(&scene.world.rows, scene.vendors[0], None, 10)
+    fixture.world = restored(&backup, NOW);
+    let under_replicated = |fixture: &ClusterFixture| {
+        query::under_replicated(&fixture.world.rows, fixture.vendors[0], None, 10)
             .unwrap()
             .0
     };
-    assert_eq!(is_lacking(&scene), []);
+    assert_eq!(under_replicated(&fixture), []);
     for at in [0, 1] {
-        scene.damage(moved, at);
+        fixture.damage(moved, at);
     }
-    assert_eq!(scene.health(moved), Health::Lost);
-    let chunk = scene.chunk(moved).row.chunk;
-    assert_eq!(is_lacking(&scene), [UnderReplicatedChunk { place: moved, chunk }]);
-    let refused = scene.world.refused(&Command::EndQuarantine { forced: false });
-    assert!(refused.to_string().starts_with("1 chunks are lost"), "{refused}");
-    let mut given_up = scene.world.clone();
+    assert_eq!(fixture.health(moved), Health::Lost);
+    let chunk = fixture.chunk(moved).row.chunk;
     assert_eq!(
-        given_up.decide(&Command::EndQuarantine { forced: true }),
+        under_replicated(&fixture),
+        [UnderReplicatedChunk { place: moved, chunk }]
+    );
+    let rejected = fixture.world.rejected(&Command::EndQuarantine { forced: false });
+    assert!(
+        rejected.to_string().starts_with("1 chunks are lost"),
+        "{rejected}"
+    );
+    let mut force_ended = fixture.world.clone();
+    assert_eq!(
+        force_ended.decide(&Command::EndQuarantine { forced: true }),
         Reply::Done
     );
 
     let (vendor, copy) = copies[0];
-    let good = offer_of(&scene, moved, copy);
-    let other_chunk = scene.chunk(kept).row.chunk;
+    let good = offer_of(&fixture, moved, copy);
+    let other_chunk = fixture.chunk(kept).row.chunk;
     let present = LeaseId(Epoch(1).id(7));
-    let wrong = [
+    let invalid_offers = [
         (
-            "another chunk's",
+            "of another chunk",
             OfferedCopy {
                 copy: CopyId {
                     chunk: other_chunk,
@@ -110,9 +117,9 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
             },
         ),
         (
-            "of a chunk that is whole",
+            "of a fully replicated chunk",
             offer_of(
-                &scene,
+                &fixture,
                 kept,
                 CopyId {
                     chunk: other_chunk,
@@ -128,14 +135,14 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
             },
         ),
         (
-            "with other bytes",
+            "with a different digest",
             OfferedCopy {
                 digest: Digest::of(b"other"),
                 ..good.clone()
             },
         ),
         (
-            "of the present epoch",
+            "of the current epoch",
             OfferedCopy {
                 copy: CopyId {
                     lease: present,
@@ -145,7 +152,7 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
             },
         ),
         (
-            "on no device",
+            "on an unknown device class",
             OfferedCopy {
                 device_class: "tape".to_owned(),
                 ..good.clone()
@@ -159,100 +166,108 @@ fn moved_copies_make_a_lost_chunk_whole_again() {
             },
         ),
     ];
-    let before = scene.world.rows.clone();
-    for (what, offered) in wrong {
-        assert_eq!(adopt(&mut scene.world, vendor, &[offered]), Reply::Done);
-        assert_eq!(scene.world.rows, before, "a copy {what} is taken up");
+    let before = fixture.world.rows.clone();
+    for (what, offered) in invalid_offers {
+        assert_eq!(adopt(&mut fixture.world, vendor, &[offered]), Reply::Done);
+        assert_eq!(fixture.world.rows, before, "a copy {what} was adopted");
     }
-    adopt(&mut given_up, vendor, std::slice::from_ref(&good));
+    adopt(&mut force_ended, vendor, std::slice::from_ref(&good));
     assert_eq!(
-        query::chunk_counts(&given_up.rows).unwrap().lost,
+        query::chunk_counts(&force_ended.rows).unwrap().lost,
         1,
-        "it is being erased"
+        "the copy is being deleted and must not be adopted"
     );
-    let mut without = scene.world.clone();
-    assert_eq!(without.decide(&Command::RevokeVendor { vendor }), Reply::Done);
-    let offered = vec![good.clone()];
-    let refused = without.refused(&Command::AdoptCopies { vendor, offered });
-    assert_eq!(refused, Rejection::VendorRevoked(vendor));
-
-    // Twice in one command, then once more.
-    let used = scene.world.room(vendor).used;
+    let mut with_revoked_vendor = fixture.world.clone();
     assert_eq!(
-        adopt(&mut scene.world, vendor, &[good.clone(), good.clone()]),
+        with_revoked_vendor.decide(&Command::RevokeVendor { vendor }),
         Reply::Done
     );
-    let once = scene.world.rows.clone();
-    assert_eq!(adopt(&mut scene.world, vendor, &[good]), Reply::Done);
-    assert_eq!(scene.world.rows, once);
-    assert_eq!(scene.health(moved), Health::Last);
-    assert_eq!(scene.world.room(vendor).used, used + disk_space(1000, 1));
-    assert_eq!(judged(&scene.world, vendor, copy), CopyVerdict::Keep);
+    let offered = vec![good.clone()];
+    let rejected = with_revoked_vendor.rejected(&Command::AdoptCopies { vendor, offered });
+    assert_eq!(rejected, Rejection::VendorRevoked(vendor));
+
+    // Offer the copy twice in one command, and then once more.
+    let used = fixture.world.space(vendor).used;
+    assert_eq!(
+        adopt(&mut fixture.world, vendor, &[good.clone(), good.clone()]),
+        Reply::Done
+    );
+    let once = fixture.world.rows.clone();
+    assert_eq!(adopt(&mut fixture.world, vendor, &[good]), Reply::Done);
+    assert_eq!(fixture.world.rows, once);
+    assert_eq!(fixture.health(moved), Health::Last);
+    assert_eq!(fixture.world.space(vendor).used, used + disk_space(1000, 1));
+    assert_eq!(verdict(&fixture.world, vendor, copy), CopyVerdict::Keep);
 
     let (vendor, copy) = copies[1];
-    let good = offer_of(&scene, moved, copy);
-    assert_eq!(adopt(&mut scene.world, vendor, &[good]), Reply::Done);
+    let good = offer_of(&fixture, moved, copy);
+    assert_eq!(adopt(&mut fixture.world, vendor, &[good]), Reply::Done);
     let full = ChunkCounts {
         full: 2,
         ..ChunkCounts::default()
     };
-    assert_eq!(scene.counts(), full);
-    assert_eq!(is_lacking(&scene), []);
+    assert_eq!(fixture.counts(), full);
+    assert_eq!(under_replicated(&fixture), []);
     for at in [0, 1] {
-        let vendor = scene.vendors[at];
-        scene.world.erase_all(vendor);
+        let vendor = fixture.vendors[at];
+        fixture.world.acknowledge_deletions(vendor);
     }
-    let vendors: Vec<VendorId> = scene
+    let vendors: Vec<VendorId> = fixture
         .chunk(moved)
         .row
         .copies
         .iter()
         .map(|copy| copy.vendor)
         .collect();
-    assert_eq!(vendors, [copies[0].0, copies[1].0], "the lost ones are forgotten");
     assert_eq!(
-        scene.world.decide(&Command::EndQuarantine { forced: false }),
+        vendors,
+        [copies[0].0, copies[1].0],
+        "the lost copies must be removed from the row"
+    );
+    assert_eq!(
+        fixture.world.decide(&Command::EndQuarantine { forced: false }),
         Reply::Done
     );
 }
 
 #[test]
-fn a_copy_that_came_back_to_its_vendor_takes_the_place_of_the_lost_one() {
-    let (mut scene, places) = scene(1);
+fn copy_that_moved_back_to_its_vendor_replaces_the_lost_copy() {
+    let (mut fixture, places) = fixture(1);
     let place = places[0];
-    scene.world = restored(&scene.world, NOW);
-    let old = scene.copy(place, 0);
+    fixture.world = restored(&fixture.world, NOW);
+    let old = fixture.copy(place, 0);
     let newer = CopyId {
         lease: LeaseId(old.lease.0 + 100),
         ..old
     };
-    let vendor = scene.vendors[0];
-    let offered = [offer_of(&scene, place, newer)];
-    scene.damage(place, 1);
-    let before = scene.world.rows.clone();
-    adopt(&mut scene.world, vendor, &offered);
-    assert_eq!(scene.world.rows, before, "its vendor has a good one");
-    scene.damage(place, 0);
-    let used = scene.world.room(vendor).used;
-    adopt(&mut scene.world, vendor, &offered);
-    assert_eq!(scene.copy(place, 0), newer);
-    assert_eq!(scene.health(place), Health::Last);
-    assert_eq!(scene.world.room(vendor).used, used);
-    assert_eq!(judged(&scene.world, vendor, old), CopyVerdict::Undecided);
+    let vendor = fixture.vendors[0];
+    let offered = [offer_of(&fixture, place, newer)];
+    fixture.damage(place, 1);
+    let before = fixture.world.rows.clone();
+    adopt(&mut fixture.world, vendor, &offered);
+    assert_eq!(fixture.world.rows, before, "the vendor already has a good copy");
+    fixture.damage(place, 0);
+    let used = fixture.world.space(vendor).used;
+    adopt(&mut fixture.world, vendor, &offered);
+    assert_eq!(fixture.copy(place, 0), newer);
+    assert_eq!(fixture.health(place), Health::Last);
+    assert_eq!(fixture.world.space(vendor).used, used);
+    assert_eq!(verdict(&fixture.world, vendor, old), CopyVerdict::Undecided);
 }
 
 #[test]
-fn chunks_that_lack_copies_are_listed_page_by_page() {
-    let (mut scene, places) = scene(5);
+fn lists_under_replicated_chunks_in_pages() {
+    let (mut fixture, places) = fixture(5);
     for (number, place) in places.iter().enumerate() {
-        scene.damage(*place, 0);
+        fixture.damage(*place, 0);
         if number % 2 == 0 {
-            scene.damage(*place, 1);
+            fixture.damage(*place, 1);
         }
     }
     let (mut listed, mut after) = (Vec::new(), None);
     loop {
-        let (page, next) = query::under_replicated(&scene.world.rows, scene.vendors[2], after, 2).unwrap();
+        let (page, next) =
+            query::under_replicated(&fixture.world.rows, fixture.vendors[2], after, 2).unwrap();
         assert!(page.len() <= 2);
         listed.extend(page.into_iter().map(|chunk| chunk.place));
         after = next;
@@ -262,8 +277,12 @@ fn chunks_that_lack_copies_are_listed_page_by_page() {
     }
     let lost_first = [0, 2, 4, 1, 3].map(|number: usize| places[number]);
     assert_eq!(listed, lost_first);
-    let of_second =
-        |limit| query::under_replicated(&scene.world.rows, scene.vendors[1], None, limit).unwrap();
-    assert_eq!(of_second(10).0.len(), 3, "it has good copies of the others");
-    assert_eq!(of_second(0), (Vec::new(), None));
+    let list_for_second =
+        |limit| query::under_replicated(&fixture.world.rows, fixture.vendors[1], None, limit).unwrap();
+    assert_eq!(
+        list_for_second(10).0.len(),
+        3,
+        "the vendor has good copies of the other chunks"
+    );
+    assert_eq!(list_for_second(0), (Vec::new(), None));
 }

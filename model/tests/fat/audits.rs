@@ -1,6 +1,7 @@
-//! What follows from audits: for the copy, for the vendor, and for honest vendors nothing; and which copies are audited.
+//! How audit results affect the copy and the vendor, that they never harm honest vendors, and how copies are
+//! picked for audits.
 
-use crate::scene::{Scene, raise_to};
+use crate::fixture::{ClusterFixture, raise_to};
 use crate::support::class;
 use std::collections::BTreeSet;
 use ullage_model::codec::FORMAT_LEVEL;
@@ -14,14 +15,14 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Change, Column, Read as _};
 
-fn scene(vendors: usize) -> Scene {
-    let mut scene = Scene::new(class(2, 0), &vec![""; vendors]);
-    raise_to(&mut scene.world, FORMAT_LEVEL);
-    scene.survey();
-    scene
+fn fixture(vendors: usize) -> ClusterFixture {
+    let mut fixture = ClusterFixture::new(class(2, 0), &vec![""; vendors]);
+    raise_to(&mut fixture.world, FORMAT_LEVEL);
+    fixture.run_scans();
+    fixture
 }
 
-fn audited(vendor: VendorId, copy: CopyId, outcome: AuditOutcome) -> Command {
+fn note_audit(vendor: VendorId, copy: CopyId, outcome: AuditOutcome) -> Command {
     Command::NoteAudit {
         vendor,
         copy,
@@ -29,102 +30,109 @@ fn audited(vendor: VendorId, copy: CopyId, outcome: AuditOutcome) -> Command {
     }
 }
 
-/// The vendor of this number is audited for a copy that it has.
-fn audit(scene: &mut Scene, at: usize, place: ChunkLocation, outcome: AuditOutcome) {
-    let command = audited(scene.vendors[at], scene.copy(place, at), outcome);
-    assert_eq!(scene.world.decide(&command), Reply::Done);
+/// Records an audit of the copy that vendor number `at` has of the chunk at `place`.
+fn audit(fixture: &mut ClusterFixture, at: usize, place: ChunkLocation, outcome: AuditOutcome) {
+    let command = note_audit(fixture.vendors[at], fixture.copy(place, at), outcome);
+    assert_eq!(fixture.world.decide(&command), Reply::Done);
 }
 
-fn standing(scene: &Scene, at: usize) -> StandingRow {
-    query::standing(&scene.world.rows, scene.vendors[at]).unwrap()
+fn standing(fixture: &ClusterFixture, at: usize) -> StandingRow {
+    query::standing(&fixture.world.rows, fixture.vendors[at]).unwrap()
 }
 
-fn is_drained(scene: &Scene, at: usize) -> bool {
-    let plan = query::vendor_plan(&scene.world.rows, scene.vendors[at]).unwrap();
+fn is_drained(fixture: &ClusterFixture, at: usize) -> bool {
+    let plan = query::vendor_plan(&fixture.world.rows, fixture.vendors[at]).unwrap();
     plan.drain.is_some()
 }
 
-fn state(scene: &Scene, at: usize, place: ChunkLocation) -> Option<CopyState> {
-    let chunk = scene.chunk(place).row;
+fn state(fixture: &ClusterFixture, at: usize, place: ChunkLocation) -> Option<CopyState> {
+    let chunk = fixture.chunk(place).row;
     let mut copies = chunk.copies.iter();
-    let found = copies.find(|copy| copy.vendor == scene.vendors[at]);
+    let found = copies.find(|copy| copy.vendor == fixture.vendors[at]);
     found.map(|copy| copy.state)
 }
 
 #[test]
-fn what_a_vendor_cannot_show_is_made_again_elsewhere_and_the_third_time_it_is_emptied() {
-    let mut scene = scene(4);
-    let places = [0; 4].map(|_| scene.store(&[0, 1]));
+fn failed_audit_triggers_repair_and_third_failure_drains_the_vendor() {
+    let mut fixture = fixture(4);
+    let places = [0; 4].map(|_| fixture.store(&[0, 1]));
     for (number, place) in places.iter().take(3).enumerate() {
-        assert!(!is_drained(&scene, 0), "after {number} wrong answers");
-        audit(&mut scene, 0, *place, Wrong);
-        assert_eq!(state(&scene, 0, *place), Some(CopyState::Damaged));
-        assert_eq!(scene.health(*place), Health::Last);
-        assert!(matches!(scene.give(*place), Some(2 | 3)));
-        assert_eq!(scene.health(*place), Health::Full);
+        assert!(
+            !is_drained(&fixture, 0),
+            "drained after only {number} wrong proofs"
+        );
+        audit(&mut fixture, 0, *place, Wrong);
+        assert_eq!(state(&fixture, 0, *place), Some(CopyState::Damaged));
+        assert_eq!(fixture.health(*place), Health::Last);
+        assert!(matches!(fixture.replicate(*place), Some(2 | 3)));
+        assert_eq!(fixture.health(*place), Health::Full);
     }
-    let failed = standing(&scene, 0);
-    assert!(is_drained(&scene, 0) && failed.distrusted.is_some(), "{failed:?}");
+    let failed = standing(&fixture, 0);
+    assert!(
+        is_drained(&fixture, 0) && failed.distrusted.is_some(),
+        "{failed:?}"
+    );
     assert_eq!((failed.audits.wrong, failed.audits.passed), (3, 0));
-    // The fourth copy was not looked at. It goes all the same.
-    scene.survey();
-    assert!(matches!(scene.give(places[3]), Some(2 | 3)));
-    scene.world.erase_all(scene.vendors[0]);
-    assert_eq!(scene.world.room(scene.vendors[0]).used, 0);
-    assert_eq!(standing(&scene, 1), StandingRow::default());
+    // The fourth copy was never audited, but it is moved too.
+    fixture.run_scans();
+    assert!(matches!(fixture.replicate(places[3]), Some(2 | 3)));
+    fixture.world.acknowledge_deletions(fixture.vendors[0]);
+    assert_eq!(fixture.world.space(fixture.vendors[0]).used, 0);
+    assert_eq!(standing(&fixture, 1), StandingRow::default());
 }
 
 #[test]
-fn a_copy_that_the_vendor_is_not_to_have_any_more_counts_for_nothing() {
-    let mut scene = scene(3);
-    let place = scene.store(&[0, 1]);
-    let (vendor, moved) = (scene.vendors[0], scene.copy(place, 0));
+fn ignores_audit_of_a_copy_that_the_vendor_no_longer_has_to_store() {
+    let mut fixture = fixture(3);
+    let place = fixture.store(&[0, 1]);
+    let (vendor, moved) = (fixture.vendors[0], fixture.copy(place, 0));
     let drain = |drain| Command::DrainVendor {
         vendor,
         drain,
         forced: false,
     };
-    assert_eq!(scene.world.decide(&drain(true)), Reply::Done);
-    scene.survey();
-    assert_eq!(scene.give(place), Some(2));
+    assert_eq!(fixture.world.decide(&drain(true)), Reply::Done);
+    fixture.run_scans();
+    assert_eq!(fixture.replicate(place), Some(2));
     for outcome in [Wrong, Slow, CannotTell, Passed] {
         assert_eq!(
-            scene.world.decide(&audited(vendor, moved, outcome)),
+            fixture.world.decide(&note_audit(vendor, moved, outcome)),
             Reply::Done,
-            "ordered erased"
+            "the copy's deletion has been ordered"
         );
     }
-    scene.world.erase_all(vendor);
+    fixture.world.acknowledge_deletions(vendor);
     assert_eq!(
-        scene.world.decide(&audited(vendor, moved, Wrong)),
+        fixture.world.decide(&note_audit(vendor, moved, Wrong)),
         Reply::Done,
-        "erased"
+        "the copy has been deleted"
     );
-    let of_another = audited(vendor, scene.copy(place, 1), Wrong);
-    assert_eq!(scene.world.decide(&of_another), Reply::Done);
-    assert_eq!(standing(&scene, 0), StandingRow::default());
-    assert_eq!(scene.health(place), Health::Full);
+    let other_vendors_copy = note_audit(vendor, fixture.copy(place, 1), Wrong);
+    assert_eq!(fixture.world.decide(&other_vendors_copy), Reply::Done);
+    assert_eq!(standing(&fixture, 0), StandingRow::default());
+    assert_eq!(fixture.health(place), Health::Full);
 }
 
-/// Between two audits of a vendor, in ms.
-const EVERY: u64 = 900_000;
+/// Time between two audits of a vendor, in milliseconds.
+const AUDIT_INTERVAL_MS: u64 = 900_000;
 
-/// After how many audits a vendor is distrusted whose every `each`th has this outcome; none within 5000.
-fn distrusted_after(each: u32, outcome: AuditOutcome) -> Option<u32> {
-    let mut scene = scene(3);
-    let place = scene.store(&[0, 1]);
-    scene.world.unchecked = true;
+/// Returns the number of audits after which a vendor is distrusted if one in every `period` audits has
+/// `outcome`, or `None` if it is still trusted after 5000.
+fn distrusted_after(period: u32, outcome: AuditOutcome) -> Option<u32> {
+    let mut fixture = fixture(3);
+    let place = fixture.store(&[0, 1]);
+    fixture.world.skip_invariants = true;
     (1..=5000).find(|number| {
-        scene.world.pass(EVERY);
-        let outcome = if number % each == 0 { outcome } else { Passed };
-        audit(&mut scene, 0, place, outcome);
-        standing(&scene, 0).distrusted.is_some()
+        fixture.world.advance_time(AUDIT_INTERVAL_MS);
+        let outcome = if number % period == 0 { outcome } else { Passed };
+        audit(&mut fixture, 0, place, outcome);
+        standing(&fixture, 0).distrusted.is_some()
     })
 }
 
 #[test]
-fn who_fails_now_and_then_stays_and_who_fails_often_does_not() {
-    for (each, outcome) in [
+fn occasional_audit_failures_are_tolerated_but_frequent_ones_are_not() {
+    for (period, outcome) in [
         (1000, Wrong),
         (60, Wrong),
         (12, Slow),
@@ -132,12 +140,12 @@ fn who_fails_now_and_then_stays_and_who_fails_often_does_not() {
         (1, Offline),
     ] {
         assert_eq!(
-            distrusted_after(each, outcome),
+            distrusted_after(period, outcome),
             None,
-            "{outcome:?} each {each}th time"
+            "{outcome:?} in one of every {period} audits"
         );
     }
-    for (each, outcome, most) in [
+    for (period, outcome, max_audits) in [
         (1, Wrong, 3),
         (10, Wrong, 40),
         (40, Wrong, 400),
@@ -145,16 +153,16 @@ fn who_fails_now_and_then_stays_and_who_fails_often_does_not() {
         (8, Slow, 400),
         (3, CannotTell, 400),
     ] {
-        let after = distrusted_after(each, outcome);
+        let after = distrusted_after(period, outcome);
         assert!(
-            after.is_some_and(|after| after <= most),
-            "{outcome:?} each {each}th time: {after:?}"
+            after.is_some_and(|after| after <= max_audits),
+            "{outcome:?} in one of every {period} audits: distrusted after {after:?}"
         );
     }
 }
 
-/// Numbers by chance, the same each time (splitmix64).
-fn numbers(mut seed: u64) -> impl FnMut() -> u64 {
+/// Returns a deterministic random number generator (SplitMix64).
+fn random_numbers(mut seed: u64) -> impl FnMut() -> u64 {
     move || {
         seed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (seed ^ (seed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -163,54 +171,55 @@ fn numbers(mut seed: u64) -> impl FnMut() -> u64 {
     }
 }
 
-/// The first vendor has fifteen copies, and is asked for them as the leader does for `days`. What it does about a copy is up to `says`,
-/// which is told the copy's number and that of the audit. When it is distrusted, if it is.
-fn asked_for_days(days: u64, mut says: impl FnMut(usize, u64) -> AuditOutcome) -> Option<u64> {
-    let mut scene = scene(4);
+/// Gives the first vendor 15 copies and audits them for `days`, as the leader would. `outcome_of` is called
+/// with the number of the copy and the number of the audit. Returns the number of the audit at which the
+/// vendor becomes distrusted, if it does.
+fn audit_for_days(days: u64, mut outcome_of: impl FnMut(usize, u64) -> AuditOutcome) -> Option<u64> {
+    let mut fixture = fixture(4);
     let all: Vec<CopyId> = (0..15)
         .map(|_| {
-            let place = scene.store(&[0, 1]);
-            scene.copy(place, 0)
+            let place = fixture.store(&[0, 1]);
+            fixture.copy(place, 0)
         })
         .collect();
-    scene.world.unchecked = true;
-    let (vendor, mut random) = (scene.vendors[0], numbers(3));
+    fixture.world.skip_invariants = true;
+    let (vendor, mut random) = (fixture.vendors[0], random_numbers(3));
     (0..days * 96).find(|number| {
-        scene.world.pass(EVERY);
-        let rows = &scene.world.rows;
+        fixture.world.advance_time(AUDIT_INTERVAL_MS);
+        let rows = &fixture.world.rows;
         let owed = query::challenged_copy(rows, vendor).unwrap();
-        // One that is known to be damaged stands for others that are missing.
-        let drawn = owed.or_else(|| query::random_copy(rows, vendor, &mut random).unwrap());
-        let (copy, _) = drawn.unwrap();
+        // A copy that is known to be damaged stands in for other missing copies.
+        let picked = owed.or_else(|| query::random_copy(rows, vendor, &mut random).unwrap());
+        let (copy, _) = picked.unwrap();
         let at = all.iter().position(|known| *known == copy).unwrap();
-        let command = audited(vendor, copy, says(at, *number));
-        assert_eq!(scene.world.decide(&command), Reply::Done);
-        standing(&scene, 0).distrusted.is_some()
+        let command = note_audit(vendor, copy, outcome_of(at, *number));
+        assert_eq!(fixture.world.decide(&command), Reply::Done);
+        standing(&fixture, 0).distrusted.is_some()
     })
 }
 
 #[test]
-fn excuses_and_silence_spare_nobody_who_lacks_copies() {
+fn inconclusive_or_slow_responses_do_not_protect_a_vendor_with_missing_copies() {
     let two_days = Some(2 * 96);
-    for excuse in [CannotTell, Slow] {
-        let lacks_all = asked_for_days(7, |_, _| excuse);
+    for outcome in [CannotTell, Slow] {
+        let lacks_all = audit_for_days(7, |_, _| outcome);
         assert!(
             lacks_all.is_some() && lacks_all < two_days,
-            "{excuse:?}: {lacks_all:?}"
+            "{outcome:?}: {lacks_all:?}"
         );
-        let lacks_a_fifth = asked_for_days(7, |copy, _| if copy % 5 == 0 { excuse } else { Passed });
+        let lacks_a_fifth = audit_for_days(7, |copy, _| if copy % 5 == 0 { outcome } else { Passed });
         assert!(
             lacks_a_fifth.is_some() && lacks_a_fifth < two_days,
-            "{excuse:?}: {lacks_a_fifth:?}"
+            "{outcome:?}: {lacks_a_fifth:?}"
         );
     }
 }
 
 #[test]
-fn who_has_its_copies_is_trusted_whatever_happens_to_it() {
-    let mut random = numbers(9);
-    // It is restarted again and again, and every so often asked just then.
-    let restarted = asked_for_days(30, |_, _| {
+fn vendor_with_all_its_copies_stays_trusted_despite_outages() {
+    let mut random = random_numbers(9);
+    // The vendor restarts frequently, and some audits coincide with a restart.
+    let restarted = audit_for_days(30, |_, _| {
         if random().is_multiple_of(6) {
             CannotTell
         } else {
@@ -218,15 +227,18 @@ fn who_has_its_copies_is_trusted_whatever_happens_to_it() {
         }
     });
     assert_eq!(restarted, None);
-    // One of its two devices is away for half of each day.
-    let away = |copy: usize, number: u64| copy.is_multiple_of(2) && number % 96 < 47;
-    let away = asked_for_days(
-        60,
-        |copy, number| if away(copy, number) { CannotTell } else { Passed },
-    );
-    assert_eq!(away, None);
-    // It is only there at night, and asked just when it goes.
-    let night = asked_for_days(30, |_, number| match number % 96 {
+    // One of the vendor's two devices is offline for half of each day.
+    let device_offline = |copy: usize, number: u64| copy.is_multiple_of(2) && number % 96 < 47;
+    let device_offline = audit_for_days(60, |copy, number| {
+        if device_offline(copy, number) {
+            CannotTell
+        } else {
+            Passed
+        }
+    });
+    assert_eq!(device_offline, None);
+    // The vendor is online only at night, and is audited just as it goes offline.
+    let night = audit_for_days(30, |_, number| match number % 96 {
         0 => CannotTell,
         1..60 => Offline,
         _ => Passed,
@@ -235,126 +247,128 @@ fn who_has_its_copies_is_trusted_whatever_happens_to_it() {
 }
 
 #[test]
-fn a_copy_that_is_reported_lost_instead_of_shown_is_not_asked_for_any_more() {
-    let mut scene = scene(4);
-    let place = scene.store(&[0, 1]);
-    let copy = scene.copy(place, 0);
-    let owed = |scene: &Scene| query::challenged_copy(&scene.world.rows, scene.vendors[0]).unwrap();
-    audit(&mut scene, 0, place, CannotTell);
-    assert_eq!(owed(&scene).map(|(copy, _)| copy), Some(copy));
-    audit(&mut scene, 0, place, CannotTell);
-    let excused = standing(&scene, 0).points;
-    scene.damage(place, 0);
-    assert_eq!(owed(&scene), None);
-    let after = standing(&scene, 0);
+fn copy_reported_as_damaged_is_not_audited_again() {
+    let mut fixture = fixture(4);
+    let place = fixture.store(&[0, 1]);
+    let copy = fixture.copy(place, 0);
+    let owed =
+        |fixture: &ClusterFixture| query::challenged_copy(&fixture.world.rows, fixture.vendors[0]).unwrap();
+    audit(&mut fixture, 0, place, CannotTell);
+    assert_eq!(owed(&fixture).map(|(copy, _)| copy), Some(copy));
+    audit(&mut fixture, 0, place, CannotTell);
+    let points_before = standing(&fixture, 0).points;
+    fixture.damage(place, 0);
+    assert_eq!(owed(&fixture), None);
+    let after = standing(&fixture, 0);
     assert!(
-        after.points > excused && after.points < DISTRUST_POINTS / 8,
+        after.points > points_before && after.points < DISTRUST_POINTS / 8,
         "{after:?}"
     );
-    // What nobody had asked for costs nothing.
-    let other = scene.store(&[0, 1]);
-    scene.damage(other, 0);
-    assert_eq!(standing(&scene, 0), after);
+    // Reporting a copy that is not being audited carries no penalty.
+    let other = fixture.store(&[0, 1]);
+    fixture.damage(other, 0);
+    assert_eq!(standing(&fixture, 0), after);
 }
 
 #[test]
-fn who_takes_no_part_is_known_by_that_until_it_does() {
-    let mut scene = scene(3);
-    let place = scene.store(&[0, 1]);
-    audit(&mut scene, 0, place, NoPart);
-    let first = standing(&scene, 0);
+fn vendor_is_marked_unauditable_until_it_passes_an_audit() {
+    let mut fixture = fixture(3);
+    let place = fixture.store(&[0, 1]);
+    audit(&mut fixture, 0, place, NoPart);
+    let first = standing(&fixture, 0);
     assert!(
         first.no_part.is_some() && first.audits == Audits::default(),
         "{first:?}"
     );
-    scene.world.pass(EVERY);
-    audit(&mut scene, 0, place, NoPart);
-    assert_eq!(standing(&scene, 0), first);
-    audit(&mut scene, 0, place, Passed);
-    assert_eq!(standing(&scene, 0).no_part, None);
+    fixture.world.advance_time(AUDIT_INTERVAL_MS);
+    audit(&mut fixture, 0, place, NoPart);
+    assert_eq!(standing(&fixture, 0), first);
+    audit(&mut fixture, 0, place, Passed);
+    assert_eq!(standing(&fixture, 0).no_part, None);
 }
 
 #[test]
-fn a_vendor_that_a_class_needs_is_kept_until_there_is_another_and_an_operator_may_trust_it_again() {
-    let mut scene = scene(2);
-    let place = scene.store(&[0, 1]);
-    (0..12).for_each(|_| audit(&mut scene, 0, place, Slow));
-    assert!(standing(&scene, 0).distrusted.is_some() && !is_drained(&scene, 0));
-    let another = scene.world.vendor("another", "", 64 << 20);
-    scene.vendors.push(another);
-    audit(&mut scene, 0, place, Passed);
-    assert!(
-        is_drained(&scene, 0),
-        "one good answer does not make it trustworthy"
-    );
+fn distrusted_vendor_is_drained_once_replaceable_and_operator_can_trust_it_again() {
+    let mut fixture = fixture(2);
+    let place = fixture.store(&[0, 1]);
+    (0..12).for_each(|_| audit(&mut fixture, 0, place, Slow));
+    assert!(standing(&fixture, 0).distrusted.is_some() && !is_drained(&fixture, 0));
+    let another = fixture.world.vendor("another", "", 64 << 20);
+    fixture.vendors.push(another);
+    audit(&mut fixture, 0, place, Passed);
+    assert!(is_drained(&fixture, 0), "one passed audit must not restore trust");
     let keep = Command::DrainVendor {
-        vendor: scene.vendors[0],
+        vendor: fixture.vendors[0],
         drain: false,
         forced: false,
     };
-    assert_eq!(scene.world.decide(&keep), Reply::Done);
-    audit(&mut scene, 0, place, Slow);
-    let forgiven = standing(&scene, 0);
+    assert_eq!(fixture.world.decide(&keep), Reply::Done);
+    audit(&mut fixture, 0, place, Slow);
+    let forgiven = standing(&fixture, 0);
     assert!(
-        !is_drained(&scene, 0) && forgiven.distrusted.is_none(),
+        !is_drained(&fixture, 0) && forgiven.distrusted.is_none(),
         "{forgiven:?}"
     );
-    assert_eq!(forgiven.audits.slow, 13, "what was counted stays");
+    assert_eq!(forgiven.audits.slow, 13, "the audit counts must be kept");
 }
 
 #[test]
-fn before_the_level_has_risen_and_of_who_was_shut_out_nothing_is_noted() {
-    let mut scene = Scene::new(class(2, 0), &["", "", ""]);
-    let place = scene.store(&[0, 1]);
-    let command = audited(scene.vendors[0], scene.copy(place, 0), Wrong);
-    raise_to(&mut scene.world, AUDITS_LEVEL - 1);
-    assert!(matches!(scene.world.refused(&command), Rejection::Invalid(_)));
-    raise_to(&mut scene.world, AUDITS_LEVEL);
-    let vendor = scene.vendors[0];
-    assert_eq!(scene.world.decide(&Command::RevokeVendor { vendor }), Reply::Done);
-    scene.world.refused(&command);
-    scene
+fn rejects_audit_results_below_format_level_and_for_revoked_or_unknown_vendors() {
+    let mut fixture = ClusterFixture::new(class(2, 0), &["", "", ""]);
+    let place = fixture.store(&[0, 1]);
+    let command = note_audit(fixture.vendors[0], fixture.copy(place, 0), Wrong);
+    raise_to(&mut fixture.world, AUDITS_LEVEL - 1);
+    assert!(matches!(fixture.world.rejected(&command), Rejection::Invalid(_)));
+    raise_to(&mut fixture.world, AUDITS_LEVEL);
+    let vendor = fixture.vendors[0];
+    assert_eq!(
+        fixture.world.decide(&Command::RevokeVendor { vendor }),
+        Reply::Done
+    );
+    fixture.world.rejected(&command);
+    fixture
         .world
-        .refused(&audited(VendorId(99), CopyId::default(), Passed));
+        .rejected(&note_audit(VendorId(99), CopyId::default(), Passed));
 }
 
 #[test]
-fn every_copy_of_a_vendor_and_no_other_s_can_be_audited() {
-    let mut scene = scene(3);
+fn audits_can_pick_every_copy_of_a_vendor_and_no_others() {
+    let mut fixture = fixture(3);
     let mut expected = BTreeSet::new();
     for number in 0..14 {
-        let place = scene.store(&[0, 1 + number % 2]);
-        expected.insert(scene.copy(place, 0));
+        let place = fixture.store(&[0, 1 + number % 2]);
+        expected.insert(fixture.copy(place, 0));
     }
-    let mut random = numbers(7);
-    let rows = &scene.world.rows;
+    let mut random = random_numbers(7);
+    let rows = &fixture.world.rows;
     let mut found = BTreeSet::new();
     for _ in 0..500 {
-        let drawn = query::random_copy(rows, scene.vendors[0], &mut random).unwrap();
-        let (copy, chunk) = drawn.unwrap();
+        let picked = query::random_copy(rows, fixture.vendors[0], &mut random).unwrap();
+        let (copy, chunk) = picked.unwrap();
         assert_eq!(copy.chunk, chunk.chunk);
         found.insert(copy);
     }
     assert_eq!(found, expected);
-    let empty = scene.world.vendor("empty", "", 64 << 20);
+    let empty = fixture.world.vendor("empty", "", 64 << 20);
     assert_eq!(
-        query::random_copy(&scene.world.rows, empty, &mut random).unwrap(),
+        query::random_copy(&fixture.world.rows, empty, &mut random).unwrap(),
         None
     );
 }
 
-/// Of a thousand copies drawn, how many are of each lease. The vendor has so many copies under each, and no others.
-fn drawn(leases: &[(u64, u32)]) -> Vec<usize> {
-    let mut scene = scene(2);
-    let (vendor, place) = (scene.vendors[0], scene.store(&[0, 1]));
-    let key = keys::copy(vendor, scene.copy(place, 0));
-    let value = scene.world.rows.get(Column::Copies, &key).unwrap();
+/// Gives a vendor only the copies in `leases`, as pairs of lease id and number of copies. Picks 1000 copies
+/// at random, and returns how many belong to each lease.
+fn count_picks(leases: &[(u64, u32)]) -> Vec<usize> {
+    let mut fixture = fixture(2);
+    let (vendor, place) = (fixture.vendors[0], fixture.store(&[0, 1]));
+    let key = keys::copy(vendor, fixture.copy(place, 0));
+    let value = fixture.world.rows.get(Column::Copies, &key).unwrap();
     let change = |key, value| Change {
         column: Column::Copies,
         key,
         value,
     };
-    scene.world.rows.apply([change(key, None)]);
+    fixture.world.rows.apply([change(key, None)]);
     for (lease, copies) in leases {
         let lease = LeaseId(*lease);
         let copy = |counter| CopyId {
@@ -362,12 +376,12 @@ fn drawn(leases: &[(u64, u32)]) -> Vec<usize> {
             lease,
         };
         let changes = (0..*copies).map(|counter| change(keys::copy(vendor, copy(counter)), value.clone()));
-        scene.world.rows.apply(changes);
+        fixture.world.rows.apply(changes);
     }
-    let mut random = numbers(11);
+    let mut random = random_numbers(11);
     let mut found = vec![0; leases.len()];
     for _ in 0..1000 {
-        let (copy, _) = query::random_copy(&scene.world.rows, vendor, &mut random)
+        let (copy, _) = query::random_copy(&fixture.world.rows, vendor, &mut random)
             .unwrap()
             .unwrap();
         let at = leases.iter().position(|(lease, _)| LeaseId(*lease) == copy.lease);
@@ -377,17 +391,22 @@ fn drawn(leases: &[(u64, u32)]) -> Vec<usize> {
 }
 
 #[test]
-fn copies_are_drawn_evenly_however_their_leases_are_numbered() {
-    // One copy far behind all others; and one of the epoch after a restore.
+fn copies_are_picked_uniformly_regardless_of_lease_ids() {
+    // A single copy has a much higher lease id than all others: once in the same epoch, and once in the epoch
+    // after a restore.
     for last in [1005, 1 << 48 | 70_000] {
-        let found = drawn(&[(5, 20_000), (last, 1)]);
+        let found = count_picks(&[(5, 20_000), (last, 1)]);
         assert!(found[1] <= 2, "{found:?}");
     }
     let leases = [(3, 400), (4, 10), (60, 100), (61, 100), (900, 300), (5000, 90)];
-    let found = drawn(&leases);
+    let found = count_picks(&leases);
     for ((_, copies), found) in leases.iter().zip(&found) {
-        // Of a thousand, so many are expected: four standard deviations around them.
-        let (expected, most) = (f64::from(*copies), 4.0 * f64::from(*copies).sqrt());
-        assert!((*found as f64 - expected).abs() <= most, "{leases:?}: {found}");
+        // There are 1000 copies and 1000 picks, so the expected count is the number of copies. Allow four
+        // standard deviations.
+        let (expected, tolerance) = (f64::from(*copies), 4.0 * f64::from(*copies).sqrt());
+        assert!(
+            (*found as f64 - expected).abs() <= tolerance,
+            "{leases:?}: {found}"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Every rule of a class, checked where room is locked and again where copies are settled: under the class as
-//! it stands then, whatever it was before.
+//! Every rule of a class is checked when space is locked, and again when copies are committed. The second
+//! check uses the current class, even if it has changed since the first.
 
 use crate::support::{HDD, STANDARD, World, blob, chunk, class, device, registration};
 use ullage_model::command::{Command, SessionCommand};
@@ -10,9 +10,9 @@ use ullage_model::limits::{CHUNK_BYTES_MIN, FRAME_BYTES, LEASE_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
-/// Six vendors: 0 and 1 in zone a, 2 in zone b, 3 in b and dear, 4 nowhere, 5 in zone c with one ssd; 0 to 4
-/// with two hdd each.
-struct Scene {
+/// Six vendors: 0 and 1 are in zone a, 2 and 3 are in zone b (3 is expensive), 4 has no zone, and 5 is in
+/// zone c. Vendor 5 has one SSD, and the others have two HDDs each.
+struct ClassRulesFixture {
     world: World,
     vendors: Vec<VendorId>,
     session: SessionId,
@@ -20,7 +20,7 @@ struct Scene {
     chunks: u32,
 }
 
-fn scene(class: ClassRow) -> Scene {
+fn fixture(class: ClassRow) -> ClassRulesFixture {
     let mut world = World::with_class(class);
     let mut vendors = Vec::new();
     for (at, (zone, price)) in [("a", 1), ("a", 1), ("b", 1), ("b", 9), ("", 1), ("c", 1)]
@@ -34,12 +34,12 @@ fn scene(class: ClassRow) -> Scene {
         let mut request = registration(&format!("v{at}"), zone, devices);
         request.characteristics.price = *price;
         let Reply::Vendor(vendor) = world.decide(&Command::RegisterVendor(request)) else {
-            panic!("no vendor")
+            panic!("the vendor was not registered")
         };
         vendors.push(vendor);
     }
     let session = world.session();
-    Scene {
+    ClassRulesFixture {
         world,
         vendors,
         session,
@@ -48,7 +48,7 @@ fn scene(class: ClassRow) -> Scene {
     }
 }
 
-impl Scene {
+impl ClassRulesFixture {
     fn allocate(&mut self, vendors: &[usize]) -> Reply {
         let row = |at: &usize| {
             let device_class = if *at == 5 { "ssd" } else { HDD };
@@ -69,7 +69,7 @@ impl Scene {
         }
     }
 
-    /// A chunk of three frames at these vendors.
+    /// Returns a chunk of three frames with a copy on each of `vendors`.
     fn chunk(&mut self, lease: LeaseId, vendors: &[usize], pieces: u32) -> ChunkRow {
         self.chunks += 1;
         let named: Vec<VendorId> = vendors.iter().map(|at| self.vendors[*at]).collect();
@@ -83,8 +83,8 @@ impl Scene {
         chunk
     }
 
-    /// Commits one chunk under the class as its gateway knew it.
-    fn settle(&mut self, class: (String, u64), chunk: &ChunkRow) -> Reply {
+    /// Commits one chunk under `class`, the name and version of the class that the gateway knew.
+    fn commit(&mut self, class: (String, u64), chunk: &ChunkRow) -> Reply {
         let mut slice = self
             .world
             .slice(blob(self.session, self.blobs), 0, vec![chunk.clone()]);
@@ -95,14 +95,14 @@ impl Scene {
         self.world.submit(self.session, slice)
     }
 
-    fn set(&mut self, class: ClassRow) {
+    fn set_class(&mut self, class: ClassRow) {
         assert_eq!(
             self.world.decide(&Command::SetClass((&class).into())),
             Reply::Done
         );
     }
 
-    fn offer_again(&mut self, at: usize, zone: &str, price: u64) {
+    fn register_again(&mut self, at: usize, zone: &str, price: u64) {
         let devices = vec![device(0, HDD, 1 << 24), device(1, HDD, 1 << 24)];
         let mut request = registration(&format!("v{at}"), zone, devices);
         request.characteristics.price = price;
@@ -111,15 +111,15 @@ impl Scene {
     }
 }
 
-fn why(reply: Reply) -> String {
+fn reason(reply: Reply) -> String {
     match reply {
-        Reply::Refused(Rejection::Placement(why)) => why,
+        Reply::Refused(Rejection::Placement(reason)) => reason,
         reply => panic!("{reply:?}"),
     }
 }
 
 #[test]
-fn room_is_locked_only_where_every_rule_allows_it() {
+fn space_is_locked_only_where_every_rule_allows_it() {
     let strict = ClassRow {
         device_class: Some(HDD.to_owned()),
         max_price: Some(5),
@@ -134,35 +134,37 @@ fn room_is_locked_only_where_every_rule_allows_it() {
         (&[0, 2, 5], "only \"hdd\" devices are wanted"),
         (&[0, 2, 0], "is named twice"),
     ];
-    let mut scene = scene(strict.clone());
+    let mut fixture = fixture(strict.clone());
     for (vendors, rule) in cases {
-        let why = why(scene.allocate(vendors));
-        assert!(why.contains(rule), "{vendors:?}: {why}, expected {rule}");
+        let reason = reason(fixture.allocate(vendors));
+        assert!(reason.contains(rule), "{vendors:?}: {reason}, expected {rule}");
     }
     let lost = vec![device(0, HDD, 1 << 24)];
-    let vendor = scene.vendors[1];
-    scene.world.decide(&Command::UpdateDevices {
+    let vendor = fixture.vendors[1];
+    fixture.world.decide(&Command::UpdateDevices {
         vendor,
         devices: lost,
     });
-    let few = why(scene.allocate(&[1, 2]));
+    let few = reason(fixture.allocate(&[1, 2]));
     assert!(few.contains("1 working devices for 2 pieces"), "{few}");
-    scene.world.decide(&Command::SetVendorState {
-        vendor: scene.vendors[0],
+    fixture.world.decide(&Command::SetVendorState {
+        vendor: fixture.vendors[0],
         state: VendorState::Stale,
     });
-    let stale = why(scene.allocate(&[0, 2]));
+    let stale = reason(fixture.allocate(&[0, 2]));
     assert!(stale.contains("it is stale"), "{stale}");
-    scene.set(ClassRow { pieces: 1, ..strict });
-    scene.lease(&[1, 2, 4]);
+    fixture.set_class(ClassRow { pieces: 1, ..strict });
+    fixture.lease(&[1, 2, 4]);
 }
 
-/// A class that changes between lease and commit: the gateway that names the old rule must decide again; what
-/// breaks the new one is refused with the rule's name; what keeps it is committed, under the same lease.
+/// The class changes between lease and commit. A gateway that names the old version must decide again. A
+/// placement that breaks the new rule is rejected with an error that names the rule, and one that meets it is
+/// committed under the same lease.
 #[test]
-fn every_rule_is_checked_again_under_the_class_as_it_stands() {
+fn commit_checks_every_rule_against_the_current_class() {
     type Change = fn(&mut ClassRow);
-    // What is changed, which placement was good before, what is said of it, which placement is good now.
+    // The change to the class, a placement (vendors and pieces) that was valid before, its expected error,
+    // and a placement that is valid now.
     type Case<'a> = (Change, &'a [usize], u32, &'a str, &'a [usize], u32);
     let cases: [Case<'_>; 5] = [
         (
@@ -193,115 +195,121 @@ fn every_rule_is_checked_again_under_the_class_as_it_stands() {
         ),
     ];
     for (change, before, pieces_before, rule, after, pieces_after) in cases {
-        let mut scene = scene(class(2, 0));
-        let lease = scene.lease(&[0, 1, 2, 3, 4, 5]);
-        let old = scene.world.placed();
-        let placed = scene.chunk(lease, before, pieces_before);
+        let mut fixture = fixture(class(2, 0));
+        let lease = fixture.lease(&[0, 1, 2, 3, 4, 5]);
+        let old = fixture.world.class_ref();
+        let placed = fixture.chunk(lease, before, pieces_before);
         let mut changed = class(2, 0);
         change(&mut changed);
-        scene.set(changed.clone());
-        let new = scene.world.placed();
+        fixture.set_class(changed.clone());
+        let new = fixture.world.class_ref();
         assert_eq!(
-            scene.settle(old.clone(), &placed),
+            fixture.commit(old.clone(), &placed),
             Reply::Refused(Rejection::StaleSettings),
             "{rule}"
         );
-        let refused = why(scene.settle(new.clone(), &placed));
-        assert!(refused.contains(rule), "{refused}, expected {rule}");
-        // A gateway can tell by the same rules, without asking.
-        let vendors = query::vendor_rows(&scene.world.rows).unwrap();
-        let local = |class: &ClassRow, chunk: &ChunkRow| {
+        let rejected = reason(fixture.commit(new.clone(), &placed));
+        assert!(rejected.contains(rule), "{rejected}, expected {rule}");
+        // A gateway can apply the same rules locally, without a request.
+        let vendors = query::vendor_rows(&fixture.world.rows).unwrap();
+        let check_locally = |class: &ClassRow, chunk: &ChunkRow| {
             let named = vendors.iter();
             let named = named.filter(|row| chunk.copies.iter().any(|copy| copy.vendor == row.vendor));
             placement::check_chunk(class, class.copies, chunk)
                 .and_then(|()| placement::check_vendors(class, named))
         };
-        assert!(local(&class(2, 0), &placed).is_ok(), "{rule}");
-        assert_eq!(local(&changed, &placed), Err(Rejection::Placement(refused)));
-        let again = scene.chunk(lease, after, pieces_after);
-        assert_eq!(local(&changed, &again), Ok(()));
-        assert_eq!(scene.settle(new, &again), Reply::Done, "{rule}");
-        // The rule as it was is good again when it is set again.
-        scene.set(class(2, 0));
+        assert!(check_locally(&class(2, 0), &placed).is_ok(), "{rule}");
         assert_eq!(
-            scene.settle(old, &placed),
+            check_locally(&changed, &placed),
+            Err(Rejection::Placement(rejected))
+        );
+        let again = fixture.chunk(lease, after, pieces_after);
+        assert_eq!(check_locally(&changed, &again), Ok(()));
+        assert_eq!(fixture.commit(new, &again), Reply::Done, "{rule}");
+        // The old placement is valid again once the old rule is restored.
+        fixture.set_class(class(2, 0));
+        assert_eq!(
+            fixture.commit(old, &placed),
             Reply::Refused(Rejection::StaleSettings)
         );
-        let present = scene.world.placed();
-        assert_eq!(scene.settle(present, &placed), Reply::Done, "{rule}");
+        let current_class = fixture.world.class_ref();
+        assert_eq!(fixture.commit(current_class, &placed), Reply::Done, "{rule}");
     }
 }
 
 #[test]
-fn a_chunk_longer_than_the_class_now_cuts_is_refused() {
-    let mut scene = scene(ClassRow {
+fn rejects_chunk_larger_than_the_current_chunk_size_of_the_class() {
+    let mut fixture = fixture(ClassRow {
         chunk_bytes: 2 * CHUNK_BYTES_MIN,
         ..class(1, 0)
     });
-    let lease = scene.lease(&[0]);
-    let long = |scene: &mut Scene| ChunkRow {
+    let lease = fixture.lease(&[0]);
+    let long = |fixture: &mut ClassRulesFixture| ChunkRow {
         plaintext_bytes: 2 * CHUNK_BYTES_MIN,
-        ..scene.chunk(lease, &[0], 1)
+        ..fixture.chunk(lease, &[0], 1)
     };
-    let settle = |scene: &mut Scene, chunk: ChunkRow| {
-        let class = scene.world.placed();
-        let mut slice = scene
+    let commit = |fixture: &mut ClassRulesFixture, chunk: ChunkRow| {
+        let class = fixture.world.class_ref();
+        let mut slice = fixture
             .world
-            .slice(blob(scene.session, scene.blobs), 0, vec![chunk]);
+            .slice(blob(fixture.session, fixture.blobs), 0, vec![chunk]);
         if let SessionCommand::Slice(slice) = &mut slice {
             slice.chunk_bytes = 2 * CHUNK_BYTES_MIN;
             slice.class = class;
         }
-        scene.blobs += 1;
-        scene.world.submit(scene.session, slice)
+        fixture.blobs += 1;
+        fixture.world.submit(fixture.session, slice)
     };
-    let chunk = long(&mut scene);
-    assert_eq!(settle(&mut scene, chunk), Reply::Done);
-    scene.set(class(1, 0));
-    let chunk = long(&mut scene);
-    let refused = why(settle(&mut scene, chunk));
-    assert!(refused.contains("of 2097152 bytes, not 1048576"), "{refused}");
+    let chunk = long(&mut fixture);
+    assert_eq!(commit(&mut fixture, chunk), Reply::Done);
+    fixture.set_class(class(1, 0));
+    let chunk = long(&mut fixture);
+    let rejected = reason(commit(&mut fixture, chunk));
+    assert!(rejected.contains("of 2097152 bytes, not 1048576"), "{rejected}");
 }
 
 #[test]
-fn vendors_are_taken_as_they_are_when_copies_are_settled() {
+fn commit_uses_the_current_properties_of_vendors() {
     let strict = ClassRow {
         max_price: Some(5),
         ..class(2, 2)
     };
-    let mut scene = scene(strict);
-    let lease = scene.lease(&[0, 1, 2, 4]);
-    let class = scene.world.placed();
-    let placed = scene.chunk(lease, &[0, 2], 1);
-    scene.offer_again(2, "b", 6);
-    let dear = why(scene.settle(class.clone(), &placed));
-    assert!(dear.contains("it costs 6, more than 5"), "{dear}");
-    scene.offer_again(2, "a", 5);
-    let near = why(scene.settle(class.clone(), &placed));
-    assert!(near.contains("1 zones, not 2"), "{near}");
-    scene.offer_again(2, "", 5);
-    let nowhere = why(scene.settle(class.clone(), &placed));
-    assert!(nowhere.contains("1 zones, not 2"), "{nowhere}");
-    scene.offer_again(2, "b", 5);
-    // One more copy at a vendor in no zone does no harm.
-    let more = scene.chunk(lease, &[4, 0, 2], 1);
-    assert_eq!(scene.settle(class.clone(), &more), Reply::Done);
-    // Nor does a vendor that fell silent after it had signed its receipt.
-    let vendor = scene.vendors[2];
-    scene.world.decide(&Command::SetVendorState {
+    let mut fixture = fixture(strict);
+    let lease = fixture.lease(&[0, 1, 2, 4]);
+    let class = fixture.world.class_ref();
+    let placed = fixture.chunk(lease, &[0, 2], 1);
+    fixture.register_again(2, "b", 6);
+    let too_expensive = reason(fixture.commit(class.clone(), &placed));
+    assert!(
+        too_expensive.contains("it costs 6, more than 5"),
+        "{too_expensive}"
+    );
+    fixture.register_again(2, "a", 5);
+    let same_zone = reason(fixture.commit(class.clone(), &placed));
+    assert!(same_zone.contains("1 zones, not 2"), "{same_zone}");
+    fixture.register_again(2, "", 5);
+    let no_zone = reason(fixture.commit(class.clone(), &placed));
+    assert!(no_zone.contains("1 zones, not 2"), "{no_zone}");
+    fixture.register_again(2, "b", 5);
+    // An extra copy on a vendor without a zone is accepted.
+    let more = fixture.chunk(lease, &[4, 0, 2], 1);
+    assert_eq!(fixture.commit(class.clone(), &more), Reply::Done);
+    // So is a copy on a vendor that became unresponsive after it signed its receipt.
+    let vendor = fixture.vendors[2];
+    fixture.world.decide(&Command::SetVendorState {
         vendor,
         state: VendorState::Stale,
     });
-    assert_eq!(scene.settle(class.clone(), &placed), Reply::Done);
-    // One that was shut out holds nothing that counts.
-    scene.world.decide(&Command::RevokeVendor { vendor });
-    let placed = scene.chunk(lease, &[0, 1, 2], 1);
-    let revoked = why(scene.settle(class, &placed));
+    assert_eq!(fixture.commit(class.clone(), &placed), Reply::Done);
+    // A copy on a revoked vendor is rejected.
+    fixture.world.decide(&Command::RevokeVendor { vendor });
+    let placed = fixture.chunk(lease, &[0, 1, 2], 1);
+    let revoked = reason(fixture.commit(class, &placed));
     assert!(revoked.contains("it is revoked"), "{revoked}");
 }
 
 #[test]
-fn zones_of_different_regions_differ() {
+fn zones_with_the_same_name_in_different_regions_are_distinct() {
     let mut world = World::with_class(class(2, 2));
     let mut register = |name: &str, region: &str, zone: &str| {
         let mut request = registration(name, zone, vec![device(0, HDD, 1 << 24)]);
@@ -316,7 +324,7 @@ fn zones_of_different_regions_differ() {
     let nowhere = register("nowhere", "three", "");
     let session = world.session();
     let allocate = |vendors: &[VendorId]| crate::support::allocate(vendors, 1000);
-    let refused = world.submit_refused(session, allocate(&[here, nowhere]));
-    assert!(refused.to_string().contains("1 zones, not 2"), "{refused}");
+    let rejected = world.submit_rejected(session, allocate(&[here, nowhere]));
+    assert!(rejected.to_string().contains("1 zones, not 2"), "{rejected}");
     world.lease(session, &[here, there], 1000);
 }

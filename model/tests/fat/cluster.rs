@@ -1,4 +1,4 @@
-//! Initialising, ticks, KEK check values, inline settings, classes.
+//! Cluster initialisation, ticks, KEK check values, inline settings and classes.
 
 use crate::support::{World, class};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ fn inline(cap_bytes: u64) -> InlineRow {
 }
 
 #[test]
-fn a_cluster_is_used_when_it_has_had_a_vendor_or_a_bucket() {
+fn cluster_counts_as_used_once_it_has_a_vendor() {
     let mut world = World::new(1);
     assert!(query::is_unused(&world.rows).unwrap());
     world.vendor("v", "", 1 << 20);
@@ -28,7 +28,7 @@ fn a_cluster_is_used_when_it_has_had_a_vendor_or_a_bucket() {
 }
 
 #[test]
-fn a_cluster_is_initialised_once_and_nothing_goes_before() {
+fn cluster_is_initialised_once_and_before_any_other_command() {
     let mut world = World::default();
     let classes = vec![(&class(1, 0)).into()];
     let initialise = Command::Initialise {
@@ -49,16 +49,16 @@ fn a_cluster_is_initialised_once_and_nothing_goes_before() {
             value: Bytes::from_static(b"value"),
         },
     ] {
-        assert!(matches!(world.refused(&early), Rejection::Cluster(_)));
+        assert!(matches!(world.rejected(&early), Rejection::Cluster(_)));
     }
     assert_eq!(world.decide(&initialise), Reply::Done);
-    assert!(matches!(world.refused(&initialise), Rejection::Cluster(_)));
+    assert!(matches!(world.rejected(&initialise), Rejection::Cluster(_)));
     let row = query::cluster(&world.rows).unwrap().unwrap();
     assert_eq!(row.cluster, ClusterId(1));
 }
 
 #[test]
-fn a_cluster_needs_the_standard_class_and_settings_in_bounds() {
+fn initialisation_requires_the_standard_class_and_valid_settings() {
     let mut world = World::default();
     let other = ClassRow {
         name: "OTHER".to_owned(),
@@ -75,12 +75,12 @@ fn a_cluster_needs_the_standard_class_and_settings_in_bounds() {
             classes,
             inline: inline(cap),
         };
-        assert!(matches!(world.refused(&command), Rejection::Invalid(_)));
+        assert!(matches!(world.rejected(&command), Rejection::Invalid(_)));
     }
 }
 
 #[test]
-fn cluster_time_never_goes_back() {
+fn cluster_time_never_goes_backwards() {
     let mut world = World::new(1);
     for (to, then) in [(50, 50), (20, 50), (51, 51)] {
         assert_eq!(world.decide(&Command::Tick { to: ClusterTime(to) }), Reply::Done);
@@ -89,7 +89,7 @@ fn cluster_time_never_goes_back() {
 }
 
 #[test]
-fn the_first_check_value_of_a_kek_stays() {
+fn first_check_value_of_a_kek_is_kept() {
     let mut world = World::new(1);
     let check = |kek, value: &'static [u8]| Command::CheckKek {
         kek: KekId(kek),
@@ -98,7 +98,7 @@ fn the_first_check_value_of_a_kek_stays() {
     let first = Reply::KekValue(Bytes::from_static(b"one"));
     assert_eq!(world.decide(&check(1, b"one")), first);
     assert_eq!(world.decide(&check(1, b"two")), first);
-    assert!(matches!(world.refused(&check(2, b"")), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(&check(2, b"")), Rejection::Invalid(_)));
     assert_eq!(
         world.decide(&check(3, b"x")),
         Reply::KekValue(Bytes::from_static(b"x"))
@@ -107,19 +107,19 @@ fn the_first_check_value_of_a_kek_stays() {
 }
 
 #[test]
-fn inline_settings_change_and_usage_stays() {
+fn changing_inline_settings_keeps_the_usage() {
     let mut world = World::new(1);
     assert_eq!(world.decide(&Command::SetInline(inline(100))), Reply::Done);
     let row = query::inline(&world.rows).unwrap();
     assert_eq!((row.cap_bytes, row.budget_bytes, row.used_bytes), (100, 1000, 0));
     let too_much = Command::SetInline(inline(INLINE_BYTES_MAX + 1));
-    assert!(matches!(world.refused(&too_much), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(&too_much), Rejection::Invalid(_)));
 }
 
 #[test]
-fn a_class_gets_a_new_version_when_it_changes_and_only_then() {
+fn class_gets_a_new_version_only_when_it_changes() {
     let mut world = World::new(2);
-    let version = |world: &World| world.placed().1;
+    let version = |world: &World| world.class_ref().1;
     let first = version(&world);
     assert_eq!(
         world.decide(&Command::SetClass((&class(2, 0)).into())),
@@ -134,7 +134,7 @@ fn a_class_gets_a_new_version_when_it_changes_and_only_then() {
 }
 
 #[test]
-fn classes_out_of_bounds_are_refused() {
+fn rejects_classes_outside_the_limits() {
     let mut world = World::new(2);
     let good = class(2, 0);
     for bad in [
@@ -184,7 +184,7 @@ fn classes_out_of_bounds_are_refused() {
         },
     ] {
         assert!(matches!(
-            world.refused(&Command::SetClass((&bad).into())),
+            world.rejected(&Command::SetClass((&bad).into())),
             Rejection::Invalid(_)
         ));
     }
@@ -200,7 +200,7 @@ fn classes_out_of_bounds_are_refused() {
         ..good
     };
     assert!(matches!(
-        world.refused(&Command::SetClass((&too_many).into())),
+        world.rejected(&Command::SetClass((&too_many).into())),
         Rejection::Invalid(_)
     ));
 }

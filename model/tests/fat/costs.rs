@@ -1,6 +1,7 @@
-//! What the commonest commands read and write: every replica pays for each row. `--nocapture` prints the counts.
+//! Counts the rows that the most common commands read and write, because every replica pays for each row.
+//! `--nocapture` prints the counts.
 
-use crate::scene::raise_to;
+use crate::fixture::raise_to;
 use crate::support::{STANDARD, World, blob, sealed};
 use bytes::Bytes;
 use std::cell::RefCell;
@@ -21,22 +22,23 @@ const ROOT: Actor = Actor {
     settings_version: 0,
 };
 
-/// Rows, and the columns that were asked.
-struct Noting<'a>(&'a Memory, RefCell<Vec<Column>>);
+/// Wraps the rows, and records the column of each read.
+struct RecordingReader<'a>(&'a Memory, RefCell<Vec<Column>>);
 
-impl Read for Noting<'_> {
+impl Read for RecordingReader<'_> {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.1.borrow_mut().push(column);
         self.0.get(column, key)
     }
 
     fn scan(&self, column: Column, _: &KeyRange, _: Direction, _: &mut Visit<'_>) -> Result<(), StoreError> {
-        panic!("{column:?} is scanned")
+        panic!("unexpected scan of {column:?}")
     }
 }
 
-/// Decides `command`, which must touch no more of the database than its outcome and its key.
-fn decide_cheaply(world: &mut World, session: SessionId, name: &str, command: SessionCommand) {
+/// Decides `command`, and checks that the only rows on disk that it touches are those of its outcome and its
+/// key.
+fn decide_and_check_cost(world: &mut World, session: SessionId, name: &str, command: SessionCommand) {
     let sequence = world.next_sequence(session);
     let command = Command::InSession {
         session,
@@ -47,18 +49,18 @@ fn decide_cheaply(world: &mut World, session: SessionId, name: &str, command: Se
         index: world.index + 1,
         cluster_time: world.now(),
     };
-    let rows = Noting(&world.rows, RefCell::default());
+    let rows = RecordingReader(&world.rows, RefCell::default());
     let changes = decide(&rows, at, &command).unwrap().changes;
-    let by_heat =
+    let split_hot =
         |columns: Vec<Column>| -> (Vec<_>, Vec<_>) { columns.into_iter().partition(|it| it.is_hot()) };
-    let (read_hot, read) = by_heat(rows.1.take());
-    let (written_hot, written) = by_heat(changes.iter().map(|it| it.column).collect());
+    let (read_hot, read) = split_hot(rows.1.take());
+    let (written_hot, written) = split_hot(changes.iter().map(|it| it.column).collect());
     let bytes: usize = changes
         .iter()
         .map(|it| it.key.len() + it.value.as_ref().map_or(0, Bytes::len))
         .sum();
     println!(
-        "{name}: of the rows in memory it reads {read_hot:?} and writes {written_hot:?}; {bytes} bytes in all"
+        "{name}: in-memory rows read {read_hot:?}, written {written_hot:?}; {bytes} bytes written in total"
     );
     assert_eq!(read, [Column::Outcomes, Column::Versions], "{name}");
     assert_eq!(
@@ -70,7 +72,7 @@ fn decide_cheaply(world: &mut World, session: SessionId, name: &str, command: Se
 }
 
 #[test]
-fn a_small_object_comes_and_goes_by_two_reads_and_three_writes_of_the_database() {
+fn small_put_or_delete_needs_two_database_reads_and_three_writes() {
     let mut world = World::new(2);
     raise_to(&mut world, FORMAT_LEVEL);
     let (session, now) = (world.session(), WallTime(1));
@@ -82,7 +84,7 @@ fn a_small_object_comes_and_goes_by_two_reads_and_three_writes_of_the_database()
         now,
     };
     let Reply::Bucket(bucket) = world.submit(session, create) else {
-        panic!("no bucket")
+        panic!("the bucket was not created")
     };
     let row = ullage_model::namespace::bucket::by_name(&world.rows, "bucket")
         .unwrap()
@@ -113,7 +115,7 @@ fn a_small_object_comes_and_goes_by_two_reads_and_three_writes_of_the_database()
                 },
             },
         };
-        decide_cheaply(&mut world, session, name, SessionCommand::FinalizeObject(put));
+        decide_and_check_cost(&mut world, session, name, SessionCommand::FinalizeObject(put));
     }
     let delete = DeleteObject {
         actor: ROOT,
@@ -124,7 +126,7 @@ fn a_small_object_comes_and_goes_by_two_reads_and_three_writes_of_the_database()
         random: 0,
         now,
     };
-    decide_cheaply(
+    decide_and_check_cost(
         &mut world,
         session,
         "deleting",

@@ -1,8 +1,8 @@
 //! Vendors that leave at their owners' request, and the query for one vendor's earnings.
 
-use crate::accounts::{DAY, settle};
-use crate::scene::{Scene, raise_to};
-use crate::support::ledger::accounts;
+use crate::fixture::{ClusterFixture, raise_to};
+use crate::ledgers::{DAY, settle};
+use crate::support::ledger::ledger_periods;
 use crate::support::{HDD, class, device, registration};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
@@ -13,27 +13,27 @@ use ullage_model::fat::rows::{AuditOutcome, ChunkLocation, ClosedPeriodRow, Heal
 use ullage_model::fat::{ledger, query};
 use ullage_model::reply::Reply;
 
-fn scene(vendors: usize) -> Scene {
-    let mut scene = Scene::new(class(2, 0), &vec![""; vendors]);
-    raise_to(&mut scene.world, DEPARTURE_LEVEL);
-    scene.survey();
-    scene
+fn fixture(vendors: usize) -> ClusterFixture {
+    let mut fixture = ClusterFixture::new(class(2, 0), &vec![""; vendors]);
+    raise_to(&mut fixture.world, DEPARTURE_LEVEL);
+    fixture.run_scans();
+    fixture
 }
 
-/// Changes the departure of the first vendor.
-fn change(scene: &mut Scene, change: DepartureChange) {
-    let vendor = scene.vendors[0];
+/// Applies `change` to the departure of the first vendor.
+fn change(fixture: &mut ClusterFixture, change: DepartureChange) {
+    let vendor = fixture.vendors[0];
     assert_eq!(
-        scene.world.decide(&Command::ChangeDeparture { vendor, change }),
+        fixture.world.decide(&Command::ChangeDeparture { vendor, change }),
         Reply::Done
     );
-    scene.survey();
+    fixture.run_scans();
 }
 
-fn operator_drains(scene: &mut Scene, drain: bool) {
-    let (vendor, forced) = (scene.vendors[0], false);
+fn operator_drains(fixture: &mut ClusterFixture, drain: bool) {
+    let (vendor, forced) = (fixture.vendors[0], false);
     assert_eq!(
-        scene.world.decide(&Command::DrainVendor {
+        fixture.world.decide(&Command::DrainVendor {
             vendor,
             drain,
             forced
@@ -42,10 +42,10 @@ fn operator_drains(scene: &mut Scene, drain: bool) {
     );
 }
 
-fn fail_audit(scene: &mut Scene, place: ChunkLocation) {
-    let (vendor, copy, outcome) = (scene.vendors[0], scene.copy(place, 0), AuditOutcome::Wrong);
+fn fail_audit(fixture: &mut ClusterFixture, place: ChunkLocation) {
+    let (vendor, copy, outcome) = (fixture.vendors[0], fixture.copy(place, 0), AuditOutcome::Wrong);
     assert_eq!(
-        scene.world.decide(&Command::NoteAudit {
+        fixture.world.decide(&Command::NoteAudit {
             vendor,
             copy,
             outcome
@@ -54,133 +54,138 @@ fn fail_audit(scene: &mut Scene, place: ChunkLocation) {
     );
 }
 
-fn is_draining(scene: &Scene) -> bool {
-    let plan = query::vendor_plan(&scene.world.rows, scene.vendors[0]).unwrap();
+fn is_draining(fixture: &ClusterFixture) -> bool {
+    let plan = query::vendor_plan(&fixture.world.rows, fixture.vendors[0]).unwrap();
     plan.drain.is_some()
 }
 
-fn is_removed(scene: &mut Scene) -> bool {
-    change(scene, Advance);
-    let row = query::vendor(&scene.world.rows, scene.vendors[0]).unwrap();
+fn is_removed(fixture: &mut ClusterFixture) -> bool {
+    change(fixture, Advance);
+    let row = query::vendor(&fixture.world.rows, fixture.vendors[0]).unwrap();
     row.unwrap().state == VendorState::Revoked
 }
 
-fn return_leases(scene: &mut Scene) {
-    for row in query::session_leases(&scene.world.rows, scene.session).unwrap() {
+fn return_leases(fixture: &mut ClusterFixture) {
+    for row in query::session_leases(&fixture.world.rows, fixture.session).unwrap() {
         let command = SessionCommand::ReturnLease { lease: row.lease };
-        assert_eq!(scene.world.submit(scene.session, command), Reply::Done);
+        assert_eq!(fixture.world.submit(fixture.session, command), Reply::Done);
     }
 }
 
 #[test]
-fn a_vendor_is_removed_only_when_its_copies_are_replaced_and_deleted() {
-    let mut scene = scene(2);
-    let place = scene.store(&[0, 1]);
-    change(&mut scene, Request);
+fn vendor_is_removed_only_when_its_copies_are_replaced_and_deleted() {
+    let mut fixture = fixture(2);
+    let place = fixture.store(&[0, 1]);
+    change(&mut fixture, Request);
     assert!(
-        !is_removed(&mut scene) && !is_draining(&scene),
-        "the class needs it"
+        !is_removed(&mut fixture) && !is_draining(&fixture),
+        "the class needs the vendor"
     );
 
-    let replacement = scene.world.vendor("replacement", "", 64 << 20);
-    scene.vendors.push(replacement);
-    assert!(!is_removed(&mut scene) && is_draining(&scene));
-    assert!(!is_removed(&mut scene), "it still has a copy");
-    assert_eq!(scene.give(place), Some(2));
-    return_leases(&mut scene);
-    scene.world.confirm_all(scene.vendors[0]);
-    assert!(!is_removed(&mut scene), "it has not deleted its copy");
-    scene.world.erase_all(scene.vendors[0]);
-    assert!(is_removed(&mut scene));
-    assert_eq!(scene.health(place), Health::Full);
-    assert!(departure::pending(&scene.world.rows).unwrap().is_empty());
+    let replacement = fixture.world.vendor("replacement", "", 64 << 20);
+    fixture.vendors.push(replacement);
+    assert!(!is_removed(&mut fixture) && is_draining(&fixture));
+    assert!(!is_removed(&mut fixture), "the vendor still has a copy");
+    assert_eq!(fixture.replicate(place), Some(2));
+    return_leases(&mut fixture);
+    fixture.world.confirm_closes(fixture.vendors[0]);
+    assert!(!is_removed(&mut fixture), "the vendor has not deleted its copy");
+    fixture.world.acknowledge_deletions(fixture.vendors[0]);
+    assert!(is_removed(&mut fixture));
+    assert_eq!(fixture.health(place), Health::Full);
+    assert!(departure::pending(&fixture.world.rows).unwrap().is_empty());
 }
 
 #[test]
-fn a_dead_vendor_leaves_without_confirming_but_not_while_a_lease_is_open() {
-    let mut scene = scene(3);
-    let place = scene.store(&[0, 1]);
-    change(&mut scene, Request);
-    scene.turn(0, VendorState::Dead);
-    assert!(!is_removed(&mut scene));
-    assert_eq!(scene.give(place), Some(2));
-    assert!(!is_removed(&mut scene), "a gateway can still commit a copy there");
-    return_leases(&mut scene);
-    assert!(is_removed(&mut scene));
+fn dead_vendor_leaves_without_confirming_but_not_while_a_lease_is_open() {
+    let mut fixture = fixture(3);
+    let place = fixture.store(&[0, 1]);
+    change(&mut fixture, Request);
+    fixture.set_vendor_state(0, VendorState::Dead);
+    assert!(!is_removed(&mut fixture));
+    assert_eq!(fixture.replicate(place), Some(2));
+    assert!(
+        !is_removed(&mut fixture),
+        "a gateway can still commit a copy there"
+    );
+    return_leases(&mut fixture);
+    assert!(is_removed(&mut fixture));
 }
 
 #[test]
-fn an_owner_cancels_only_a_drain_that_the_owner_started() {
-    let mut scene = scene(3);
-    scene.store(&[0, 1]);
-    change(&mut scene, Request);
-    change(&mut scene, Cancel);
-    assert!(!is_removed(&mut scene) && !is_draining(&scene));
+fn owner_can_cancel_only_a_drain_that_the_owner_started() {
+    let mut fixture = fixture(3);
+    fixture.store(&[0, 1]);
+    change(&mut fixture, Request);
+    change(&mut fixture, Cancel);
+    assert!(!is_removed(&mut fixture) && !is_draining(&fixture));
 
     for operator_first in [true, false] {
         if operator_first {
-            operator_drains(&mut scene, true);
+            operator_drains(&mut fixture, true);
         }
-        change(&mut scene, Request);
+        change(&mut fixture, Request);
         if !operator_first {
-            operator_drains(&mut scene, true);
+            operator_drains(&mut fixture, true);
         }
-        change(&mut scene, Cancel);
-        assert!(is_draining(&scene));
-        change(&mut scene, Request);
-        operator_drains(&mut scene, false);
+        change(&mut fixture, Cancel);
+        assert!(is_draining(&fixture));
+        change(&mut fixture, Request);
+        operator_drains(&mut fixture, false);
         assert!(
-            !is_removed(&mut scene) && !is_draining(&scene),
-            "the operator has cancelled"
+            !is_removed(&mut fixture) && !is_draining(&fixture),
+            "the operator has cancelled the departure"
         );
     }
 }
 
 #[test]
 fn cancelling_neither_forgives_failed_audits_nor_ends_their_drain() {
-    let mut scene = scene(3);
-    let places = [0; 3].map(|_| scene.store(&[0, 1]));
-    fail_audit(&mut scene, places[0]);
-    fail_audit(&mut scene, places[1]);
-    change(&mut scene, Request);
-    change(&mut scene, Cancel);
-    change(&mut scene, Request);
-    fail_audit(&mut scene, places[2]);
-    change(&mut scene, Cancel);
-    assert!(is_draining(&scene));
+    let mut fixture = fixture(3);
+    let places = [0; 3].map(|_| fixture.store(&[0, 1]));
+    fail_audit(&mut fixture, places[0]);
+    fail_audit(&mut fixture, places[1]);
+    change(&mut fixture, Request);
+    change(&mut fixture, Cancel);
+    change(&mut fixture, Request);
+    fail_audit(&mut fixture, places[2]);
+    change(&mut fixture, Cancel);
+    assert!(is_draining(&fixture));
 }
 
 #[test]
 fn departures_need_format_level_7() {
-    let mut scene = Scene::new(class(1, 0), &["", ""]);
-    let (vendor, change) = (scene.vendors[0], Request);
-    scene.world.refused(&Command::ChangeDeparture { vendor, change });
+    let mut fixture = ClusterFixture::new(class(1, 0), &["", ""]);
+    let (vendor, change) = (fixture.vendors[0], Request);
+    fixture
+        .world
+        .rejected(&Command::ChangeDeparture { vendor, change });
 }
 
 #[test]
-fn earnings_are_the_vendors_own_accounts_in_bounded_pages() {
-    let mut scene = scene(3);
-    settle(&mut scene.world, DAY);
+fn earnings_list_the_vendors_own_ledger_periods_in_bounded_pages() {
+    let mut fixture = fixture(3);
+    settle(&mut fixture.world, DAY);
     let mut request = registration("paid", "", vec![device(0, HDD, 1 << 30)]);
     request.characteristics.price = 1_000_000_000_000_000;
-    let Reply::Vendor(vendor) = scene.world.decide(&Command::RegisterVendor(request)) else {
-        panic!("not registered");
+    let Reply::Vendor(vendor) = fixture.world.decide(&Command::RegisterVendor(request)) else {
+        panic!("the vendor was not registered");
     };
-    scene.vendors.push(vendor);
-    scene.store(&[0, 3]);
-    // Only the wall clock leaps, so that no account is old enough to be forgotten.
+    fixture.vendors.push(vendor);
+    fixture.store(&[0, 3]);
+    // Only the wall clock jumps, so that no ledger period becomes old enough to expire.
     for day in 1..=520 {
-        scene.world.pass(1000);
-        settle(&mut scene.world, DAY + day * DAY_MS);
+        fixture.world.advance_time(1000);
+        settle(&mut fixture.world, DAY + day * DAY_MS);
     }
     let (mut earned, mut pages, mut next) = (Vec::new(), 0, Some(WallTime(0)));
     while let Some(from) = next {
-        let page = ledger::earnings(&scene.world.rows, vendor, from).unwrap();
+        let page = ledger::earnings(&fixture.world.rows, vendor, from).unwrap();
         earned.extend(page.accounts.iter().map(|(_, amount)| u128::from(*amount)));
         (pages, next) = (pages + 1, page.next);
     }
     let owed = |row: &ClosedPeriodRow| row.held.iter().map(|held| amount(held.byte_ms, row.price)).sum();
-    let (settled, open) = accounts(&scene.world.rows);
+    let (settled, open) = ledger_periods(&fixture.world.rows);
     let all = [settled, open].concat();
     let expected: Vec<u128> = all.iter().filter(|row| row.vendor == vendor).map(owed).collect();
     assert!(pages > 1 && expected[0] > 0, "{pages} pages, {expected:?}");

@@ -1,6 +1,7 @@
-//! Restores and recoveries: what a new epoch keeps, what it ends, and that two that begin alike mint nothing alike.
+//! Restores and recoveries: what a new epoch keeps and what it ends. Two clusters restored from the same
+//! backup must never generate the same id.
 
-use crate::scene::raise_to;
+use crate::fixture::raise_to;
 use crate::support::{STANDARD, World, blob, chunk, class};
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
@@ -31,27 +32,27 @@ const ROOT: Actor = Actor {
     settings_version: 0,
 };
 
-/// A cluster at the format level that restores need.
+/// Returns a cluster at a format level that supports restores.
 fn world() -> World {
     let mut world = World::with_class(class(1, 0));
     raise_to(&mut world, FORMAT_LEVEL);
     world
 }
 
-/// `world` as it goes on after a restore at `now`.
+/// Returns the state of `world` after a restore at `now`.
 pub fn restored(world: &World, now: WallTime) -> World {
     let mut restored = world.clone();
     let begun = begin(&restored.rows, restored.index, now).unwrap();
     assert!(
         begun.index > restored.index,
-        "versions made from now on are newer than all before"
+        "versions created after the restore must be newer than all earlier ones"
     );
     restored.rows.apply(begun.changes);
     restored.index = begun.index;
     restored
 }
 
-pub fn judged(world: &World, vendor: VendorId, copy: CopyId) -> CopyVerdict {
+pub fn verdict(world: &World, vendor: VendorId, copy: CopyId) -> CopyVerdict {
     let copies = vec![copy];
     let reply = query::evaluate_copies(&world.rows, &CopyVerdictRequest { vendor, copies }).unwrap();
     assert_eq!(reply.life, Some(query::incarnation(&world.rows).unwrap()));
@@ -59,7 +60,7 @@ pub fn judged(world: &World, vendor: VendorId, copy: CopyId) -> CopyVerdict {
 }
 
 #[test]
-fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
+fn copies_unknown_to_a_restored_fat_are_kept_until_the_quarantine_ends() {
     let mut before = world();
     let vendor = before.vendor("a", "x", 64 << 20);
     let session = before.session();
@@ -74,7 +75,7 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
     let slice = before.slice(blob(session, 0), 0, vec![kept]);
     assert_eq!(before.submit(session, slice), Reply::Done);
     before.submit(session, SessionCommand::ReturnLease { lease });
-    assert_eq!(judged(&before, vendor, later), CopyVerdict::Erase);
+    assert_eq!(verdict(&before, vendor, later), CopyVerdict::Erase);
 
     let mut world = restored(&before, NOW);
     assert_eq!(
@@ -84,11 +85,11 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
             epoch: Epoch(1)
         }
     );
-    assert_eq!(judged(&world, vendor, named), CopyVerdict::Keep);
-    assert_eq!(judged(&world, vendor, later), CopyVerdict::Undecided);
+    assert_eq!(verdict(&world, vendor, named), CopyVerdict::Keep);
+    assert_eq!(verdict(&world, vendor, later), CopyVerdict::Undecided);
     assert!(
         query::live_sessions(&world.rows).unwrap() == 0,
-        "sessions of the past are over"
+        "a restore must end all sessions"
     );
     assert!(
         query::members(&world.rows).unwrap().is_empty() && query::issuers(&world.rows).unwrap().is_empty()
@@ -98,15 +99,15 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
         world.decide(&Command::EndQuarantine { forced: false }),
         Reply::Done
     );
-    assert_eq!(judged(&world, vendor, named), CopyVerdict::Keep);
-    assert_eq!(judged(&world, vendor, later), CopyVerdict::Erase);
-    let present = LeaseId(Epoch(1).id((1 << 48) - 1));
+    assert_eq!(verdict(&world, vendor, named), CopyVerdict::Keep);
+    assert_eq!(verdict(&world, vendor, later), CopyVerdict::Erase);
+    let current_lease = LeaseId(Epoch(1).id((1 << 48) - 1));
     assert_eq!(
-        judged(
+        verdict(
             &world,
             vendor,
             CopyId {
-                lease: present,
+                lease: current_lease,
                 ..later
             }
         ),
@@ -115,7 +116,7 @@ fn what_a_restored_table_does_not_know_is_kept_until_somebody_says_otherwise() {
 }
 
 #[test]
-fn two_lives_that_begin_with_one_backup_mint_nothing_alike() {
+fn two_restores_of_one_backup_never_generate_the_same_id() {
     let before = world();
     let session = |world: &mut World| {
         let (gateway, instance) = ("g".to_owned(), 7);
@@ -125,13 +126,14 @@ fn two_lives_that_begin_with_one_backup_mint_nothing_alike() {
         }
     };
     let (mut first, mut second) = (restored(&before, NOW), restored(&before, WallTime(NOW.0 + 1000)));
-    let of_first: Vec<u64> = (0..1000).map(|_| session(&mut first)).collect();
-    let of_second = session(&mut second);
-    assert_eq!(Epoch::of(of_second), Epoch::of(of_first[0]));
-    assert!(of_first.iter().all(|id| *id < of_second));
+    let first_ids: Vec<u64> = (0..1000).map(|_| session(&mut first)).collect();
+    let second_id = session(&mut second);
+    assert_eq!(Epoch::of(second_id), Epoch::of(first_ids[0]));
+    assert!(first_ids.iter().all(|id| *id < second_id));
     assert!(first.index < second.index);
 
-    // Vendors know the first life's epoch: the second one takes another, once.
+    // Vendors already know the first incarnation's epoch, so the second one moves to a new epoch, exactly
+    // once.
     for _ in 0..2 {
         assert_eq!(
             second.decide(&Command::RaiseEpoch { above: Epoch(1) }),
@@ -144,7 +146,7 @@ fn two_lives_that_begin_with_one_backup_mint_nothing_alike() {
 }
 
 #[test]
-fn the_newest_backup_is_noted() {
+fn records_the_time_of_the_newest_backup() {
     let mut world = world();
     assert_eq!(query::backup_time(&world.rows).unwrap(), None);
     for (noted, newest) in [(5, 5), (9, 9), (7, 9)] {
@@ -159,7 +161,7 @@ fn the_newest_backup_is_noted() {
 }
 
 #[test]
-fn vendors_join_after_a_restore() {
+fn vendors_can_join_after_a_restore() {
     let mut world = restored(&world(), NOW);
     let first = world.vendor("first", "x", 64 << 20);
     let second = world.vendor("second", "x", 64 << 20);
@@ -167,15 +169,19 @@ fn vendors_join_after_a_restore() {
 }
 
 #[test]
-fn a_clock_that_is_behind_makes_no_life_older_than_the_one_before() {
+fn new_incarnation_is_newer_even_if_the_clock_is_behind() {
     let first = restored(&world(), NOW);
     let second = restored(&first, WallTime(NOW.0 - 3_600_000));
-    let life = |world: &World| query::incarnation(&world.rows).unwrap();
-    assert!(life(&second).founded > life(&first).founded && life(&second).epoch > life(&first).epoch);
+    let incarnation = |world: &World| query::incarnation(&world.rows).unwrap();
+    assert!(
+        incarnation(&second).founded > incarnation(&first).founded
+            && incarnation(&second).epoch > incarnation(&first).epoch
+    );
 }
 
-/// Makes a user in `account`, or an account, and answers the id of the user or the root.
-pub(crate) fn make(world: &mut World, account: Option<AccountId>, name: &str) -> UserId {
+/// Creates a user in `account`, or a new account if it is `None`. Returns the id of the user, or of the new
+/// account's root user.
+pub(crate) fn create_identity(world: &mut World, account: Option<AccountId>, name: &str) -> UserId {
     let name = name.to_owned();
     let key = NewKey {
         access_key: name.clone(),
@@ -209,28 +215,28 @@ pub(crate) fn make(world: &mut World, account: Option<AccountId>, name: &str) ->
 }
 
 #[test]
-fn after_a_restore_users_are_in_their_accounts_and_no_number_comes_back() {
+fn users_created_after_a_restore_get_unique_ids_in_their_own_account() {
     let mut backup = world();
-    let old = AccountId::of(make(&mut backup, None, "old"));
+    let old = AccountId::of(create_identity(&mut backup, None, "old"));
     let mut seen = std::collections::BTreeSet::new();
-    for mut life in [
+    for mut incarnation in [
         restored(&backup, NOW),
         restored(&backup, WallTime(NOW.0 + 60_000)),
         backup,
     ] {
-        let root = make(&mut life, None, "new");
+        let root = create_identity(&mut incarnation, None, "new");
         assert!(seen.insert(root));
         for (account, name) in [
             (AccountId::FIRST, "ann"),
             (old, "bob"),
             (AccountId::of(root), "eve"),
         ] {
-            let user = make(&mut life, Some(account), name);
+            let user = create_identity(&mut incarnation, Some(account), name);
             assert_eq!(AccountId::of(user), account);
             assert!(seen.insert(user));
         }
     }
-    // Whatever earlier format levels have minted.
+    // Any id that an earlier format level generated belongs to the first account.
     assert_eq!(
         AccountId::of(UserId(Epoch(300).id((1 << 48) - 1))),
         AccountId::FIRST

@@ -1,4 +1,4 @@
-//! Provisional FATs from allocation to the last confirmation.
+//! Leases (provisional FATs), from allocation until the last vendor confirms the close.
 
 use crate::support::{HDD, STANDARD, World, allocate, blob, chunk, class};
 use ullage_model::command::{Command, SessionCommand};
@@ -11,44 +11,44 @@ use ullage_model::reply::Reply;
 use ullage_model::units::disk_space;
 
 #[test]
-fn locked_room_is_nobody_elses_until_the_vendor_confirms_the_close() {
+fn leased_space_stays_locked_until_the_vendor_confirms_the_close() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let (one, two) = (world.session(), world.session());
     let lease = world.lease(one, &[vendor], 70);
-    let no_room = Rejection::NoRoom {
+    let no_space = Rejection::NoRoom {
         vendor,
         free: 30,
         asked: 31,
     };
-    assert_eq!(world.submit_refused(two, allocate(&[vendor], 31)), no_room);
+    assert_eq!(world.submit_rejected(two, allocate(&[vendor], 31)), no_space);
     world.lease(two, &[vendor], 30);
     assert_eq!(
         world.submit(one, SessionCommand::ReturnLease { lease }),
         Reply::Done
     );
-    assert_eq!(world.room(vendor).free(), 0);
+    assert_eq!(world.space(vendor).free(), 0);
     assert_eq!(query::leases_to_confirm(&world.rows, vendor, 9).unwrap(), [lease]);
     assert_eq!(
         world.decide(&Command::ConfirmClose { lease, vendor }),
         Reply::Done
     );
-    assert_eq!(world.room(vendor).free(), 70);
+    assert_eq!(world.space(vendor).free(), 70);
     assert!(
         query::leases_to_confirm(&world.rows, vendor, 9)
             .unwrap()
             .is_empty()
     );
-    // Said twice, nothing more is free.
+    // A repeated confirmation frees no more space.
     assert_eq!(
         world.decide(&Command::ConfirmClose { lease, vendor }),
         Reply::Done
     );
-    assert_eq!(world.room(vendor).free(), 70);
+    assert_eq!(world.space(vendor).free(), 70);
 }
 
 #[test]
-fn a_dead_vendor_holds_up_nobody_elses_room() {
+fn dead_vendor_does_not_delay_freeing_space_on_other_vendors() {
     let mut world = World::new(2);
     let (here, dead) = (world.vendor("here", "a", 100), world.vendor("dead", "a", 100));
     let session = world.session();
@@ -57,21 +57,21 @@ fn a_dead_vendor_holds_up_nobody_elses_room() {
         world.submit(session, SessionCommand::ReturnLease { lease }),
         Reply::Done
     );
-    world.confirm_all(here);
-    // Said again, it frees nothing more.
+    world.confirm_closes(here);
+    // A repeated confirmation frees no more space.
     assert_eq!(
         world.decide(&Command::ConfirmClose { lease, vendor: here }),
         Reply::Done
     );
-    assert_eq!((world.room(here).free(), world.room(dead).free()), (100, 50));
+    assert_eq!((world.space(here).free(), world.space(dead).free()), (100, 50));
     assert!(query::lease(&world.rows, lease).unwrap().is_some());
-    world.confirm_all(dead);
-    assert_eq!(world.room(dead).free(), 100);
+    world.confirm_closes(dead);
+    assert_eq!(world.space(dead).free(), 100);
     assert!(query::lease(&world.rows, lease).unwrap().is_none());
 }
 
 #[test]
-fn allocations_that_break_the_rules_are_refused_whole() {
+fn invalid_allocation_is_rejected_entirely() {
     let mut world = World::with_class(ClassRow {
         device_class: Some(HDD.to_owned()),
         max_price: Some(0),
@@ -118,23 +118,27 @@ fn allocations_that_break_the_rules_are_refused_whole() {
             "a lease lives",
         ),
     ];
-    for (command, why) in cases {
-        let rejection = world.submit_refused(session, command).to_string();
-        assert!(rejection.contains(why), "{rejection}, expected {why}");
+    for (command, reason) in cases {
+        let rejection = world.submit_rejected(session, command).to_string();
+        assert!(rejection.contains(reason), "{rejection}, expected {reason}");
         assert_eq!(
-            world.room(a).leased + world.room(b).leased + world.room(c).leased,
+            world.space(a).leased + world.space(b).leased + world.space(c).leased,
             0
         );
     }
     world.submit(session, rows(&[(a, HDD, 1), (b, HDD, 2), (c, HDD, 3)]));
     assert_eq!(
-        (world.room(a).leased, world.room(b).leased, world.room(c).leased),
+        (
+            world.space(a).leased,
+            world.space(b).leased,
+            world.space(c).leased
+        ),
         (1, 2, 3)
     );
 }
 
 #[test]
-fn a_renewed_lease_lives_longer_and_never_shorter() {
+fn renewal_extends_a_lease_but_never_shortens_it() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let (session, other) = (world.session(), world.session());
@@ -150,17 +154,17 @@ fn a_renewed_lease_lives_longer_and_never_shorter() {
         Reply::Deadline(now.plus(LEASE_MS_MAX))
     );
     assert!(matches!(
-        world.submit_refused(session, renew(LEASE_MS_MAX + 1)),
+        world.submit_rejected(session, renew(LEASE_MS_MAX + 1)),
         Rejection::Invalid(_)
     ));
     assert_eq!(
-        world.submit_refused(other, renew(1)),
+        world.submit_rejected(other, renew(1)),
         Rejection::LeaseClosed(lease)
     );
 }
 
 #[test]
-fn what_was_not_granted_is_given_back_at_once() {
+fn shrinking_a_lease_frees_space_immediately() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let session = world.session();
@@ -173,34 +177,34 @@ fn what_was_not_granted_is_given_back_at_once() {
         rows: vec![(vendor, bytes)],
     };
     assert_eq!(world.submit(session, shrink(45)), Reply::Done);
-    assert_eq!(world.room(vendor).free(), 85);
+    assert_eq!(world.space(vendor).free(), 85);
     let exceeded = Rejection::LeaseExceeded {
         lease,
         vendor,
         asked: 16,
     };
-    assert_eq!(world.submit_refused(session, shrink(16)), exceeded);
+    assert_eq!(world.submit_rejected(session, shrink(16)), exceeded);
     assert_eq!(world.submit(session, shrink(15)), Reply::Done);
-    assert_eq!(world.room(vendor).free(), 100);
+    assert_eq!(world.space(vendor).free(), 100);
     assert!(query::recallable_leases(&world.rows).unwrap().is_empty());
     let twice = SessionCommand::ShrinkLease {
         lease,
         rows: vec![(vendor, 1)],
     };
     assert!(matches!(
-        world.submit_refused(session, twice),
+        world.submit_rejected(session, twice),
         Rejection::LeaseExceeded { .. }
     ));
 }
 
 #[test]
-fn one_shrink_naming_a_vendor_twice_cannot_give_back_more_than_is_locked() {
+fn shrink_that_names_a_vendor_twice_cannot_return_more_than_is_locked() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let session = world.session();
     let lease = world.lease(session, &[vendor], 60);
     let rows = vec![(vendor, 40), (vendor, 40)];
-    let rejection = world.submit_refused(session, SessionCommand::ShrinkLease { lease, rows });
+    let rejection = world.submit_rejected(session, SessionCommand::ShrinkLease { lease, rows });
     assert_eq!(
         rejection,
         Rejection::LeaseExceeded {
@@ -209,19 +213,19 @@ fn one_shrink_naming_a_vendor_twice_cannot_give_back_more_than_is_locked() {
             asked: 40
         }
     );
-    assert_eq!(world.room(vendor).leased, 60);
+    assert_eq!(world.space(vendor).leased, 60);
 }
 
 #[test]
-fn a_lease_closes_at_its_deadline_and_takes_nothing_any_more() {
+fn lease_closes_at_its_deadline_and_rejects_further_commands() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 1 << 20);
     let session = world.session();
     let lease = world.lease(session, &[vendor], 1 << 19);
-    let not_due = world.refused(&Command::ExpireLease { lease });
+    let not_due = world.rejected(&Command::ExpireLease { lease });
     assert!(matches!(not_due, Rejection::Invalid(_)));
     for _ in 0..3 {
-        world.pass(LEASE_MS / 3);
+        world.advance_time(LEASE_MS / 3);
         let renew = Command::RenewSession {
             session,
             acknowledged_below: 0,
@@ -236,24 +240,27 @@ fn a_lease_closes_at_its_deadline_and_takes_nothing_any_more() {
     assert!(query::closed_leases(&world.rows).unwrap().is_closed(lease));
     assert_eq!(world.decide(&Command::ExpireLease { lease }), Reply::Done);
     let late = world.slice(blob(session, 0), 0, vec![chunk(lease, 0, 10, &[vendor])]);
-    assert_eq!(world.submit_refused(session, late), Rejection::LeaseClosed(lease));
+    assert_eq!(
+        world.submit_rejected(session, late),
+        Rejection::LeaseClosed(lease)
+    );
     let renew = SessionCommand::RenewLease {
         lease,
         duration_ms: 5,
     };
     assert_eq!(
-        world.submit_refused(session, renew),
+        world.submit_rejected(session, renew),
         Rejection::LeaseClosed(lease)
     );
     let again = SessionCommand::ReturnLease { lease };
     assert_eq!(
-        world.submit_refused(session, again),
+        world.submit_rejected(session, again),
         Rejection::LeaseClosed(lease)
     );
 }
 
 #[test]
-fn what_is_settled_stays_used_when_the_lease_closes() {
+fn committed_space_stays_used_when_the_lease_closes() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 1 << 20);
     let session = world.session();
@@ -264,23 +271,23 @@ fn what_is_settled_stays_used_when_the_lease_closes() {
         world.submit(session, SessionCommand::ReturnLease { lease }),
         Reply::Done
     );
-    world.confirm_all(vendor);
+    world.confirm_closes(vendor);
     assert_eq!(
-        (world.room(vendor).leased, world.room(vendor).used),
+        (world.space(vendor).leased, world.space(vendor).used),
         (0, disk_space(1000, 1))
     );
 }
 
 #[test]
-fn closes_are_confirmed_by_those_named_and_not_while_open() {
+fn only_a_vendor_in_the_lease_can_confirm_a_close_and_not_while_it_is_open() {
     let mut world = World::new(1);
     let (vendor, other) = (world.vendor("one", "a", 100), world.vendor("two", "a", 100));
     let session = world.session();
     let lease = world.lease(session, &[vendor], 10);
     let confirm = |vendor| Command::ConfirmClose { lease, vendor };
-    assert!(matches!(world.refused(&confirm(vendor)), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(&confirm(vendor)), Rejection::Invalid(_)));
     world.submit(session, SessionCommand::ReturnLease { lease });
-    assert!(matches!(world.refused(&confirm(other)), Rejection::Invalid(_)));
+    assert!(matches!(world.rejected(&confirm(other)), Rejection::Invalid(_)));
     let unknown = Command::ConfirmClose {
         lease: LeaseId(4711),
         vendor,
@@ -302,12 +309,12 @@ fn leases_are_closed_below_the_mark_unless_open() {
 }
 
 #[test]
-fn a_session_that_falls_silent_loses_its_leases() {
+fn expired_session_loses_its_leases() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let session = world.session();
     let lease = world.lease(session, &[vendor], 10);
-    world.pass(SESSION_MS + 1);
+    world.advance_time(SESSION_MS + 1);
     assert_eq!(world.decide(&Command::ExpireLease { lease }), Reply::Done);
     assert_eq!(
         query::lease(&world.rows, lease).unwrap().unwrap().state,
@@ -316,23 +323,23 @@ fn a_session_that_falls_silent_loses_its_leases() {
 }
 
 #[test]
-fn a_sessions_leases_are_bounded_and_close_in_bounded_steps() {
+fn leases_per_session_are_limited_and_close_in_bounded_steps() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 1 << 20);
     let session = world.session();
-    world.unchecked = true;
+    world.skip_invariants = true;
     for _ in 0..LEASES_PER_SESSION {
         world.lease(session, &[vendor], 1);
     }
-    world.unchecked = false;
-    let more = world.submit_refused(session, allocate(&[vendor], 1));
+    world.skip_invariants = false;
+    let more = world.submit_rejected(session, allocate(&[vendor], 1));
     assert!(matches!(more, Rejection::Invalid(_)));
     let open = |world: &World| query::session_leases(&world.rows, session).unwrap().len();
-    world.pass(LEASE_MS);
+    world.advance_time(LEASE_MS);
     assert_eq!(open(&world), LEASES_PER_SESSION - ROWS_PER_TICK);
     world.abandon(session);
     assert_eq!(open(&world), 0);
-    world.unchecked = true;
-    world.confirm_all(vendor);
-    assert_eq!(world.room(vendor).free(), 1 << 20);
+    world.skip_invariants = true;
+    world.confirm_closes(vendor);
+    assert_eq!(world.space(vendor).free(), 1 << 20);
 }

@@ -1,4 +1,5 @@
-//! Transitions of the FAT and of sessions, one file per area: what each changes, and what it refuses.
+//! State transitions of the FAT and of sessions, one file per area: what each command changes, and what it
+//! rejects.
 
 #![allow(
     clippy::result_large_err,
@@ -9,31 +10,31 @@
 #[path = "../support/mod.rs"]
 mod support;
 
-mod accounts;
 mod adopting;
 mod audits;
-mod choice;
 mod class_rules;
 mod cluster;
+mod committing;
 mod costs;
 mod departures;
 mod epochs;
+mod fixture;
+mod garbage_collection;
 mod leases;
+mod ledgers;
 mod lifecycle;
+mod membership;
 mod names;
-mod past;
+mod placement_history;
 #[cfg(feature = "planted-defects")]
 mod planted;
 mod prices;
-mod release;
+mod repair;
 mod reservations;
-mod scene;
 mod sessions;
-mod settling;
-mod silent_vendors;
 mod trust;
-mod upkeep;
+mod unresponsive_vendors;
 mod vendor_limits;
+mod vendor_selection;
 mod vendors;
-mod vendors_in_and_out;
 mod what_if;

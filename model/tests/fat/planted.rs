@@ -1,51 +1,54 @@
-//! Planted defects: with each of them, the test that is named for it must fail.
+//! Mutation tests: each planted defect must make the test listed for it fail.
 
-use crate::upkeep;
+use crate::repair;
 use ullage_model::planted::{Defect, is_detected};
 
 #[test]
-fn each_planted_defect_is_found() {
+fn each_planted_defect_is_detected() {
     let tests: [(Defect, fn()); 11] = [
         (
             Defect::RetiredTooEarly,
-            upkeep::a_write_may_be_short_and_gets_its_copy_later,
+            repair::under_replicated_write_is_accepted_and_repaired_later,
         ),
         (
             Defect::CopiedFromDamaged,
-            upkeep::a_move_is_checked_where_it_counts,
+            repair::move_is_validated_when_it_is_committed,
         ),
         (
             Defect::UnderClosedLease,
-            upkeep::a_move_is_checked_where_it_counts,
+            repair::move_is_validated_when_it_is_committed,
         ),
-        (Defect::AddedToGarbage, upkeep::a_move_is_checked_where_it_counts),
-        (Defect::TwiceAtVendor, upkeep::a_move_is_checked_where_it_counts),
         (
-            Defect::ZoneIgnored,
-            upkeep::a_changed_class_is_carried_out_on_what_is_stored,
+            Defect::AddedToGarbage,
+            repair::move_is_validated_when_it_is_committed,
         ),
+        (
+            Defect::TwiceAtVendor,
+            repair::move_is_validated_when_it_is_committed,
+        ),
+        (Defect::ZoneIgnored, repair::class_change_applies_to_stored_chunks),
         (
             Defect::LastCopyDropped,
-            upkeep::a_damaged_copy_gives_way_where_nobody_else_can_have_one,
+            repair::damaged_copy_is_dropped_first_if_no_other_vendor_can_take_a_copy,
         ),
         (
             Defect::MaintenanceIgnored,
-            upkeep::silence_is_no_loss_until_a_vendor_is_given_up,
+            repair::copies_of_an_offline_vendor_count_until_it_is_declared_lost,
         ),
         (
             Defect::NotQueued,
-            upkeep::a_write_may_be_short_and_gets_its_copy_later,
+            repair::under_replicated_write_is_accepted_and_repaired_later,
         ),
         (
             Defect::DamageIgnored,
-            upkeep::a_vendor_that_returned_and_lost_copies_is_believed_before_it_is_swept,
+            repair::damage_reported_by_a_returning_vendor_survives_the_vendor_scan,
         ),
         (
             Defect::BelowWriteQuorum,
-            upkeep::a_forced_drain_leaves_the_least_copies,
+            repair::forced_drain_keeps_the_write_quorum,
         ),
     ];
     for (defect, test) in tests {
-        assert!(is_detected(defect, test), "{defect:?} is not found");
+        assert!(is_detected(defect, test), "{defect:?} was not detected");
     }
 }

@@ -1,6 +1,6 @@
 //! Approval of vendors' price increases.
 
-use crate::scene::raise_to;
+use crate::fixture::raise_to;
 use crate::support::{HDD, STANDARD, World, allocate, device, registration};
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
@@ -42,7 +42,7 @@ fn price(world: &World, vendor: VendorId) -> u64 {
         .price
 }
 
-/// A cluster that has passed through these format levels, with "oak" at the price 10.
+/// Returns a cluster that has passed through `levels`, with the vendor "oak" at a price of 10.
 fn cluster(levels: &[u32]) -> World {
     let mut world = World::new(1);
     restart(&mut world, 10);
@@ -61,7 +61,7 @@ fn admin(world: &mut World, command: AdminCommand) -> Reply {
     submit(world, SessionCommand::Admin(Box::new(command)))
 }
 
-/// (previous, requested, is pending) of each reported increase.
+/// Returns (previous price, requested price, whether it is pending) for each reported increase.
 fn reported(world: &World) -> Vec<(u64, u64, bool)> {
     let increases = prices::prices(&world.rows).unwrap().increases.into_iter();
     increases
@@ -70,7 +70,7 @@ fn reported(world: &World) -> Vec<(u64, u64, bool)> {
 }
 
 #[test]
-fn an_increase_affects_placement_only_after_approval() {
+fn increase_affects_placement_only_after_approval() {
     let mut world = cluster(&[ADMIN_LEVEL]);
     let bound = AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::MaxPrice(Some(15))]);
     assert_eq!(admin(&mut world, bound), Reply::Done);
@@ -95,7 +95,7 @@ fn an_increase_affects_placement_only_after_approval() {
 }
 
 #[test]
-fn approval_does_not_cover_a_price_that_was_raised_meanwhile() {
+fn approval_does_not_cover_a_price_that_was_raised_in_the_meantime() {
     let mut world = cluster(&[ADMIN_LEVEL]);
     let raised_again = |world: &World| prices::increase(&world.rows, OAK).unwrap().unwrap().raised_again;
     for _ in 0..2 {
@@ -117,7 +117,7 @@ fn approval_does_not_cover_a_price_that_was_raised_meanwhile() {
 }
 
 #[test]
-fn a_decrease_applies_at_once_and_withdraws_the_request() {
+fn decrease_applies_immediately_and_withdraws_the_request() {
     let mut world = cluster(&[ADMIN_LEVEL]);
     for lower in [10, 7] {
         restart(&mut world, 20);
@@ -132,7 +132,7 @@ fn a_decrease_applies_at_once_and_withdraws_the_request() {
 }
 
 #[test]
-fn an_upgraded_cluster_accepts_and_reports_increases_until_approval_is_required() {
+fn upgraded_cluster_accepts_and_reports_increases_until_approval_is_required() {
     let mut world = cluster(&[ADMIN_LEVEL - 1]);
     assert_eq!((restart(&mut world, 15), reported(&world)), (15, vec![]));
     let early = admin(&mut world, AdminCommand::RequirePriceApproval(true));
@@ -151,7 +151,7 @@ fn an_upgraded_cluster_accepts_and_reports_increases_until_approval_is_required(
     restart(&mut world, 40);
     assert_eq!((restart(&mut world, 25), reported(&world)), (25, vec![]));
     restart(&mut world, 40);
-    world.pass(ACCEPTED_REPORTED_MS);
+    world.advance_time(ACCEPTED_REPORTED_MS);
     assert_eq!((restart(&mut world, 40), reported(&world)), (40, vec![]));
 
     assert_eq!(
@@ -162,15 +162,15 @@ fn an_upgraded_cluster_accepts_and_reports_increases_until_approval_is_required(
 }
 
 #[test]
-fn a_cluster_that_was_used_at_the_first_level_counts_as_upgraded() {
+fn cluster_that_was_used_at_the_first_level_counts_as_upgraded() {
     let mut world = cluster(&[]);
-    world.pass(24 * 3_600_000);
+    world.advance_time(24 * 3_600_000);
     raise_to(&mut world, ADMIN_LEVEL);
     assert_eq!(restart(&mut world, 20), 20);
 }
 
 #[test]
-fn a_new_id_does_not_avoid_approval() {
+fn new_vendor_id_does_not_bypass_approval() {
     let mut world = cluster(&[ADMIN_LEVEL]);
     let with_key = |key: u8, price: u64| RegisterRequest {
         public_key: PublicKey([key; 32]),

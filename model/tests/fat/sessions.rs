@@ -1,4 +1,5 @@
-//! Sessions: exactly one decision per sequence, windows, ends, forgetting.
+//! Sessions: exactly one decision per sequence number, the sequence window, the end of a session, and the
+//! removal of old outcomes.
 
 use crate::support::{World, allocate, blob, chunk};
 use ullage_model::command::{Command, SessionCommand};
@@ -10,7 +11,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-fn scene() -> (World, VendorId, SessionId) {
+fn fixture() -> (World, VendorId, SessionId) {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 1 << 20);
     let session = world.session();
@@ -48,8 +49,8 @@ fn outcomes(world: &World) -> usize {
 }
 
 #[test]
-fn a_gateway_that_comes_again_has_one_session() {
-    let (mut world, vendor, bystander) = scene();
+fn reconnecting_gateway_replaces_its_old_session() {
+    let (mut world, vendor, bystander) = fixture();
     let mut open = |instance| {
         let gateway = "g".to_owned();
         match world.decide(&Command::OpenSession { gateway, instance }) {
@@ -64,79 +65,79 @@ fn a_gateway_that_comes_again_has_one_session() {
         [true, false, true, true]
     );
     let late = numbered(first, 0, allocate(&[vendor], 100));
-    assert_eq!(world.refused(&late), Rejection::SessionGone);
+    assert_eq!(world.rejected(&late), Rejection::SessionGone);
 }
 
 #[test]
-fn a_repeated_sequence_answers_the_same_and_does_nothing() {
-    let (mut world, vendor, session) = scene();
+fn repeated_sequence_returns_the_same_reply_and_changes_nothing() {
+    let (mut world, vendor, session) = fixture();
     let command = numbered(session, 3, allocate(&[vendor], 100));
     let first = world.decide(&command);
     assert!(matches!(first, Reply::Lease { .. }));
     assert_eq!(world.decide(&command), first);
-    // Even if the command is another one: the sequence names the decision.
+    // This holds even for a different command, because the sequence number identifies the decision.
     assert_eq!(world.decide(&numbered(session, 3, allocate(&[vendor], 7))), first);
-    assert_eq!(world.room(vendor).leased, 100);
+    assert_eq!(world.space(vendor).leased, 100);
 }
 
 #[test]
-fn refusals_are_outcomes_too() {
-    let (mut world, vendor, session) = scene();
+fn rejections_are_stored_as_outcomes() {
+    let (mut world, vendor, session) = fixture();
     let command = numbered(session, 0, allocate(&[vendor], 1 << 30));
-    let refused = world.decide(&command);
-    assert!(matches!(refused, Reply::Refused(Rejection::NoRoom { .. })));
+    let rejected = world.decide(&command);
+    assert!(matches!(rejected, Reply::Refused(Rejection::NoRoom { .. })));
     let devices = vec![crate::support::device(0, crate::support::HDD, 1 << 40)];
     world.decide(&Command::UpdateDevices { vendor, devices });
-    assert_eq!(world.decide(&command), refused);
-    assert_eq!(world.decide(&Command::Resolve { session, sequence: 0 }), refused);
+    assert_eq!(world.decide(&command), rejected);
+    assert_eq!(world.decide(&Command::Resolve { session, sequence: 0 }), rejected);
 }
 
 #[test]
-fn what_was_resolved_as_abandoned_is_never_decided() {
-    let (mut world, vendor, session) = scene();
+fn sequence_resolved_as_abandoned_is_never_decided() {
+    let (mut world, vendor, session) = fixture();
     let resolve = Command::Resolve { session, sequence: 5 };
     assert_eq!(world.decide(&resolve), Reply::Abandoned);
     assert_eq!(world.decide(&resolve), Reply::Abandoned);
     let late = numbered(session, 5, allocate(&[vendor], 1));
-    assert_eq!(world.refused(&late), Rejection::SequenceAbandoned(5));
+    assert_eq!(world.rejected(&late), Rejection::SequenceAbandoned(5));
     assert_eq!(world.decide(&resolve), Reply::Abandoned);
-    assert_eq!(world.room(vendor).leased, 0);
+    assert_eq!(world.space(vendor).leased, 0);
 }
 
 #[test]
-fn the_window_bounds_what_is_decided() {
-    let (mut world, vendor, session) = scene();
+fn rejects_sequences_outside_the_window() {
+    let (mut world, vendor, session) = fixture();
     let beyond = numbered(session, SESSION_WINDOW, allocate(&[vendor], 1));
-    assert_eq!(world.refused(&beyond), Rejection::WindowFull);
+    assert_eq!(world.rejected(&beyond), Rejection::WindowFull);
     let resolve = Command::Resolve {
         session,
         sequence: SESSION_WINDOW,
     };
-    assert_eq!(world.refused(&resolve), Rejection::WindowFull);
+    assert_eq!(world.rejected(&resolve), Rejection::WindowFull);
     assert_eq!(world.decide(&renew(session, 1)), Reply::Done);
     assert!(matches!(world.decide(&beyond), Reply::Lease { .. }));
     let below = numbered(session, 0, allocate(&[vendor], 1));
-    assert_eq!(world.refused(&below), Rejection::SequenceForgotten(0));
+    assert_eq!(world.rejected(&below), Rejection::SequenceForgotten(0));
     let resolve = Command::Resolve { session, sequence: 0 };
-    assert_eq!(world.refused(&resolve), Rejection::SequenceForgotten(0));
-    // A renewal that comes late does not open the window again.
+    assert_eq!(world.rejected(&resolve), Rejection::SequenceForgotten(0));
+    // A delayed renewal does not move the window back.
     assert_eq!(world.decide(&renew(session, 0)), Reply::Done);
-    assert_eq!(world.refused(&below), Rejection::SequenceForgotten(0));
+    assert_eq!(world.rejected(&below), Rejection::SequenceForgotten(0));
 }
 
 #[test]
-fn forgetting_is_bounded_and_catches_up() {
-    let (mut world, _, session) = scene();
-    world.unchecked = true;
+fn old_outcomes_are_removed_in_bounded_steps() {
+    let (mut world, _, session) = fixture();
+    world.skip_invariants = true;
     let count = OUTCOMES_PER_RENEWAL as u64 + 10;
     for sequence in 0..count {
         world.decide(&Command::Resolve { session, sequence });
     }
-    world.unchecked = false;
+    world.skip_invariants = false;
     assert_eq!(world.decide(&renew(session, count)), Reply::Done);
     assert_eq!(outcomes(&world), 10);
     assert_eq!(
-        world.refused(&Command::Resolve {
+        world.rejected(&Command::Resolve {
             session,
             sequence: count - 1
         }),
@@ -147,23 +148,23 @@ fn forgetting_is_bounded_and_catches_up() {
 }
 
 #[test]
-fn however_fast_a_session_goes_it_has_one_window_of_outcomes() {
-    let (mut world, _, session) = scene();
-    world.unchecked = true;
+fn session_never_stores_more_than_one_window_of_outcomes() {
+    let (mut world, _, session) = fixture();
+    world.skip_invariants = true;
     for sequence in 0..3 * SESSION_WINDOW {
         if sequence % SESSION_WINDOW == 0 {
             assert_eq!(world.decide(&renew(session, sequence)), Reply::Done);
         }
         world.decide(&Command::Resolve { session, sequence });
     }
-    world.unchecked = false;
+    world.skip_invariants = false;
     assert!(outcomes(&world) as u64 <= SESSION_WINDOW);
-    world.pass(1);
+    world.advance_time(1);
 }
 
 #[test]
-fn an_ended_session_answers_what_it_decided_and_decides_nothing() {
-    let (mut world, vendor, session) = scene();
+fn ended_session_returns_stored_outcomes_but_rejects_new_commands() {
+    let (mut world, vendor, session) = fixture();
     let decided = numbered(session, 0, allocate(&[vendor], 100));
     let reply = world.decide(&decided);
     assert_eq!(world.decide(&Command::EndSession { session }), Reply::Done);
@@ -171,29 +172,29 @@ fn an_ended_session_answers_what_it_decided_and_decides_nothing() {
     assert_eq!(world.decide(&decided), reply);
     assert_eq!(world.decide(&Command::Resolve { session, sequence: 0 }), reply);
     let fresh = numbered(session, 1, allocate(&[vendor], 1));
-    assert_eq!(world.refused(&fresh), Rejection::SessionGone);
+    assert_eq!(world.rejected(&fresh), Rejection::SessionGone);
     assert_eq!(
         world.decide(&Command::Resolve { session, sequence: 1 }),
         Reply::Abandoned
     );
-    assert_eq!(world.refused(&renew(session, 0)), Rejection::SessionGone);
-    let nobody = SessionId(77);
+    assert_eq!(world.rejected(&renew(session, 0)), Rejection::SessionGone);
+    let unknown = SessionId(77);
     for command in [
-        renew(nobody, 0),
-        Command::EndSession { session: nobody },
+        renew(unknown, 0),
+        Command::EndSession { session: unknown },
         Command::Resolve {
-            session: nobody,
+            session: unknown,
             sequence: 0,
         },
-        numbered(nobody, 0, allocate(&[vendor], 1)),
+        numbered(unknown, 0, allocate(&[vendor], 1)),
     ] {
-        assert_eq!(world.refused(&command), Rejection::SessionGone);
+        assert_eq!(world.rejected(&command), Rejection::SessionGone);
     }
 }
 
 #[test]
-fn the_end_of_a_session_gives_back_all_it_held() {
-    let (mut world, vendor, session) = scene();
+fn ending_a_session_frees_all_its_space() {
+    let (mut world, vendor, session) = fixture();
     let other = world.session();
     let kept = world.lease(other, &[vendor], 10);
     let lease = world.lease(session, &[vendor], 100_000);
@@ -202,7 +203,7 @@ fn the_end_of_a_session_gives_back_all_it_held() {
         let slice = world.slice(blob(session, counter), 0, chunks);
         assert_eq!(world.submit(session, slice), Reply::Done);
     }
-    let alive = world.refused(&Command::AbandonStep { session });
+    let alive = world.rejected(&Command::AbandonStep { session });
     assert!(matches!(alive, Rejection::Invalid(_)));
     world.decide(&Command::EndSession { session });
     world.abandon(session);
@@ -214,64 +215,64 @@ fn the_end_of_a_session_gives_back_all_it_held() {
         query::lease(&world.rows, kept).unwrap().unwrap().state,
         LeaseState::Open
     );
-    world.drain();
-    world.erase_all(vendor);
-    world.confirm_all(vendor);
-    let room = world.room(vendor);
-    assert_eq!((room.leased, room.used, room.erasing), (10, 0, 0));
+    world.collect_garbage();
+    world.acknowledge_deletions(vendor);
+    world.confirm_closes(vendor);
+    let space = world.space(vendor);
+    assert_eq!((space.leased, space.used, space.erasing), (10, 0, 0));
 }
 
 #[test]
-fn silent_sessions_end_and_are_forgotten_after_their_outcomes_were_kept() {
-    let (mut world, vendor, session) = scene();
+fn idle_session_expires_and_is_removed_after_the_outcome_retention_period() {
+    let (mut world, vendor, session) = fixture();
     let decided = numbered(session, 0, allocate(&[vendor], 100));
     let reply = world.decide(&decided);
-    world.pass(SESSION_MS);
+    world.advance_time(SESSION_MS);
     assert_eq!(
         query::session(&world.rows, session).unwrap().unwrap().state,
         SessionState::Live
     );
-    world.pass(1);
+    world.advance_time(1);
     let ended = SessionState::Ended { at: world.now() };
     assert_eq!(
         query::session(&world.rows, session).unwrap().unwrap().state,
         ended
     );
-    world.pass(OUTCOME_KEPT_MS);
+    world.advance_time(OUTCOME_KEPT_MS);
     assert_eq!(world.decide(&decided), reply);
     world.abandon(session);
-    world.pass(1);
+    world.advance_time(1);
     assert_eq!(query::session(&world.rows, session).unwrap(), None);
     assert_eq!(outcomes(&world), 0);
-    assert_eq!(world.refused(&decided), Rejection::SessionGone);
-    // The vendor's word comes late: the lease outlived its session.
-    world.confirm_all(vendor);
-    assert_eq!(world.room(vendor).leased, 0);
+    assert_eq!(world.rejected(&decided), Rejection::SessionGone);
+    // The vendor confirms the close late, after the lease has outlived its session.
+    world.confirm_closes(vendor);
+    assert_eq!(world.space(vendor).leased, 0);
 }
 
 #[test]
-fn a_session_with_building_blobs_is_not_forgotten() {
-    let (mut world, vendor, session) = scene();
+fn session_with_building_blobs_is_not_removed() {
+    let (mut world, vendor, session) = fixture();
     let lease = world.lease(session, &[vendor], 10_000);
     let slice = world.slice(blob(session, 0), 0, vec![chunk(lease, 0, 1, &[vendor])]);
     assert_eq!(world.submit(session, slice), Reply::Done);
-    world.pass(SESSION_MS + 1);
-    world.pass(OUTCOME_KEPT_MS + 1);
-    world.pass(1);
+    world.advance_time(SESSION_MS + 1);
+    world.advance_time(OUTCOME_KEPT_MS + 1);
+    world.advance_time(1);
     assert!(query::session(&world.rows, session).unwrap().is_some());
     world.abandon(session);
-    world.pass(1);
+    world.advance_time(1);
     assert_eq!(query::session(&world.rows, session).unwrap(), None);
 }
 
 #[test]
-fn sessions_are_bounded() {
-    let (mut world, _, _) = scene();
-    world.unchecked = true;
+fn number_of_sessions_is_limited() {
+    let (mut world, _, _) = fixture();
+    world.skip_invariants = true;
     for _ in 1..SESSIONS_MAX {
         world.session();
     }
-    let more = world.refused(&Command::OpenSession {
+    let more = world.rejected(&Command::OpenSession {
         gateway: String::new(),
         instance: 0,
     });

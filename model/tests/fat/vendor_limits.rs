@@ -1,6 +1,7 @@
-//! A vendor's own time before it is declared lost, and moves around vendors that are near their traffic limits.
+//! A vendor's own timeout before it is declared lost, and how moves avoid vendors that are near their traffic
+//! limits.
 
-use crate::scene::{Scene, raise_to};
+use crate::fixture::{ClusterFixture, raise_to};
 use crate::support::class;
 use ullage_model::command::Command;
 use ullage_model::fat::lost_after::{self, LOST_AFTER_LEVEL, LOST_AFTER_MS_MAX, Timeouts};
@@ -11,9 +12,9 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficState;
 
-/// The time that applies to the first vendor, and what is left of it.
-fn times(scene: &Scene) -> Option<(u64, Option<u64>)> {
-    let (rows, vendor) = (&scene.world.rows, scene.vendors[0]);
+/// Returns the first vendor's effective timeout and the time that remains of it, in milliseconds.
+fn lost_after_times(cluster: &ClusterFixture) -> Option<(u64, Option<u64>)> {
+    let (rows, vendor) = (&cluster.world.rows, cluster.vendors[0]);
     let row = query::vendor(rows, vendor).unwrap().unwrap();
     let plan = query::vendor_plan(rows, vendor).unwrap();
     let timeouts = Timeouts {
@@ -25,57 +26,63 @@ fn times(scene: &Scene) -> Option<(u64, Option<u64>)> {
 }
 
 #[test]
-fn a_vendor_is_expected_back_until_its_own_time_has_passed_or_it_is_drained() {
-    let mut scene = Scene::new(class(2, 0), &["", "", ""]);
-    let vendor = scene.vendors[0];
+fn vendor_is_expected_back_until_its_own_timeout_expires_or_it_is_drained() {
+    let mut cluster = ClusterFixture::new(class(2, 0), &["", "", ""]);
+    let vendor = cluster.vendors[0];
     let set = |offline_ms| Command::SetLostAfter { vendor, offline_ms };
-    assert!(matches!(scene.world.refused(&set(20_000)), Rejection::Invalid(_)));
-    raise_to(&mut scene.world, LOST_AFTER_LEVEL);
+    assert!(matches!(
+        cluster.world.rejected(&set(20_000)),
+        Rejection::Invalid(_)
+    ));
+    raise_to(&mut cluster.world, LOST_AFTER_LEVEL);
     let too_long = set(LOST_AFTER_MS_MAX + 1);
-    assert!(matches!(scene.world.refused(&too_long), Rejection::Invalid(_)));
-    assert_eq!(scene.world.decide(&set(1)), Reply::Done);
+    assert!(matches!(cluster.world.rejected(&too_long), Rejection::Invalid(_)));
+    assert_eq!(cluster.world.decide(&set(1)), Reply::Done);
     assert_eq!(
-        times(&scene),
+        lost_after_times(&cluster),
         Some((5000, None)),
-        "never shorter than the cluster's"
+        "the timeout is never shorter than the cluster's"
     );
 
-    assert_eq!(scene.world.decide(&set(20_000)), Reply::Done);
-    scene.turn(0, VendorState::Dead);
-    assert_eq!(times(&scene), Some((20_000, Some(19_000))));
-    scene.world.pass(19_000);
-    assert_eq!(times(&scene), Some((20_000, None)));
+    assert_eq!(cluster.world.decide(&set(20_000)), Reply::Done);
+    cluster.set_vendor_state(0, VendorState::Dead);
+    assert_eq!(lost_after_times(&cluster), Some((20_000, Some(19_000))));
+    cluster.world.advance_time(19_000);
+    assert_eq!(lost_after_times(&cluster), Some((20_000, None)));
 
-    scene.turn(0, VendorState::Healthy);
-    scene.turn(0, VendorState::Dead);
+    cluster.set_vendor_state(0, VendorState::Healthy);
+    cluster.set_vendor_state(0, VendorState::Dead);
     assert_eq!(
-        times(&scene),
+        lost_after_times(&cluster),
         Some((20_000, Some(19_000))),
-        "each night counts alone"
+        "the timeout restarts with each outage"
     );
     let drain = Command::DrainVendor {
         vendor,
         drain: true,
         forced: true,
     };
-    assert_eq!(scene.world.decide(&drain), Reply::Done);
-    assert_eq!(times(&scene), Some((20_000, None)));
-    assert_eq!(scene.world.decide(&set(0)), Reply::Done);
-    assert_eq!(times(&scene), None);
+    assert_eq!(cluster.world.decide(&drain), Reply::Done);
+    assert_eq!(lost_after_times(&cluster), Some((20_000, None)));
+    assert_eq!(cluster.world.decide(&set(0)), Reply::Done);
+    assert_eq!(lost_after_times(&cluster), None);
 }
 
 #[test]
-fn a_vendor_near_its_limit_is_no_target_and_one_at_its_limit_is_no_source() {
-    let mut scene = Scene::new(class(2, 0), &["", "", ""]);
-    let place = scene.store(&[0, 1]);
-    scene.turn(1, VendorState::Dead);
-    let vendor = scene.vendors[1];
-    assert_eq!(scene.world.decide(&Command::GiveUpVendor { vendor }), Reply::Done);
-    scene.survey();
+fn vendor_near_its_limit_is_not_a_target_and_at_its_limit_is_not_a_source() {
+    let mut cluster = ClusterFixture::new(class(2, 0), &["", "", ""]);
+    let place = cluster.store(&[0, 1]);
+    cluster.set_vendor_state(1, VendorState::Dead);
+    let vendor = cluster.vendors[1];
+    assert_eq!(
+        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        Reply::Done
+    );
+    cluster.run_scans();
     let need = |at: usize, state| {
-        let mut vendors = Vendors::read(&scene.world.rows).unwrap();
+        let mut vendors = Vendors::read(&cluster.world.rows).unwrap();
         vendors.all[at].traffic = state;
-        moves::next_step(&scene.world.rows, &vendors, &scene.chunk(place)).unwrap()
+        moves::next_step(&cluster.world.rows, &vendors, &cluster.chunk(place)).unwrap()
     };
     assert!(matches!(need(0, TrafficState::NearLimit), Need::Copy { .. }));
     assert_eq!(need(0, TrafficState::AtLimit), Need::Blocked(Obstacle::NoSource));

@@ -1,4 +1,4 @@
-//! Registration, devices and capacity, states.
+//! Vendor registration, devices and capacity, and vendor states.
 
 use crate::support::{HDD, World, allocate, device, registration};
 use ullage_model::command::Command;
@@ -10,7 +10,7 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 
 #[test]
-fn a_vendor_is_known_by_its_key_and_may_change_all_else() {
+fn vendor_is_identified_by_its_key_and_may_change_everything_else() {
     let mut world = World::new(1);
     let first = world.vendor("one", "a", 100);
     let stale = Command::SetVendorState {
@@ -27,7 +27,7 @@ fn a_vendor_is_known_by_its_key_and_may_change_all_else() {
     let row = query::vendor(&world.rows, first).unwrap().unwrap();
     assert_eq!((row.name.as_str(), row.state), ("renamed", VendorState::Healthy));
     assert_eq!(row.characteristics.zone, "b");
-    assert_eq!(world.room(first).capacity, 300);
+    assert_eq!(world.space(first).capacity, 300);
     // The old name is free again.
     let mut other = registration("other", "a", vec![]);
     other.name = "one".to_owned();
@@ -36,17 +36,17 @@ fn a_vendor_is_known_by_its_key_and_may_change_all_else() {
 }
 
 #[test]
-fn a_name_belongs_to_one_key() {
+fn rejects_name_registered_with_another_key() {
     let mut world = World::new(1);
     world.vendor("one", "a", 100);
-    let mut thief = registration("two", "a", vec![]);
-    thief.name = "one".to_owned();
-    let rejection = world.refused(&Command::RegisterVendor(thief));
+    let mut same_name = registration("two", "a", vec![]);
+    same_name.name = "one".to_owned();
+    let rejection = world.rejected(&Command::RegisterVendor(same_name));
     assert_eq!(rejection, Rejection::VendorNameTaken("one".to_owned()));
 }
 
 #[test]
-fn capacity_is_the_sum_of_devices_that_are_not_gone() {
+fn capacity_is_the_sum_of_all_devices_that_are_not_gone() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let gone = DeviceReport {
@@ -62,13 +62,13 @@ fn capacity_is_the_sum_of_devices_that_are_not_gone() {
         world.decide(&Command::UpdateDevices { vendor, devices }),
         Reply::Done
     );
-    assert_eq!(world.room(vendor).capacity, 110);
-    let rooms = query::vendors(&world.rows).unwrap().remove(0).1;
-    assert_eq!(rooms.len(), 2);
+    assert_eq!(world.space(vendor).capacity, 110);
+    let spaces = query::vendors(&world.rows).unwrap().remove(0).1;
+    assert_eq!(spaces.len(), 2);
 }
 
 #[test]
-fn a_device_class_that_vanishes_keeps_what_is_held_there() {
+fn leased_space_is_still_tracked_after_its_device_class_disappears() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let session = world.session();
@@ -78,61 +78,64 @@ fn a_device_class_that_vanishes_keeps_what_is_held_there() {
         devices: vec![device(1, "ssd", 7)],
     };
     assert_eq!(world.decide(&update), Reply::Done);
-    assert_eq!((world.room(vendor).capacity, world.room(vendor).leased), (0, 60));
-    assert_eq!(world.room(vendor).free(), 0);
-    world.pass(ullage_model::limits::LEASE_MS);
-    world.confirm_all(vendor);
+    assert_eq!(
+        (world.space(vendor).capacity, world.space(vendor).leased),
+        (0, 60)
+    );
+    assert_eq!(world.space(vendor).free(), 0);
+    world.advance_time(ullage_model::limits::LEASE_MS);
+    world.confirm_closes(vendor);
     assert!(query::lease(&world.rows, lease).unwrap().is_none());
-    assert_eq!(world.room(vendor).leased, 0);
+    assert_eq!(world.space(vendor).leased, 0);
 }
 
 #[test]
-fn devices_out_of_bounds_and_unknown_vendors_are_refused() {
+fn rejects_invalid_devices_and_unknown_vendors() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
-    let many = (0..=u32::try_from(DEVICES_PER_VENDOR).unwrap()).map(|number| device(number, HDD, 1));
+    let too_many = (0..=u32::try_from(DEVICES_PER_VENDOR).unwrap()).map(|number| device(number, HDD, 1));
     for devices in [
         vec![device(0, HDD, 1), device(0, HDD, 1)],
         vec![device(0, HDD, DEVICE_BYTES_MAX + 1)],
         vec![device(0, "", 1)],
         vec![device(0, "line\nbreak", 1)],
-        many.collect(),
+        too_many.collect(),
     ] {
         let command = Command::UpdateDevices { vendor, devices };
-        assert!(matches!(world.refused(&command), Rejection::Invalid(_)));
+        assert!(matches!(world.rejected(&command), Rejection::Invalid(_)));
     }
-    let most = (0..u32::try_from(DEVICES_PER_VENDOR).unwrap()).map(|n| device(n, HDD, DEVICE_BYTES_MAX));
+    let at_limit = (0..u32::try_from(DEVICES_PER_VENDOR).unwrap()).map(|n| device(n, HDD, DEVICE_BYTES_MAX));
     let command = Command::UpdateDevices {
         vendor,
-        devices: most.collect(),
+        devices: at_limit.collect(),
     };
     assert_eq!(world.decide(&command), Reply::Done);
-    let nobody = VendorId(99);
-    let missing = Rejection::NoSuchVendor(nobody);
+    let unknown = VendorId(99);
+    let missing = Rejection::NoSuchVendor(unknown);
     for command in [
         Command::UpdateDevices {
-            vendor: nobody,
+            vendor: unknown,
             devices: vec![],
         },
         Command::SetVendorState {
-            vendor: nobody,
+            vendor: unknown,
             state: VendorState::Dead,
         },
         Command::AcknowledgeErased {
-            vendor: nobody,
+            vendor: unknown,
             copies: vec![],
         },
         Command::ReportDamaged {
-            vendor: nobody,
+            vendor: unknown,
             copies: vec![],
         },
     ] {
-        assert_eq!(world.refused(&command), missing);
+        assert_eq!(world.rejected(&command), missing);
     }
 }
 
 #[test]
-fn only_healthy_vendors_get_room_locked() {
+fn space_is_leased_only_on_healthy_vendors() {
     let mut world = World::new(1);
     let vendor = world.vendor("one", "a", 100);
     let session = world.session();
@@ -141,7 +144,7 @@ fn only_healthy_vendors_get_room_locked() {
             world.decide(&Command::SetVendorState { vendor, state }),
             Reply::Done
         );
-        let rejection = world.submit_refused(session, allocate(&[vendor], 10));
+        let rejection = world.submit_rejected(session, allocate(&[vendor], 10));
         assert!(matches!(rejection, Rejection::Placement(_)));
     }
     let healthy = Command::SetVendorState {

@@ -1,6 +1,6 @@
-//! What would be if …: the answer is what comes of it in earnest, and asking changes nothing.
+//! What-if queries: the prediction matches what really happens, and the query changes nothing.
 
-use crate::scene::{Scene, raise};
+use crate::fixture::{ClusterFixture, raise_to_repair_level};
 use crate::support::{HDD, STANDARD, World, blob, chunk, class, device, registration};
 use std::collections::BTreeMap;
 use ullage_model::command::{Command, SessionCommand};
@@ -15,36 +15,37 @@ use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::units::disk_space;
 
-/// Room that the chunks of [`Scene::store`] take.
-fn small() -> u64 {
+/// Returns the disk space of one chunk written by [`ClusterFixture::store`].
+fn small_chunk_space() -> u64 {
     disk_space(1000, 1)
 }
 
-fn chunk_room() -> u64 {
+fn full_chunk_space() -> u64 {
     disk_space(CHUNK_BYTES_MIN, 1)
 }
 
-fn ask(world: &World, class: &ClassRow, bytes: u64, without: &[VendorId]) -> WhatIfResult {
-    let asked = WhatIf {
+fn predict(world: &World, class: &ClassRow, bytes: u64, without: &[VendorId]) -> WhatIfResult {
+    let request = WhatIf {
         class: class.clone(),
         bytes,
         without: without.to_vec(),
     };
     let before = world.rows.clone();
-    let answer = what_if::evaluate(&world.rows, &asked).unwrap().unwrap();
-    assert!(world.rows == before, "a question has changed something");
-    answer
+    let result = what_if::evaluate(&world.rows, &request).unwrap().unwrap();
+    assert!(world.rows == before, "a what-if query changed the table");
+    result
 }
 
-/// Stores whole chunks, each in a lease of its own as the leader chooses it, until there are `most` or no room is left.
-fn store_whole(world: &mut World, most: u64) -> u64 {
+/// Stores full-size chunks, each under its own lease on the vendors that the leader would choose, until
+/// `max_chunks` are stored or space runs out. Returns the number stored.
+fn store_full_chunks(world: &mut World, max_chunks: u64) -> u64 {
     let session = world.session();
     let copies = query::class(&world.rows, STANDARD).unwrap().unwrap().copies as usize;
-    for number in 0..most {
+    for number in 0..max_chunks {
         let choice = SpaceRequest {
             class: STANDARD,
-            bytes: chunk_room(),
-            min_bytes: chunk_room(),
+            bytes: full_chunk_space(),
+            min_bytes: full_chunk_space(),
             avoid: &[],
             for_moves: false,
         };
@@ -58,7 +59,7 @@ fn store_whole(world: &mut World, most: u64) -> u64 {
             duration_ms: LEASE_MS,
         };
         let Reply::Lease { lease, .. } = world.submit(session, allocate) else {
-            panic!("no lease")
+            panic!("expected a lease")
         };
         let slice = world.slice(
             blob(session, number),
@@ -70,119 +71,127 @@ fn store_whole(world: &mut World, most: u64) -> u64 {
             world.submit(session, SessionCommand::ReturnLease { lease }),
             Reply::Done
         );
-        vendors.iter().for_each(|vendor| world.confirm_all(*vendor));
+        vendors.iter().for_each(|vendor| world.confirm_closes(*vendor));
     }
-    most
+    max_chunks
 }
 
 #[test]
-fn bytes_lie_where_it_says_and_as_many_as_it_says() {
+fn predicts_where_data_is_placed_and_how_much_fits() {
     let mut world = World::with_class(class(2, 0));
     let sizes = [60, 60, 30, 20];
-    let vendor = |(at, chunks): (usize, &u64)| world.vendor(&format!("v{at}"), "", chunks * chunk_room());
+    let vendor =
+        |(at, chunks): (usize, &u64)| world.vendor(&format!("v{at}"), "", chunks * full_chunk_space());
     let vendors: Vec<VendorId> = sizes.iter().enumerate().map(vendor).collect();
     let standard = class(2, 0);
     let bytes = 40 * CHUNK_BYTES_MIN;
-    let told = ask(&world, &standard, bytes, &[]);
-    assert_eq!(told.short_bytes, 0);
-    let told: BTreeMap<VendorId, u64> = told.places.iter().map(|it| (it.vendor, it.room)).collect();
-    assert_eq!(told.values().sum::<u64>(), 80 * chunk_room());
-    assert_eq!(store_whole(&mut world, 40), 40);
+    let predicted = predict(&world, &standard, bytes, &[]);
+    assert_eq!(predicted.short_bytes, 0);
+    let predicted: BTreeMap<VendorId, u64> = predicted.places.iter().map(|it| (it.vendor, it.room)).collect();
+    assert_eq!(predicted.values().sum::<u64>(), 80 * full_chunk_space());
+    assert_eq!(store_full_chunks(&mut world, 40), 40);
     for vendor in &vendors {
-        let (used, told) = (
-            world.room(*vendor).used,
-            told.get(vendor).copied().unwrap_or_default(),
+        let (used, predicted) = (
+            world.space(*vendor).used,
+            predicted.get(vendor).copied().unwrap_or_default(),
         );
         assert!(
-            used.abs_diff(told) <= chunk_room(),
-            "{vendor} has {used}, not {told}"
+            used.abs_diff(predicted) <= full_chunk_space(),
+            "{vendor} uses {used} bytes, but {predicted} were predicted"
         );
     }
-    // What does not fit is said, but for the little that reservations need beside.
-    let told = ask(&world, &standard, 1 << 40, &[]);
-    let fit = ((1 << 40) - told.short_bytes) / CHUNK_BYTES_MIN;
-    let stored = store_whole(&mut world, 1000);
+    // The predicted shortfall is accurate, apart from the small margin that reservations need.
+    let predicted = predict(&world, &standard, 1 << 40, &[]);
+    let fit = ((1 << 40) - predicted.short_bytes) / CHUNK_BYTES_MIN;
+    let stored = store_full_chunks(&mut world, 1000);
     assert!(
         (fit..=fit + 4).contains(&stored),
-        "{stored} chunks have found room, not {fit}"
+        "{stored} chunks fit, but {fit} were predicted"
     );
 }
 
-/// Does in earnest what the leader would do for these chunks; the room that was filled by it.
-fn move_all(scene: &mut Scene, places: &[ChunkLocation]) -> BTreeMap<VendorId, u64> {
+/// Performs the moves that the leader would make for these chunks. Returns the space that they filled on each
+/// vendor.
+fn move_all(cluster: &mut ClusterFixture, places: &[ChunkLocation]) -> BTreeMap<VendorId, u64> {
     let mut to = BTreeMap::new();
     for place in places {
         while let Need::Copy {
             sources,
             targets,
             reason: why,
-        } = scene.need(*place)
+        } = cluster.need(*place)
         {
-            let add = scene.placed(*place, sources[0], targets[0], why);
+            let add = cluster.add_copy_command(*place, sources[0], targets[0], why);
             let (session, lease) = (add.session, add.copy.lease);
-            assert_eq!(scene.world.decide(&Command::AddCopy(add)), Reply::Done);
-            // Its lease has more room than it needs.
-            let back = SessionCommand::ReturnLease { lease };
-            assert_eq!(scene.world.submit(session, back), Reply::Done);
-            scene.world.confirm_all(targets[0]);
-            *to.entry(targets[0]).or_default() += small();
+            assert_eq!(cluster.world.decide(&Command::AddCopy(add)), Reply::Done);
+            // The lease is larger than the copy, so return the rest.
+            let return_lease = SessionCommand::ReturnLease { lease };
+            assert_eq!(cluster.world.submit(session, return_lease), Reply::Done);
+            cluster.world.confirm_closes(targets[0]);
+            *to.entry(targets[0]).or_default() += small_chunk_space();
         }
     }
     to
 }
 
-fn drain(scene: &mut Scene, at: usize) {
+fn drain(cluster: &mut ClusterFixture, at: usize) {
     let drain = Command::DrainVendor {
-        vendor: scene.vendors[at],
+        vendor: cluster.vendors[at],
         drain: true,
         forced: false,
     };
-    assert_eq!(scene.world.decide(&drain), Reply::Done);
+    assert_eq!(cluster.world.decide(&drain), Reply::Done);
 }
 
-/// What it says of vendors that leave is what their drain does.
+/// Checks that the prediction for removing the `leaving` vendors matches what draining them does.
 fn check_drain(class: &ClassRow, zones: &[&str], stored: &[[usize; 2]], leaving: &[usize]) {
-    let mut scene = Scene::new(class.clone(), zones);
-    let places: Vec<ChunkLocation> = stored.iter().map(|at| scene.store(at)).collect();
-    let vendors: Vec<VendorId> = scene.vendors.clone();
-    // The leases of what was stored end, so that all room is free or used.
-    let session = scene.session;
-    for (lease, _) in query::recallable_leases(&scene.world.rows).unwrap() {
-        let back = SessionCommand::ReturnLease { lease };
-        assert_eq!(scene.world.submit(session, back), Reply::Done);
+    let mut cluster = ClusterFixture::new(class.clone(), zones);
+    let places: Vec<ChunkLocation> = stored.iter().map(|at| cluster.store(at)).collect();
+    let vendors: Vec<VendorId> = cluster.vendors.clone();
+    // Return the leases of the stored chunks, so that all space is either free or used.
+    let session = cluster.session;
+    for (lease, _) in query::recallable_leases(&cluster.world.rows).unwrap() {
+        let return_lease = SessionCommand::ReturnLease { lease };
+        assert_eq!(cluster.world.submit(session, return_lease), Reply::Done);
     }
-    vendors.iter().for_each(|vendor| scene.world.confirm_all(*vendor));
+    vendors
+        .iter()
+        .for_each(|vendor| cluster.world.confirm_closes(*vendor));
     let without: Vec<VendorId> = leaving.iter().map(|at| vendors[*at]).collect();
-    let told = ask(&scene.world, class, 0, &without).moves;
-    leaving.iter().for_each(|at| drain(&mut scene, *at));
-    scene.survey();
-    let moved = move_all(&mut scene, &places);
-    let context = format!("{stored:?} without {leaving:?}: {told:?}");
+    let predicted = predict(&cluster.world, class, 0, &without).moves;
+    leaving.iter().for_each(|at| drain(&mut cluster, *at));
+    cluster.run_scans();
+    let moved = move_all(&mut cluster, &places);
+    let context = format!("{stored:?} without {leaving:?}: {predicted:?}");
     assert_eq!(
-        told.to.iter().copied().collect::<BTreeMap<_, _>>(),
+        predicted.to.iter().copied().collect::<BTreeMap<_, _>>(),
         moved,
         "{context}"
     );
     let bytes: u64 = moved.values().sum();
-    assert_eq!((told.bytes, told.copies), (bytes, bytes / small()), "{context}");
-    let waits = |place: &&ChunkLocation| matches!(scene.need(**place), Need::Blocked(_));
+    assert_eq!(
+        (predicted.bytes, predicted.copies),
+        (bytes, bytes / small_chunk_space()),
+        "{context}"
+    );
+    let waits = |place: &&ChunkLocation| matches!(cluster.need(**place), Need::Blocked(_));
     let waiting = places.iter().filter(waits).count() as u64;
     assert_eq!(
-        told.short.iter().map(|(_, chunks)| chunks).sum::<u64>(),
+        predicted.short.iter().map(|(_, chunks)| chunks).sum::<u64>(),
         waiting,
         "{context}"
     );
     let is_sole = |at: &&[usize; 2]| at.iter().all(|at| leaving.contains(at));
     assert_eq!(
-        told.sole,
+        predicted.sole,
         stored.iter().filter(is_sole).count() as u64,
         "{context}"
     );
-    assert!(told.all);
+    assert!(predicted.all);
 }
 
 #[test]
-fn vendors_that_leave_are_emptied_as_it_says() {
+fn predicts_the_moves_of_a_drain() {
     let stored = [[0, 1], [0, 1], [1, 2], [0, 3], [2, 3], [0, 2]];
     check_drain(&class(2, 0), &["", "", "", ""], &stored, &[0]);
     check_drain(&class(2, 0), &["", "", "", "", ""], &stored, &[0, 1]);
@@ -190,81 +199,93 @@ fn vendors_that_leave_are_emptied_as_it_says() {
 }
 
 #[test]
-fn what_nobody_could_take_over_is_said() {
-    let scene = {
-        let mut scene = Scene::new(class(2, 2), &["a", "b", "a"]);
-        scene.store(&[0, 1]);
-        scene.store(&[1, 2]);
-        scene
+fn reports_copies_that_no_other_vendor_can_take() {
+    let cluster = {
+        let mut cluster = ClusterFixture::new(class(2, 2), &["a", "b", "a"]);
+        cluster.store(&[0, 1]);
+        cluster.store(&[1, 2]);
+        cluster
     };
-    let told = ask(&scene.world, &class(2, 2), 0, &[scene.vendors[1]]).moves;
+    let predicted = predict(&cluster.world, &class(2, 2), 0, &[cluster.vendors[1]]).moves;
     assert_eq!(
-        (told.copies, told.sole, told.looked_at),
+        (predicted.copies, predicted.sole, predicted.looked_at),
         (0, 0, 2),
-        "nobody else is in zone b: {told:?}"
+        "zone b has no other vendor: {predicted:?}"
     );
     assert_eq!(
-        told.short,
+        predicted.short,
         [("no other vendor is there that may have a copy".to_owned(), 2)]
     );
-    // Two that leave need two others for the chunk that they share.
-    let told = ask(&scene.world, &class(2, 0), 0, &scene.vendors[..2]).moves;
-    assert_eq!((told.copies, told.sole), (1, 1), "{told:?}");
-    assert_eq!(told.short.iter().map(|(_, chunks)| chunks).sum::<u64>(), 2);
+    // If two vendors leave, the chunk that they share needs two other vendors.
+    let predicted = predict(&cluster.world, &class(2, 0), 0, &cluster.vendors[..2]).moves;
+    assert_eq!((predicted.copies, predicted.sole), (1, 1), "{predicted:?}");
+    assert_eq!(predicted.short.iter().map(|(_, chunks)| chunks).sum::<u64>(), 2);
 }
 
 #[test]
-fn other_bounds_move_what_they_do_not_allow() {
-    let mut scene = Scene::new(class(2, 0), &["a", "a", "b", "c"]);
-    let places = [scene.store(&[0, 1]), scene.store(&[0, 2]), scene.store(&[2, 3])];
-    let copies = |class: &ClassRow| ask(&scene.world, class, 0, &[]).moves.copies;
+fn predicts_moves_for_changed_placement_constraints() {
+    let mut cluster = ClusterFixture::new(class(2, 0), &["a", "a", "b", "c"]);
+    let places = [
+        cluster.store(&[0, 1]),
+        cluster.store(&[0, 2]),
+        cluster.store(&[2, 3]),
+    ];
+    let copies = |class: &ClassRow| predict(&cluster.world, class, 0, &[]).moves.copies;
     assert_eq!(copies(&class(2, 0)), 0);
-    assert_eq!(copies(&class(2, 2)), 1, "one chunk lies in one zone");
-    assert_eq!(copies(&class(3, 0)), 3, "each needs another");
+    assert_eq!(
+        copies(&class(2, 2)),
+        1,
+        "one chunk has both copies in the same zone"
+    );
+    assert_eq!(copies(&class(3, 0)), 3, "each chunk needs a third copy");
     let ssd = ClassRow {
         device_class: Some("ssd".to_owned()),
         ..class(2, 0)
     };
-    let told = ask(&scene.world, &ssd, 0, &[]).moves;
+    let predicted = predict(&cluster.world, &ssd, 0, &[]).moves;
     assert_eq!(
-        (told.copies, told.short.len()),
+        (predicted.copies, predicted.short.len()),
         (0, 1),
-        "nobody has any: {told:?}"
+        "no vendor has an SSD: {predicted:?}"
     );
-    // As it is told, so it comes.
-    let wanted = class(3, 3);
-    let told = copies(&wanted);
-    let set = Command::SetClassRow((&wanted).into());
-    assert_eq!(scene.world.decide(&set), Reply::Done);
-    scene.survey();
-    let moved = move_all(&mut scene, &places);
-    assert_eq!(moved.values().sum::<u64>() / small(), told);
+    // The real moves match the prediction.
+    let new_class = class(3, 3);
+    let predicted = copies(&new_class);
+    let set = Command::SetClassRow((&new_class).into());
+    assert_eq!(cluster.world.decide(&set), Reply::Done);
+    cluster.run_scans();
+    let moved = move_all(&mut cluster, &places);
+    assert_eq!(moved.values().sum::<u64>() / small_chunk_space(), predicted);
 }
 
-/// What moves takes room on devices of its own class, whichever class is asked about.
+/// A moved chunk takes space on the devices of its own class, whichever class the query names.
 #[test]
-fn vendors_fill_up_by_the_class_of_what_is_moved() {
-    let mut scene = Scene::new(class(1, 0), &["", ""]);
+fn moved_chunks_take_space_according_to_their_own_class() {
+    let mut cluster = ClusterFixture::new(class(1, 0), &["", ""]);
     for _ in 0..10 {
-        scene.store(&[0]);
+        cluster.store(&[0]);
     }
     let few = Command::UpdateDevices {
-        vendor: scene.vendors[1],
-        devices: vec![device(0, HDD, 4 * small())],
+        vendor: cluster.vendors[1],
+        devices: vec![device(0, HDD, 4 * small_chunk_space())],
     };
-    assert_eq!(scene.world.decide(&few), Reply::Done);
+    assert_eq!(cluster.world.decide(&few), Reply::Done);
     let fast = ClassRow {
         name: "FAST".to_owned(),
         device_class: Some("ssd".to_owned()),
         ..class(1, 0)
     };
-    let moved = |class: &ClassRow| ask(&scene.world, class, 0, &scene.vendors[..1]).moves.copies;
+    let moved = |class: &ClassRow| {
+        predict(&cluster.world, class, 0, &cluster.vendors[..1])
+            .moves
+            .copies
+    };
     assert_eq!(moved(&class(1, 0)), 4);
     assert_eq!(moved(&fast), 4);
 }
 
 #[test]
-fn each_vendor_is_told_the_rule_that_it_does_not_keep() {
+fn reports_the_constraint_that_each_vendor_violates() {
     let mut world = World::with_class(class(1, 0));
     let mut vendor = |name: &str, region: &str, price: u64| {
         let mut request = registration(name, "", vec![device(0, HDD, 1 << 30)]);
@@ -276,8 +297,8 @@ fn each_vendor_is_told_the_rule_that_it_does_not_keep() {
         }
     };
     let good = vendor("good", "eu-west", 3000);
-    let (dear, far) = (vendor("dear", "eu-west", 9000), vendor("far", "us-east", 3000));
-    let wanted = ClassRow {
+    let (expensive, far) = (vendor("dear", "eu-west", 9000), vendor("far", "us-east", 3000));
+    let new_class = ClassRow {
         name: "COLD".to_owned(),
         max_price: Some(5000),
         bounds: PlacementConstraints {
@@ -286,47 +307,51 @@ fn each_vendor_is_told_the_rule_that_it_does_not_keep() {
         },
         ..class(1, 0)
     };
-    let told = ask(&world, &wanted, 10 * CHUNK_BYTES_MIN, &[]);
+    let predicted = predict(&world, &new_class, 10 * CHUNK_BYTES_MIN, &[]);
     let expected = [
         (good, None),
-        (dear, Some((Verdict::Dear, 9000))),
+        (expensive, Some((Verdict::Dear, 9000))),
         (far, Some((Verdict::Region, 0))),
     ];
-    assert_eq!(told.vendors, expected);
-    let places = told.places.iter().map(|it| (it.vendor, it.room));
-    assert_eq!(places.collect::<Vec<_>>(), [(good, 10 * chunk_room())]);
-    assert!(told.places[0].month_micro > 0);
+    assert_eq!(predicted.vendors, expected);
+    let places = predicted.places.iter().map(|it| (it.vendor, it.room));
+    assert_eq!(places.collect::<Vec<_>>(), [(good, 10 * full_chunk_space())]);
+    assert!(predicted.places[0].month_micro > 0);
 }
 
 #[test]
-fn what_cannot_be_is_refused() {
+fn rejects_unknown_vendor_and_invalid_class() {
     let world = World::with_class(class(2, 0));
-    let refusal = |class: ClassRow, without: &[u64]| {
-        let asked = WhatIf {
+    let rejection = |class: ClassRow, without: &[u64]| {
+        let request = WhatIf {
             class,
             bytes: 0,
             without: without.iter().copied().map(VendorId).collect(),
         };
-        what_if::evaluate(&world.rows, &asked).unwrap().unwrap_err()
+        what_if::evaluate(&world.rows, &request).unwrap().unwrap_err()
     };
-    assert_eq!(refusal(class(2, 0), &[99]), Rejection::NoSuchVendor(VendorId(99)));
-    let words = refusal(class(2, 3), &[]).to_string();
-    assert!(words.contains("more zones than copies"), "{words}");
+    assert_eq!(
+        rejection(class(2, 0), &[99]),
+        Rejection::NoSuchVendor(VendorId(99))
+    );
+    let message = rejection(class(2, 3), &[]).to_string();
+    assert!(message.contains("more zones than copies"), "{message}");
 }
 
-/// However much is stored, a bounded part of it is looked at, and the numbers are about right.
+/// However much is stored, only a bounded sample is examined, and the estimates are close to the true
+/// numbers.
 #[test]
-fn a_sample_stands_for_all() {
+fn large_vendor_is_estimated_from_a_sample() {
     const PER_LEASE: [u32; 4] = [3000, 100, 100, 3000];
     let mut world = World::with_class(class(1, 0));
-    raise(&mut world);
-    world.unchecked = true;
+    raise_to_repair_level(&mut world);
+    world.skip_invariants = true;
     let vendors = ["a", "b", "c"].map(|name| world.vendor(name, "", 1 << 40));
     let session = world.session();
     let mut blobs = 0;
     for chunks_of_lease in PER_LEASE {
         let lease = world.lease(session, &vendors[..1], 1 << 32);
-        // Leases elsewhere come between.
+        // Interleave leases on other vendors.
         for _ in 0..50 {
             world.lease(session, &vendors[1..], 1 << 20);
         }
@@ -339,21 +364,24 @@ fn a_sample_stands_for_all() {
     }
     let all = u64::from(PER_LEASE.iter().sum::<u32>());
     assert!(all > WHAT_IF_COPIES_MAX as u64);
-    let told = ask(&world, &class(1, 0), 0, &vendors[..1]).moves;
-    assert!(!told.all);
+    let predicted = predict(&world, &class(1, 0), 0, &vendors[..1]).moves;
+    assert!(!predicted.all);
     assert!(
-        (1000..=WHAT_IF_COPIES_MAX as u64).contains(&told.looked_at),
-        "{told:?}"
+        (1000..=WHAT_IF_COPIES_MAX as u64).contains(&predicted.looked_at),
+        "{predicted:?}"
     );
-    assert!(told.copies.abs_diff(all) <= all / 50, "{told:?}, not {all}");
     assert!(
-        told.bytes.abs_diff(all * small()) <= all * small() / 50,
-        "{told:?}"
+        predicted.copies.abs_diff(all) <= all / 50,
+        "predicted {predicted:?}, but there are {all} chunks"
     );
-    assert_eq!(told.sole, told.copies, "each has one copy");
-    // Both others take their part.
     assert!(
-        told.to.len() == 2 && told.to.iter().all(|(_, bytes)| *bytes > told.bytes / 3),
-        "{told:?}"
+        predicted.bytes.abs_diff(all * small_chunk_space()) <= all * small_chunk_space() / 50,
+        "{predicted:?}"
+    );
+    assert_eq!(predicted.sole, predicted.copies, "each chunk has only one copy");
+    // Both remaining vendors receive a share.
+    assert!(
+        predicted.to.len() == 2 && predicted.to.iter().all(|(_, bytes)| *bytes > predicted.bytes / 3),
+        "{predicted:?}"
     );
 }

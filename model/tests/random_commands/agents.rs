@@ -1,5 +1,5 @@
-//! Vendor agents as far as the FAT sees them: they hold copies under leases they know to be open, judge what
-//! they hold when a lease closes, and erase what they are ordered to.
+//! Simulated vendor agents, reduced to what the FAT can observe. An agent stores copies under leases that it
+//! considers open, checks its copies against the FAT when a lease closes, and carries out deletion orders.
 
 use crate::cluster::classes::Offer;
 use crate::support::World;
@@ -17,13 +17,11 @@ use ullage_model::signature::Signature;
 /// One vendor's local FAT.
 #[derive(Debug)]
 pub struct Agent {
-    /// Who it is.
     pub vendor: VendorId,
-    /// Room of each copy it holds.
+    /// The disk space of each stored copy.
     pub copies: BTreeMap<CopyId, u64>,
-    /// What it offers.
     pub offer: &'static Offer,
-    /// Least capacity it ever had, and most.
+    /// The smallest and largest capacity that the vendor has ever offered.
     pub offered: (u64, u64),
     closed: BTreeSet<LeaseId>,
 }
@@ -39,22 +37,25 @@ impl Agent {
         }
     }
 
-    /// Stores a copy, unless its lease is closed here.
-    pub fn store(&mut self, copy: CopyId, room: u64) -> bool {
+    /// Stores a copy, unless this vendor has closed its lease. Returns whether it was stored.
+    pub fn store(&mut self, copy: CopyId, space: u64) -> bool {
         if self.closed.contains(&copy.lease) {
             return false;
         }
-        assert!(self.copies.insert(copy, room).is_none(), "{copy} comes twice");
+        assert!(
+            self.copies.insert(copy, space).is_none(),
+            "{copy} was stored twice"
+        );
         true
     }
 
-    /// Bytes it holds.
-    pub fn stored(&self) -> u64 {
+    pub fn stored_bytes(&self) -> u64 {
         self.copies.values().sum()
     }
 
-    /// Confirms so many closes and acknowledges so many erases; whether there was anything to do.
-    pub fn work(&mut self, world: &mut World, closes: usize, erases: usize) -> bool {
+    /// Confirms up to `closes` lease closes and carries out up to `deletions` deletion orders. Returns
+    /// whether there was any work.
+    pub fn work(&mut self, world: &mut World, closes: usize, deletions: usize) -> bool {
         let leases = query::leases_to_confirm(&world.rows, self.vendor, closes).unwrap();
         for lease in &leases {
             self.close(world, *lease);
@@ -63,7 +64,7 @@ impl Agent {
             below_index: u64::MAX,
             released_before: ClusterTime(0),
         };
-        let orders = query::deletion_orders(&world.rows, self.vendor, &permit, erases).unwrap();
+        let orders = query::deletion_orders(&world.rows, self.vendor, &permit, deletions).unwrap();
         let busy = !leases.is_empty() || !orders.is_empty();
         for (_, copy) in &orders {
             self.copies.remove(copy);
@@ -72,7 +73,8 @@ impl Agent {
         busy
     }
 
-    /// Tells that copies are erased; for those of objects that users took back, with a receipt over all of them.
+    /// Acknowledges deleted copies. Copies of checked-out objects are acknowledged with one deletion receipt
+    /// for the whole batch.
     fn acknowledge(&self, world: &mut World, orders: Vec<(u64, CopyId)>) {
         let vendor = self.vendor;
         let receipt = DeletionReceipt {
@@ -105,12 +107,14 @@ impl Agent {
             vendor: self.vendor,
             copies,
         };
-        let judged = query::evaluate_copies(&world.rows, &request).unwrap().judgements;
-        for (copy, judgement) in request.copies.iter().zip(judged) {
-            match judgement {
+        let verdicts = query::evaluate_copies(&world.rows, &request).unwrap().judgements;
+        for (copy, verdict) in request.copies.iter().zip(verdicts) {
+            match verdict {
                 CopyVerdict::Keep => {}
                 CopyVerdict::Erase => drop(self.copies.remove(copy)),
-                CopyVerdict::Undecided => panic!("{copy}: its lease closes and nobody knows"),
+                CopyVerdict::Undecided => {
+                    panic!("the FAT has no verdict on {copy} although its lease is closing")
+                }
             }
         }
         let confirm = Command::ConfirmClose {
@@ -120,7 +124,7 @@ impl Agent {
         assert_eq!(world.decide(&confirm), Reply::Done);
     }
 
-    /// Loses the picked copy and reports it.
+    /// Loses the selected copy and reports the loss.
     pub fn lose(&mut self, world: &mut World, pick: u8) {
         let Some(copy) = self
             .copies

@@ -1,26 +1,26 @@
-//! Acts on actions: gateways that send before they commit, a leader, vendors; and what must hold of FAT and
-//! vendors together.
+//! Executes actions on a simulated cluster of gateways, a leader and vendors, and checks that the FAT and the
+//! vendors stay consistent. Gateways send chunks to vendors before they commit them.
 
-mod accounts;
-mod arrivals;
 mod checkouts;
 pub mod classes;
 pub mod features;
 mod leases;
+mod ledgers;
+mod membership;
 mod objects;
-mod past;
+mod placement_history;
 mod quota;
-mod upkeep;
+mod repair;
 mod uploads;
 mod versions;
 
 use crate::agents::Agent;
 use crate::support::{World, registration};
 use crate::{Action, Rule};
-use arrivals::Arrivals;
 use classes::OFFERS;
 use features::Features;
-use quota::Bounds;
+use membership::MembershipModel;
+use quota::QuotaCeiling;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use ullage_model::admin::AdminCommand;
@@ -50,20 +50,20 @@ const ROOT: Actor = Actor {
     settings_version: 0,
 };
 
-/// A gateway: what it knows of its leases, and the blob it is building.
+/// A simulated gateway, with its view of its leases and the blob that it is building.
 #[derive(Debug)]
 struct Gateway {
     session: SessionId,
-    silent: bool,
-    /// (lease, vendor) → (granted, sent), in bytes of room.
-    grants: BTreeMap<(LeaseId, VendorId), (u64, u64)>,
+    unresponsive: bool,
+    /// Maps (lease, vendor) to (leased, sent), in bytes of disk space.
+    leased: BTreeMap<(LeaseId, VendorId), (u64, u64)>,
     chunks: u32,
     blobs: u64,
-    /// Chunks and bytes committed of the blob being built.
+    /// The number of chunks and bytes committed so far for the building blob.
     building: (u32, u64),
 }
 
-/// The whole.
+/// The simulated cluster.
 pub struct Cluster {
     world: World,
     agents: Vec<Agent>,
@@ -71,11 +71,11 @@ pub struct Cluster {
     bucket: BucketRef,
     decided: Vec<(Command, Reply)>,
     uploads: Vec<Upload>,
-    arrivals: Arrivals,
-    bounds: Bounds,
+    membership: MembershipModel,
+    quota_ceiling: QuotaCeiling,
     features: Features,
-    /// The leader's session, under which copies are made again.
-    mover: Option<SessionId>,
+    /// The leader's session, under which chunks are re-replicated.
+    repair_session: Option<SessionId>,
 }
 
 fn pick<T>(items: &[T], number: u8) -> Option<usize> {
@@ -114,21 +114,21 @@ impl Cluster {
             bucket,
             decided,
             uploads: Vec::new(),
-            arrivals: Arrivals::default(),
-            bounds: Bounds::default(),
+            membership: MembershipModel::default(),
+            quota_ceiling: QuotaCeiling::default(),
             features: Features::default(),
-            mover: None,
+            repair_session: None,
         };
         cluster.set_class(&rule);
         cluster.add_gateway(session);
         let Reply::Bucket(bucket) = cluster.submit(0, create) else {
-            panic!("no bucket")
+            panic!("the bucket was not created")
         };
         cluster.bucket = cluster.bucket_ref(bucket);
         cluster
     }
 
-    /// The bucket under its present settings.
+    /// Returns a reference to the bucket with its current settings version.
     fn bucket_ref(&self, bucket: BucketId) -> BucketRef {
         let key = keys::bucket(bucket);
         let row: Option<BucketRow> = self.world.rows.row(Column::Buckets, &key).unwrap();
@@ -141,15 +141,14 @@ impl Cluster {
     fn add_gateway(&mut self, session: SessionId) {
         self.gateways.push(Gateway {
             session,
-            silent: false,
-            grants: BTreeMap::new(),
+            unresponsive: false,
+            leased: BTreeMap::new(),
             chunks: 0,
             blobs: 0,
             building: (0, 0),
         });
     }
 
-    /// Does one action.
     pub fn act(&mut self, action: &Action) {
         match *action {
             Action::OpenSession if self.gateways.len() < SESSIONS => {
@@ -158,8 +157,8 @@ impl Cluster {
             }
             Action::OpenSession => {}
             Action::Tick { ms } => self.tick(ms),
-            Action::Settle { ms } => self.settle_accounts(ms),
-            Action::Drain => {
+            Action::CloseLedgers { ms } => self.close_ledgers(ms),
+            Action::CollectGarbage => {
                 assert!(matches!(
                     self.world.decide(&Command::DrainReleases {
                         permit: DeletionPermit::ALL
@@ -167,19 +166,19 @@ impl Cluster {
                     Reply::Progress { .. }
                 ));
             }
-            Action::Vendor {
+            Action::VendorWork {
                 vendor,
                 closes,
-                erases,
+                deletions,
             } => {
                 let at = pick(&self.agents, vendor).unwrap();
-                self.agents[at].work(&mut self.world, closes.into(), erases.into());
+                self.agents[at].work(&mut self.world, closes.into(), deletions.into());
             }
             Action::Damage { vendor, copy } => {
                 let at = pick(&self.agents, vendor).unwrap();
                 self.agents[at].lose(&mut self.world, copy);
             }
-            Action::Devices { vendor, capacity } => self.devices(vendor, capacity),
+            Action::UpdateDevices { vendor, capacity } => self.devices(vendor, capacity),
             Action::VendorState { vendor, state } => {
                 let vendor = self.agents[pick(&self.agents, vendor).unwrap()].vendor;
                 let states = [VendorState::Healthy, VendorState::Stale, VendorState::Dead];
@@ -191,27 +190,27 @@ impl Cluster {
             }
             Action::SetClass { rule } => self.set_class(&rule),
             Action::Repeat { back } => self.repeat(back),
-            Action::Invite { number, life_ms } => self.arrivals.invite(&mut self.world, number, life_ms),
-            Action::Enrol { vendor, invite } => self.arrivals.enrol(&mut self.world, vendor, invite),
-            Action::Revoke { vendor } => self.arrivals.revoke(&mut self.world, vendor),
-            Action::Raise => self.raise(),
-            Action::Plan { vendor, what } => self.plan(vendor, what),
-            Action::Survey => {
-                self.survey();
+            Action::Invite { number, ttl_ms } => self.membership.invite(&mut self.world, number, ttl_ms),
+            Action::Enrol { vendor, invite } => self.membership.enrol(&mut self.world, vendor, invite),
+            Action::Revoke { vendor } => self.membership.revoke(&mut self.world, vendor),
+            Action::RaiseFormat => self.raise_format(),
+            Action::PlanVendor { vendor, choice } => self.plan(vendor, choice),
+            Action::Scan => {
+                self.scan_step();
             }
-            Action::ForgetCheckouts => self.forget_checkouts(),
+            Action::ExpireCheckouts => self.expire_checkouts(),
             Action::Audit {
                 vendor,
                 copy,
                 outcome,
             } => self.audit(vendor, copy, outcome),
-            Action::Upkeep { chunk, dies } => {
-                self.keep_up_one(chunk, dies);
+            Action::Repair { chunk, crashes } => {
+                self.repair_one(chunk, crashes);
             }
-            Action::Member { node, leaves } => self.arrivals.member(&mut self.world, node, leaves),
+            Action::Member { node, leaves } => self.membership.member(&mut self.world, node, leaves),
             ref action => self.act_for_gateway(action),
         }
-        self.keep_within_quota();
+        self.check_quota();
     }
 
     fn act_for_gateway(&mut self, action: &Action) {
@@ -231,18 +230,18 @@ impl Cluster {
                 ahead,
                 back,
             } => self.resolve(gateway(number), ahead, back),
-            Action::Choose {
+            Action::ChooseLease {
                 gateway: number,
                 bytes,
-                least,
-            } => self.choose(gateway(number), bytes, least),
+                min_bytes,
+            } => self.choose(gateway(number), bytes, min_bytes),
             Action::Allocate {
                 gateway: number,
                 vendors,
                 bytes,
             } => {
-                let blindly = self.blindly(vendors, bytes);
-                self.allocate(gateway(number), blindly);
+                let request = self.allocate_command(vendors, bytes);
+                self.allocate(gateway(number), request);
             }
             Action::RenewLease {
                 gateway: number,
@@ -252,7 +251,7 @@ impl Cluster {
                 let command = |lease| SessionCommand::RenewLease { lease, duration_ms };
                 self.with_lease(gateway(number), lease, command);
             }
-            Action::Return {
+            Action::ReturnLease {
                 gateway: number,
                 lease,
             } => {
@@ -284,7 +283,7 @@ impl Cluster {
                     self.world.decide(&Command::ExpireLease { lease });
                 }
             }
-            Action::Stray {
+            Action::SendOrphan {
                 gateway: number,
                 lease,
                 vendors,
@@ -336,8 +335,8 @@ impl Cluster {
                 gateway: number,
                 key,
                 version,
-                late,
-            } => self.check_out(gateway(number), (key, version), late),
+                expired,
+            } => self.check_out(gateway(number), (key, version), expired),
             Action::SetQuota {
                 gateway: number,
                 bytes,
@@ -370,38 +369,42 @@ impl Cluster {
                 gateway: number,
                 ref feature,
             } => self.use_feature(gateway(number), feature),
-            ref other => panic!("{other:?} is nobody's"),
+            ref other => panic!("{other:?} has no handler"),
         }
     }
 
-    /// Vendors hold every good copy, and never more bytes than they offered.
+    /// Checks that the vendors store every good copy and no more bytes than they offered.
     pub fn check(&self) {
-        self.arrivals.check(&self.world);
+        self.membership.check(&self.world);
         for agent in &self.agents {
-            let (least, most) = agent.offered;
-            if least == most {
+            let (smallest, largest) = agent.offered;
+            if smallest == largest {
                 assert!(
-                    agent.stored() <= most,
-                    "{} holds {} of {most}",
+                    agent.stored_bytes() <= largest,
+                    "{} stores {} bytes but offered only {largest}",
                     agent.vendor,
-                    agent.stored()
+                    agent.stored_bytes()
                 );
             }
         }
         let all = KeyRange::all();
         let check = &mut |_: &[u8], value: &[u8]| {
             let chunk = decode_row::<StoredChunk>(Column::Chunks, value).unwrap().row;
-            let said_good = |copy: &&ullage_model::fat::rows::CopyRow| {
+            let is_good = |copy: &&ullage_model::fat::rows::CopyRow| {
                 !matches!(copy.state, CopyState::Damaged | CopyState::Erasing)
             };
-            for copy in chunk.copies.iter().filter(said_good) {
+            for copy in chunk.copies.iter().filter(is_good) {
                 let agent = self
                     .agents
                     .iter()
                     .find(|agent| agent.vendor == copy.vendor)
                     .unwrap();
                 let name = chunk.copy_id(copy);
-                assert!(agent.copies.contains_key(&name), "{} lost {name}", agent.vendor);
+                assert!(
+                    agent.copies.contains_key(&name),
+                    "{} does not store the good copy {name}",
+                    agent.vendor
+                );
             }
             ControlFlow::Continue(())
         };
@@ -411,51 +414,52 @@ impl Cluster {
             .unwrap();
     }
 
-    /// Ends every session and lets everybody finish: all room is free but that of live objects, and FAT and
-    /// vendors agree copy by copy. Then deletes the objects: nothing is left at all.
+    /// Ends every session and lets all background work finish. At that point only live objects may use space,
+    /// and the FAT and the vendors must agree on every copy. Then deletes the objects and checks that nothing
+    /// is left.
     pub fn close_everything(mut self) {
-        self.check_accounts();
-        let undertaker = self.world.session();
+        self.check_ledgers();
+        let cleanup_session = self.world.session();
         let sessions = query::sessions(&self.world.rows).unwrap();
         for session in sessions
             .into_iter()
             .map(|row| row.session)
-            .filter(|id| *id != undertaker)
+            .filter(|id| *id != cleanup_session)
         {
             assert_eq!(self.world.decide(&Command::EndSession { session }), Reply::Done);
             self.world.abandon(session);
         }
-        self.mover = None;
-        self.settle_down();
-        self.keep_up_all();
+        self.repair_session = None;
+        self.quiesce();
+        self.repair_all();
         for agent in &self.agents {
-            let room = self.room_of(agent);
-            assert_eq!((room.leased, room.erasing), (0, 0), "{}", agent.vendor);
+            let space = self.space_of(agent);
+            assert_eq!((space.leased, space.erasing), (0, 0), "{}", agent.vendor);
             let known = self.copies_of(agent.vendor);
-            let held = agent.copies.keys().all(|copy| known.contains_key(copy));
-            assert!(held, "{} holds what the FAT does not know", agent.vendor);
+            let all_known = agent.copies.keys().all(|copy| known.contains_key(copy));
+            assert!(all_known, "{} stores a copy that is not in the FAT", agent.vendor);
         }
-        self.abort_uploads(undertaker);
-        self.delete_all_versions(undertaker);
-        self.settle_down();
-        self.everything_is_free(undertaker);
-        self.nothing_is_left(undertaker);
+        self.abort_uploads(cleanup_session);
+        self.delete_all_versions(cleanup_session);
+        self.quiesce();
+        self.assert_all_space_is_free(cleanup_session);
+        self.assert_nothing_is_left(cleanup_session);
         assert!(
             self.world.replayed() == self.world.rows,
-            "another replica differs"
+            "replaying the log produced a different table"
         );
     }
 
-    fn settle_down(&mut self) {
-        self.world.drain();
+    fn quiesce(&mut self) {
+        self.world.collect_garbage();
         for agent in &mut self.agents {
             while agent.work(&mut self.world, usize::MAX, 100) {}
         }
         self.check();
     }
 
-    /// All that is offered can be locked: nothing is falsely full.
-    fn everything_is_free(&mut self, session: SessionId) {
+    /// Checks that all offered space can be leased, so that no vendor wrongly appears full.
+    fn assert_all_space_is_free(&mut self, session: SessionId) {
         self.set_class(&Rule::plain(1));
         for at in 0..self.agents.len() {
             let (vendor, state) = (self.agents[at].vendor, VendorState::Healthy);
@@ -463,45 +467,45 @@ impl Cluster {
                 self.world.decide(&Command::SetVendorState { vendor, state }),
                 Reply::Done
             );
-            let stays = Command::DrainVendor {
+            let cancel_drain = Command::DrainVendor {
                 vendor,
                 drain: false,
                 forced: false,
             };
-            self.world.decide(&stays);
-            // A vendor on probation gets nothing of a class with one copy.
+            self.world.decide(&cancel_drain);
+            // A vendor on probation cannot store chunks of a single-copy class.
             if query::probation(&self.world.rows, vendor).unwrap().is_some() {
                 let end = AdminCommand::Trust(TrustCommand::SetProbation(vendor, None));
                 self.world.submit(session, SessionCommand::Admin(Box::new(end)));
             }
-            let room = self.room_of(&self.agents[at]);
-            assert_eq!((room.leased, room.used, room.erasing), (0, 0, 0));
-            if room.capacity > 0 {
-                let all = self.blindly(1 << at, room.capacity);
+            let space = self.space_of(&self.agents[at]);
+            assert_eq!((space.leased, space.used, space.erasing), (0, 0, 0));
+            if space.capacity > 0 {
+                let all = self.allocate_command(1 << at, space.capacity);
                 let reply = self.world.submit(session, all);
                 let Reply::Lease { lease, .. } = reply else {
                     panic!("{reply:?}")
                 };
-                let give_back = SessionCommand::ReturnLease { lease };
-                assert_eq!(self.world.submit(session, give_back), Reply::Done);
-                self.world.confirm_all(vendor);
+                let return_lease = SessionCommand::ReturnLease { lease };
+                assert_eq!(self.world.submit(session, return_lease), Reply::Done);
+                self.world.confirm_closes(vendor);
             }
         }
     }
 
-    fn nothing_is_left(&mut self, last: SessionId) {
+    fn assert_nothing_is_left(&mut self, last: SessionId) {
         assert_eq!(
             self.world.decide(&Command::EndSession { session: last }),
             Reply::Done
         );
         self.world.abandon(last);
         for _ in 0..20 {
-            self.world.pass(OUTCOME_KEPT_MS);
+            self.world.advance_time(OUTCOME_KEPT_MS);
         }
-        self.forget_the_past();
-        self.all_checkouts_are_forgotten();
+        self.expire_placement_history();
+        self.assert_all_checkouts_expire();
         self.finish_lifecycle();
-        let gone = [
+        let emptied = [
             Column::Leases,
             Column::DeletionOrders,
             Column::Copies,
@@ -515,12 +519,12 @@ impl Cluster {
             Column::Sessions,
             Column::Outcomes,
         ];
-        for column in gone {
+        for column in emptied {
             let mut left = 0;
             let count = &mut |key: &[u8], _: &[u8]| {
-                // What vendors are owed stays.
-                let is_account = column == Column::Blobs && key.starts_with(CLOSED_PERIODS);
-                left += usize::from(!is_account);
+                // Closed ledger periods are kept.
+                let is_ledger = column == Column::Blobs && key.starts_with(CLOSED_PERIODS);
+                left += usize::from(!is_ledger);
                 ControlFlow::Continue(())
             };
             self.world
@@ -530,7 +534,7 @@ impl Cluster {
             assert_eq!(left, 0, "rows left in {}", column.name());
         }
         assert_eq!(query::inline(&self.world.rows).unwrap().used_bytes, 0);
-        self.completed_uploads_are_forgotten();
+        self.assert_completed_uploads_expire();
     }
 
     fn copies_of(&self, vendor: VendorId) -> BTreeMap<ullage_model::ids::CopyId, ()> {
@@ -558,7 +562,7 @@ impl Cluster {
         };
         let reply = self.world.decide(&command);
         if let Command::InSession { command, .. } = &command {
-            self.judge_placement(command, &reply);
+            self.check_placement(command, &reply);
         }
         self.decided.push((command, reply.clone()));
         reply
@@ -572,30 +576,37 @@ impl Cluster {
         let before = self.world.rows.clone();
         match self.world.decide(&command) {
             Reply::Refused(Rejection::SequenceForgotten(_) | Rejection::SessionGone) => {}
-            again => assert_eq!(again, first, "{command:?} was decided twice"),
+            again => assert_eq!(again, first, "resending {command:?} returned a different reply"),
         }
-        assert!(self.world.rows == before, "{command:?} did something twice");
+        assert!(
+            self.world.rows == before,
+            "resending {command:?} changed the table"
+        );
     }
 
     fn resolve(&mut self, at: usize, ahead: u8, back: u8) {
         let session = self.gateways[at].session;
         let next = self.world.next_sequence(session);
         let sequence = (next + u64::from(ahead)).saturating_sub(u64::from(back % 4));
-        let asked = self.decided.iter().find(|(command, _)| {
+        let recorded = self.decided.iter().find(|(command, _)| {
             matches!(command, Command::InSession { session: s, sequence: n, .. } if *s == session && *n == sequence)
         });
-        let asked = asked.map(|(_, reply)| reply.clone());
-        match (self.world.decide(&Command::Resolve { session, sequence }), asked) {
+        let recorded = recorded.map(|(_, reply)| reply.clone());
+        match (
+            self.world.decide(&Command::Resolve { session, sequence }),
+            recorded,
+        ) {
             (Reply::Refused(Rejection::SequenceForgotten(_) | Rejection::SessionGone), _)
             | (Reply::Abandoned, None) => {}
             (Reply::Abandoned, Some(Reply::Refused(reason))) => {
-                // Never decided: its session had ended, or it was resolved before.
+                // The command never ran, because its session had ended or its sequence had already been
+                // resolved.
                 assert!(matches!(
                     reason,
                     Rejection::SessionGone | Rejection::SequenceAbandoned(_)
                 ));
             }
-            (reply, asked) => assert_eq!(Some(reply), asked),
+            (reply, recorded) => assert_eq!(Some(reply), recorded),
         }
     }
 
@@ -629,7 +640,7 @@ impl Cluster {
         if self.gateways.len() == 1 {
             return;
         }
-        self.gateways[at].silent = true;
+        self.gateways[at].unresponsive = true;
         if !silently {
             let session = self.gateways[at].session;
             self.world.decide(&Command::EndSession { session });
@@ -644,16 +655,19 @@ impl Cluster {
             Some(SessionState::Live) => assert!(matches!(reply, Reply::Refused(Rejection::Invalid(_)))),
             _ => assert_eq!(reply, Reply::Progress { more: false }),
         }
-        if self.gateways[at].silent && self.gateways.len() > 1 && reply == (Reply::Progress { more: false }) {
+        if self.gateways[at].unresponsive
+            && self.gateways.len() > 1
+            && reply == (Reply::Progress { more: false })
+        {
             self.gateways.remove(at);
         }
     }
 
-    /// Gateways that are not silent show signs of life in time.
+    /// Advances time. Responsive gateways renew their sessions.
     fn tick(&mut self, ms: u64) {
-        self.world.pass(ms);
+        self.world.advance_time(ms);
         for at in 0..self.gateways.len() {
-            if !self.gateways[at].silent {
+            if !self.gateways[at].unresponsive {
                 self.renew(at, 3);
             }
         }

@@ -1,9 +1,11 @@
-//! Random commands of a few sessions that contend for the last bytes of a few vendors, decided on a table in
-//! memory. After each command the table's invariants hold, vendors hold every good copy and never more bytes
-//! than they offered; after everything is closed and erased nothing is left.
+//! Property tests in which a few sessions issue random commands and compete for the last bytes of a few
+//! vendors. The commands run against an in-memory table. After each one, the table's invariants must hold,
+//! and the vendors must store every good copy and no more bytes than they offered. After everything has been
+//! closed and deleted, nothing may be left.
 //!
-//! An action is drawn blind (plain numbers) and acts on what is there when its turn comes, so that sequences
-//! shrink well. To add a command: add an [`Action`], draw it in [`action`], act on it in `cluster.rs`.
+//! An action is generated as plain numbers, without knowledge of the state, and applies to whatever exists
+//! when it runs. This lets failing sequences shrink well. To add a command, add an [`Action`], generate it in
+//! [`action`], and execute it in `cluster.rs`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -19,40 +21,63 @@ use cluster::features::{Feature, feature, lifecycle_rules};
 use proptest::prelude::{Just, ProptestConfig, Strategy, any, prop, prop_oneof, proptest};
 use proptest::test_runner::RngSeed;
 
-/// Something a gateway, a vendor, the leader or an operator does. Numbers pick among what there is.
+/// An action of a gateway, a vendor, the leader or an operator. The numbers select among the items that exist
+/// when it runs.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
-    /// Opens a session, if there are few.
+    /// Opens a session, unless the maximum number is already open.
     OpenSession,
-    /// Its gateway ends a session, or just falls silent.
-    LoseGateway { gateway: u8, silently: bool },
-    /// A sign of life; forgets this many outcomes.
-    Renew { gateway: u8, acknowledge: u8 },
-    /// Locks room as the leader would choose.
-    Choose { gateway: u8, bytes: u64, least: u64 },
-    /// Locks room blindly at the vendors of this mask.
-    Allocate { gateway: u8, vendors: u8, bytes: u64 },
-    /// Moves a deadline.
+    /// A gateway ends its session, or becomes unresponsive.
+    LoseGateway {
+        gateway: u8,
+        silently: bool,
+    },
+    /// Renews a session and acknowledges this many outcomes.
+    Renew {
+        gateway: u8,
+        acknowledge: u8,
+    },
+    /// Leases space on the vendors that the leader would choose.
+    ChooseLease {
+        gateway: u8,
+        bytes: u64,
+        min_bytes: u64,
+    },
+    /// Requests a lease on the vendors in this bit mask, whether or not they have space.
+    Allocate {
+        gateway: u8,
+        vendors: u8,
+        bytes: u64,
+    },
+    /// Changes the deadline of a lease.
     RenewLease {
         gateway: u8,
         lease: u8,
         duration_ms: u64,
     },
-    /// Gives back a part of what was not sent anywhere.
+    /// Returns part of a lease's unused space.
     Shrink {
         gateway: u8,
         lease: u8,
         vendor: u8,
         bytes: u64,
     },
-    /// Returns a lease.
-    Return { gateway: u8, lease: u8 },
-    /// The leader asks for a lease's unused room.
-    Recall { gateway: u8, lease: u8 },
-    /// The leader closes a lease, due or not.
-    Expire { gateway: u8, lease: u8 },
-    /// Sends a chunk to vendors and never speaks of it again.
-    Stray {
+    ReturnLease {
+        gateway: u8,
+        lease: u8,
+    },
+    /// The leader recalls a lease's unused space.
+    Recall {
+        gateway: u8,
+        lease: u8,
+    },
+    /// The leader tries to close a lease, whether or not it has expired.
+    Expire {
+        gateway: u8,
+        lease: u8,
+    },
+    /// Sends a chunk to vendors and never commits it.
+    SendOrphan {
         gateway: u8,
         lease: u8,
         vendors: u8,
@@ -65,8 +90,10 @@ pub(crate) enum Action {
         vendors: u8,
         chunks: u8,
     },
-    /// Gives up the building blob.
-    AbandonBlob { gateway: u8 },
+    /// Abandons the building blob.
+    AbandonBlob {
+        gateway: u8,
+    },
     /// Sends a last chunk (or none) and finalizes an object.
     Finalize {
         gateway: u8,
@@ -75,35 +102,62 @@ pub(crate) enum Action {
         bytes: u64,
         key: u8,
     },
-    /// Stores a small object in the FAT itself.
-    Inline { gateway: u8, bytes: u16, key: u8 },
-    /// Copies an object, maybe to itself, maybe one that is not there.
-    Copy { gateway: u8, from: u8, to: u8 },
-    /// Deletes an object.
-    Delete { gateway: u8, key: u8 },
-    /// Replaces the tags of an object that may not be there.
-    Tag { gateway: u8, key: u8 },
-    /// Sets a document of the bucket's settings; of no bytes, deletes it.
-    Document { gateway: u8, kind: u8, bytes: u8 },
-    /// Deletes one of its versions for good.
-    DeleteVersion { gateway: u8, key: u8, version: u8 },
-    /// A user takes back one of its versions, with an offer that is good or has run out.
+    /// Stores a small object inline in the FAT.
+    Inline {
+        gateway: u8,
+        bytes: u16,
+        key: u8,
+    },
+    /// Copies an object. The source may be missing, or the same as the target.
+    Copy {
+        gateway: u8,
+        from: u8,
+        to: u8,
+    },
+    Delete {
+        gateway: u8,
+        key: u8,
+    },
+    /// Replaces the tags of an object, which may not exist.
+    Tag {
+        gateway: u8,
+        key: u8,
+    },
+    /// Sets a bucket configuration document, or deletes it if `bytes` is zero.
+    Document {
+        gateway: u8,
+        kind: u8,
+        bytes: u8,
+    },
+    /// Permanently deletes one version of a key.
+    DeleteVersion {
+        gateway: u8,
+        key: u8,
+        version: u8,
+    },
+    /// A user checks out one version of a key, with a valid or an expired offer.
     CheckOut {
         gateway: u8,
         key: u8,
         version: u8,
-        late: bool,
+        expired: bool,
     },
-    /// An operator sets what the bucket may hold.
+    /// An operator sets the bucket's quota.
     SetQuota {
         gateway: u8,
         bytes: Option<u64>,
         objects: Option<u64>,
     },
-    /// Switches versioning on, or suspends it.
-    SetVersioning { gateway: u8, enabled: bool },
-    /// Begins a multipart upload.
-    CreateUpload { gateway: u8, key: u8 },
+    /// Enables or suspends versioning.
+    SetVersioning {
+        gateway: u8,
+        enabled: bool,
+    },
+    /// Starts a multipart upload.
+    CreateUpload {
+        gateway: u8,
+        key: u8,
+    },
     /// Sends a last chunk (or none) and finalizes a part.
     Part {
         gateway: u8,
@@ -113,74 +167,131 @@ pub(crate) enum Action {
         vendors: u8,
         bytes: u64,
     },
-    /// Completes an upload with the parts of this mask, or leaves the manifest half made.
+    /// Completes an upload with the parts in this bit mask, or leaves the manifest half built.
     Complete {
         gateway: u8,
         upload: u8,
         parts: u8,
         whole: bool,
     },
-    /// Aborts an upload, completed or not.
-    AbortUpload { gateway: u8, upload: u8 },
-    /// Sends an earlier command again.
-    Repeat { back: u8 },
-    /// Asks what became of a sequence, maybe one that was never used.
-    Resolve { gateway: u8, ahead: u8, back: u8 },
-    /// Time passes.
-    Tick { ms: u64 },
-    /// The leader settles accounts. So much of the time before that nobody led.
-    Settle { ms: u64 },
-    /// A step of draining the release queue.
-    Drain,
-    /// A step of abandoning an ended session.
-    Abandon { gateway: u8 },
-    /// A vendor does what heartbeats ask of it, a part of it.
-    Vendor { vendor: u8, closes: u8, erases: u8 },
-    /// A vendor loses a copy and says so.
-    Damage { vendor: u8, copy: u8 },
-    /// A vendor's device grows, shrinks or vanishes.
-    Devices { vendor: u8, capacity: u64 },
-    /// A vendor turns stale, dead or healthy.
-    VendorState { vendor: u8, state: u8 },
-    /// An operator invites vendors.
-    Invite { number: u8, life_ms: u64 },
-    /// A vendor enrols: one that is there, or a new one; with an invitation, maybe used or expired, or none.
-    Enrol { vendor: u8, invite: u8 },
-    /// A new vendor is shut out.
-    Revoke { vendor: u8 },
-    /// A metadata node tells of itself, or leaves.
-    Member { node: u8, leaves: bool },
-    /// The class gets another rule.
-    SetClass { rule: Rule },
-    /// An operator finalizes an upgrade: from then on copies are kept up.
-    Raise,
-    /// An operator or the leader decides what becomes of a vendor.
-    Plan { vendor: u8, what: u8 },
-    /// A step of a sweep or of the survey.
-    Survey,
-    /// A step of forgetting what users took back.
-    ForgetCheckouts,
-    /// A vendor was audited, with any outcome.
-    Audit { vendor: u8, copy: u8, outcome: u8 },
-    /// The leader gives a chunk what it needs, or dies half way.
-    Upkeep { chunk: u8, dies: bool },
-    /// Something that came with format level 6.
-    Feature { gateway: u8, feature: Feature },
+    /// Aborts an upload, which may already be completed.
+    AbortUpload {
+        gateway: u8,
+        upload: u8,
+    },
+    /// Resends an earlier command.
+    Repeat {
+        back: u8,
+    },
+    /// Requests the outcome of a sequence, which may never have been used.
+    Resolve {
+        gateway: u8,
+        ahead: u8,
+        back: u8,
+    },
+    /// Advances cluster time.
+    Tick {
+        ms: u64,
+    },
+    /// The leader closes the vendor ledgers. Its wall clock has jumped `ms` ahead, as after a period without
+    /// a leader.
+    CloseLedgers {
+        ms: u64,
+    },
+    /// Runs one step of garbage collection.
+    CollectGarbage,
+    /// Runs one step of cleaning up an ended session.
+    Abandon {
+        gateway: u8,
+    },
+    /// A vendor carries out some of the lease closes and deletion orders that heartbeat replies would
+    /// deliver.
+    VendorWork {
+        vendor: u8,
+        closes: u8,
+        deletions: u8,
+    },
+    /// A vendor loses a copy and reports the loss.
+    Damage {
+        vendor: u8,
+        copy: u8,
+    },
+    /// A vendor's devices grow, shrink or disappear.
+    UpdateDevices {
+        vendor: u8,
+        capacity: u64,
+    },
+    /// A vendor becomes stale, dead or healthy.
+    VendorState {
+        vendor: u8,
+        state: u8,
+    },
+    /// An operator creates an invitation.
+    Invite {
+        number: u8,
+        ttl_ms: u64,
+    },
+    /// A new or already enrolled vendor enrols. Its invitation may be valid, used, expired or missing.
+    Enrol {
+        vendor: u8,
+        invite: u8,
+    },
+    /// A newly enrolled vendor is revoked.
+    Revoke {
+        vendor: u8,
+    },
+    /// A metadata node registers itself or leaves.
+    Member {
+        node: u8,
+        leaves: bool,
+    },
+    /// Changes the placement rule of the class.
+    SetClass {
+        rule: Rule,
+    },
+    /// An operator finalizes an upgrade, which enables repair.
+    RaiseFormat,
+    /// An operator or the leader starts or cancels a vendor's drain, puts it in maintenance, or declares it
+    /// lost.
+    PlanVendor {
+        vendor: u8,
+        choice: u8,
+    },
+    /// Runs one step of a vendor scan or of the placement scan.
+    Scan,
+    /// Runs one step of deleting expired checkout records.
+    ExpireCheckouts,
+    /// Records an audit of a vendor, with any outcome.
+    Audit {
+        vendor: u8,
+        copy: u8,
+        outcome: u8,
+    },
+    /// The leader repairs or moves a chunk, or crashes halfway through.
+    Repair {
+        chunk: u8,
+        crashes: bool,
+    },
+    /// Uses a feature of format level 6.
+    Feature {
+        gateway: u8,
+        feature: Feature,
+    },
 }
 
-/// What a class asks for.
+/// The placement rule of a class.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rule {
     copies: u32,
     zones: u32,
-    /// Only such devices; `None`: any.
+    /// Requires SSDs (`true`) or HDDs (`false`). `None` allows any device class.
     ssd: Option<bool>,
     max_price: Option<u64>,
     pieces: u32,
 }
 
 impl Rule {
-    /// Copies anywhere.
+    /// Returns a rule without placement constraints.
     fn plain(copies: u32) -> Self {
         let (zones, ssd, max_price, pieces) = (0, None, None, 1);
         Self {
@@ -193,7 +304,7 @@ impl Rule {
     }
 }
 
-/// Mostly rules that some vendors can keep: a copy, two, now and then three.
+/// Generates mostly rules that some vendors can satisfy: one or two copies, and occasionally three.
 fn rule() -> impl Strategy<Value = Rule> {
     let copies = prop_oneof![3 => Just(1_u32), 3 => Just(2), 1 => Just(3)];
     let ssd = prop_oneof![4 => Just(None), 2 => Just(Some(false)), 1 => Just(Some(true))];
@@ -220,8 +331,8 @@ fn gateway_action() -> impl Strategy<Value = Action> {
     let (gateway, lease, vendors) = (any::<u8>(), any::<u8>(), any::<u8>());
     let g = || any::<u8>();
     prop_oneof![
-        4 => (g(), lease_bytes(), lease_bytes()).prop_map(|(gateway, bytes, least)| {
-            Action::Choose { gateway, bytes, least }
+        4 => (g(), lease_bytes(), lease_bytes()).prop_map(|(gateway, bytes, min_bytes)| {
+            Action::ChooseLease { gateway, bytes, min_bytes }
         }),
         3 => (g(), 0..32_u8, lease_bytes()).prop_map(|(gateway, vendors, bytes)| {
             Action::Allocate { gateway, vendors, bytes }
@@ -232,9 +343,9 @@ fn gateway_action() -> impl Strategy<Value = Action> {
         2 => (g(), g(), g(), bytes()).prop_map(|(gateway, lease, vendor, bytes)| {
             Action::Shrink { gateway, lease, vendor, bytes }
         }),
-        2 => (g(), g()).prop_map(|(gateway, lease)| Action::Return { gateway, lease }),
+        2 => (g(), g()).prop_map(|(gateway, lease)| Action::ReturnLease { gateway, lease }),
         2 => (gateway, lease, vendors, bytes()).prop_map(|(gateway, lease, vendors, bytes)| {
-            Action::Stray { gateway, lease, vendors, bytes }
+            Action::SendOrphan { gateway, lease, vendors, bytes }
         }),
         6 => (g(), g(), g(), 1..4_u8).prop_map(|(gateway, lease, vendors, chunks)| {
             Action::Slice { gateway, lease, vendors, chunks }
@@ -249,8 +360,8 @@ fn gateway_action() -> impl Strategy<Value = Action> {
         1 => (g(), g()).prop_map(|(gateway, key)| Action::Tag { gateway, key }),
         1 => (g(), g(), 0..3_u8).prop_map(|(gateway, kind, bytes)| Action::Document { gateway, kind, bytes }),
         4 => (g(), g(), g()).prop_map(|(gateway, key, version)| Action::DeleteVersion { gateway, key, version }),
-        3 => (g(), g(), g(), prop::bool::weighted(0.1)).prop_map(|(gateway, key, version, late)| {
-            Action::CheckOut { gateway, key, version, late }
+        3 => (g(), g(), g(), prop::bool::weighted(0.1)).prop_map(|(gateway, key, version, expired)| {
+            Action::CheckOut { gateway, key, version, expired }
         }),
         1 => (g(), prop::option::of(0..3_000_000_u64), prop::option::of(0..6_u64)).prop_map(
             |(gateway, bytes, objects)| Action::SetQuota { gateway, bytes, objects }
@@ -277,7 +388,7 @@ fn upload_action() -> impl Strategy<Value = Action> {
     ]
 }
 
-fn upkeep_action() -> impl Strategy<Value = Action> {
+fn background_action() -> impl Strategy<Value = Action> {
     let g = || any::<u8>();
     prop_oneof![
         2 => Just(Action::OpenSession),
@@ -285,30 +396,30 @@ fn upkeep_action() -> impl Strategy<Value = Action> {
         1 => (g(), g()).prop_map(|(gateway, lease)| Action::Recall { gateway, lease }),
         1 => (g(), g()).prop_map(|(gateway, lease)| Action::Expire { gateway, lease }),
         6 => prop_oneof![1..1000_u64, 1000..15_000_u64].prop_map(|ms| Action::Tick { ms }),
-        1 => (0..36 * 3_600_000_u64).prop_map(|ms| Action::Settle { ms }),
-        5 => Just(Action::Drain),
+        1 => (0..36 * 3_600_000_u64).prop_map(|ms| Action::CloseLedgers { ms }),
+        5 => Just(Action::CollectGarbage),
         3 => g().prop_map(|gateway| Action::Abandon { gateway }),
-        10 => (g(), 0..4_u8, 0..8_u8).prop_map(|(vendor, closes, erases)| {
-            Action::Vendor { vendor, closes, erases }
+        10 => (g(), 0..4_u8, 0..8_u8).prop_map(|(vendor, closes, deletions)| {
+            Action::VendorWork { vendor, closes, deletions }
         }),
         1 => (g(), g()).prop_map(|(vendor, copy)| Action::Damage { vendor, copy }),
-        1 => (g(), 0..9_000_000_u64).prop_map(|(vendor, capacity)| Action::Devices { vendor, capacity }),
+        1 => (g(), 0..9_000_000_u64).prop_map(|(vendor, capacity)| Action::UpdateDevices { vendor, capacity }),
         1 => (g(), g()).prop_map(|(vendor, state)| Action::VendorState { vendor, state }),
         2 => rule().prop_map(|rule| Action::SetClass { rule }),
-        1 => Just(Action::Raise),
-        2 => (g(), g()).prop_map(|(vendor, what)| Action::Plan { vendor, what }),
-        4 => Just(Action::Survey),
-        1 => Just(Action::ForgetCheckouts),
+        1 => Just(Action::RaiseFormat),
+        2 => (g(), g()).prop_map(|(vendor, choice)| Action::PlanVendor { vendor, choice }),
+        4 => Just(Action::Scan),
+        1 => Just(Action::ExpireCheckouts),
         1 => (g(), g(), g()).prop_map(|(vendor, copy, outcome)| Action::Audit { vendor, copy, outcome }),
-        8 => (g(), prop::bool::weighted(0.2)).prop_map(|(chunk, dies)| Action::Upkeep { chunk, dies }),
-        4 => arrival_action(),
+        8 => (g(), prop::bool::weighted(0.2)).prop_map(|(chunk, crashes)| Action::Repair { chunk, crashes }),
+        4 => membership_action(),
     ]
 }
 
-fn arrival_action() -> impl Strategy<Value = Action> {
+fn membership_action() -> impl Strategy<Value = Action> {
     let g = || any::<u8>();
     prop_oneof![
-        2 => (g(), 1..100_000_u64).prop_map(|(number, life_ms)| Action::Invite { number, life_ms }),
+        2 => (g(), 1..100_000_u64).prop_map(|(number, ttl_ms)| Action::Invite { number, ttl_ms }),
         4 => (g(), g()).prop_map(|(vendor, invite)| Action::Enrol { vendor, invite }),
         1 => g().prop_map(|vendor| Action::Revoke { vendor }),
         1 => (g(), any::<bool>()).prop_map(|(node, leaves)| Action::Member { node, leaves }),
@@ -316,22 +427,23 @@ fn arrival_action() -> impl Strategy<Value = Action> {
 }
 
 fn action() -> impl Strategy<Value = Action> {
-    prop_oneof![3 => gateway_action(), 2 => upkeep_action()]
+    prop_oneof![3 => gateway_action(), 2 => background_action()]
 }
 
-/// Lifecycle rules first. Then more small writes than [`action`] has, each with its room, so that features find objects.
+/// Sets lifecycle rules first. Then generates more small writes than [`action`] does, each with its own
+/// lease, so that the features have objects to work on.
 fn actions_with_features() -> impl Strategy<Value = Vec<Action>> {
     let g = || any::<u8>();
-    let some = prop_oneof![
+    let group = prop_oneof![
         8 => action().prop_map(|action| vec![action]),
         10 => (g(), feature()).prop_map(|(gateway, feature)| vec![Action::Feature { gateway, feature }]),
         2 => (g(), g(), g(), 1..50_000_u64, g()).prop_map(|(gateway, lease, vendors, bytes, key)| vec![
-            Action::Choose { gateway, bytes: 300_000, least: 100_000 },
+            Action::ChooseLease { gateway, bytes: 300_000, min_bytes: 100_000 },
             Action::Finalize { gateway, lease, vendors, bytes, key },
         ]),
         1 => (g(), g(), g()).prop_map(|(gateway, from, to)| vec![Action::Copy { gateway, from, to }]),
     ];
-    (lifecycle_rules(), prop::collection::vec(some, 1..200))
+    (lifecycle_rules(), prop::collection::vec(group, 1..200))
         .prop_map(|(feature, rest)| [vec![Action::Feature { gateway: 0, feature }], rest.concat()].concat())
 }
 
@@ -348,7 +460,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_room_leaks_and_none_is_sold_twice(
+    fn space_is_never_leaked_or_allocated_twice(
         rule in rule(),
         actions in prop::collection::vec(action(), 1..250),
     ) {
@@ -357,7 +469,8 @@ proptest! {
 }
 
 proptest! {
-    // Too few cases to leave to chance whether each family succeeds in some. PROPTEST_RNG_SEED and PROPTEST_CASES try others.
+    // The seed is fixed because, with so few cases, a random one might leave some feature without a
+    // successful command. Set PROPTEST_RNG_SEED and PROPTEST_CASES to try others.
     #![proptest_config(ProptestConfig {
         cases: 12,
         rng_seed: RngSeed::Fixed(2),
@@ -366,13 +479,13 @@ proptest! {
     })]
 
     #[test]
-    fn no_locked_version_goes_and_no_event_or_key_is_missed(
+    fn locked_versions_survive_and_no_event_or_key_is_missed(
         copies in 1..4_u32,
         with_lock in any::<bool>(),
         actions in actions_with_features(),
     ) {
         let mut cluster = Cluster::new(Rule::plain(copies));
-        cluster.offer_features(with_lock);
+        cluster.enable_features(with_lock);
         for action in &actions {
             cluster.act(action);
             cluster.check();
@@ -393,11 +506,11 @@ proptest! {
         admin in prop::collection::vec(admin_action(), 40),
     ) {
         let mut cluster = Cluster::new(first);
-        cluster.offer_features(false);
+        cluster.enable_features(false);
         // The first action sets lifecycle rules, which would keep their class in use from the start.
-        for (some, admin) in actions[1..].chunks(4).zip(admin.iter().cycle()) {
+        for (batch, admin) in actions[1..].chunks(4).zip(admin.iter().cycle()) {
             cluster.administer(admin);
-            for action in some {
+            for action in batch {
                 cluster.act(action);
             }
         }
@@ -410,10 +523,10 @@ proptest! {
         changes in prop::collection::vec(trust_action(), 40),
     ) {
         let mut cluster = Cluster::new(first);
-        cluster.offer_features(false);
-        for (some, change) in actions.chunks(8).zip(changes.iter().cycle()) {
+        cluster.enable_features(false);
+        for (batch, change) in actions.chunks(8).zip(changes.iter().cycle()) {
             cluster.administer(change);
-            for action in some {
+            for action in batch {
                 cluster.act(action);
                 cluster.check_features();
             }

@@ -1,11 +1,11 @@
-//! A table in memory to decide commands on, with everything checked that must hold of every command. Shared
-//! by the tests of `model`; knows no gateway and no vendor agent.
+//! An in-memory state machine that runs commands and checks every property that must hold for any command.
+//! The tests of `model` share it. It does not include a gateway or a vendor agent.
 
-#![allow(dead_code, reason = "each test binary uses a part of it")]
+#![allow(dead_code, reason = "each test binary uses only some of the helpers")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 pub mod ledger;
-pub mod past;
+pub mod placement_history;
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -30,30 +30,29 @@ use ullage_model::signature::PublicKey;
 use ullage_model::step::LogPosition;
 use ullage_model::store::Memory;
 
-/// Device class of vendors made by [`World::vendor`].
+/// The device class of vendors created by [`World::vendor`].
 pub const HDD: &str = "hdd";
-/// The class every test cluster starts with.
+/// The class that every test cluster starts with.
 pub const STANDARD: &str = "STANDARD";
 
-/// A replicated state machine of one.
+/// A single replica of the state machine.
 #[derive(Clone, Debug, Default)]
 pub struct World {
-    /// The table.
     pub rows: Memory,
-    /// Log index of the last command.
+    /// The log index of the last command.
     pub index: u64,
-    /// Every command decided, as it travelled.
+    /// Every command so far, in its encoded form.
     pub log: Vec<(LogPosition, Bytes)>,
     sequences: BTreeMap<SessionId, u64>,
-    /// What vendors held since accounts are kept.
-    pub ledger: ledger::Ledger,
-    /// How copies were, since that is remembered.
-    pub past: past::Notes,
-    /// Whether every command is followed by a walk over the whole table.
-    pub unchecked: bool,
+    /// The expected ledger totals, counted since the ledgers were started.
+    pub ledger: ledger::ExpectedLedger,
+    /// The expected placement history, recorded since the history was started.
+    pub history: placement_history::CopySnapshots,
+    /// Skips the scans of the whole table that otherwise follow every command.
+    pub skip_invariants: bool,
 }
 
-/// `STANDARD` with so many copies in so many zones.
+/// Returns the `STANDARD` class with the given numbers of copies and zones.
 pub fn class(copies: u32, zones: u32) -> ClassRow {
     ClassRow {
         name: STANDARD.to_owned(),
@@ -69,7 +68,7 @@ pub fn class(copies: u32, zones: u32) -> ClassRow {
     }
 }
 
-/// A working device.
+/// Returns the report of a healthy, empty device.
 pub fn device(number: u32, class: &str, capacity: u64) -> DeviceReport {
     DeviceReport {
         device: DeviceId(number),
@@ -80,7 +79,7 @@ pub fn device(number: u32, class: &str, capacity: u64) -> DeviceReport {
     }
 }
 
-/// First words of a vendor of this name, in this zone, whose key is made of its name.
+/// Returns a vendor's registration request. Its key is derived from its name.
 pub fn registration(name: &str, zone: &str, devices: Vec<DeviceReport>) -> RegisterRequest {
     RegisterRequest {
         public_key: PublicKey(Digest::of(name.as_bytes()).0),
@@ -94,12 +93,11 @@ pub fn registration(name: &str, zone: &str, devices: Vec<DeviceReport>) -> Regis
 }
 
 impl World {
-    /// A cluster whose `STANDARD` class has so many copies.
+    /// Creates a cluster whose `STANDARD` class has `copies` copies.
     pub fn new(copies: u32) -> Self {
         Self::with_class(class(copies, 0))
     }
 
-    /// A cluster with this class.
     pub fn with_class(class: ClassRow) -> Self {
         let mut world = Self::default();
         let inline = InlineRow {
@@ -116,7 +114,7 @@ impl World {
         world
     }
 
-    /// Decides and applies a command, and checks everything that must hold of any.
+    /// Decides and applies a command, and checks every property that must hold for any command.
     pub fn decide(&mut self, command: &Command) -> Reply {
         self.index += 1;
         let at = LogPosition {
@@ -125,14 +123,17 @@ impl World {
         };
         let encoded = codec::encode(command);
         assert!(encoded.len() <= COMMAND_BYTES_MAX);
-        let travelled: Command = decode(&encoded).unwrap();
-        assert_eq!(&travelled, command);
+        let decoded: Command = decode(&encoded).unwrap();
+        assert_eq!(&decoded, command);
         let decision = decide(&self.rows, at, command).unwrap_or_else(|error| panic!("{command:?}: {error}"));
-        let again = decide(&self.rows, at, &travelled).unwrap();
-        assert_eq!(decision, again, "decided twice, {command:?} differs");
+        let again = decide(&self.rows, at, &decoded).unwrap();
+        assert_eq!(
+            decision, again,
+            "deciding {command:?} twice gave different results"
+        );
         assert!(
             decision.changes.len() <= ROWS_PER_COMMAND,
-            "{command:?} changes too much"
+            "{command:?} changes too many rows"
         );
         assert_eq!(
             decode::<Reply>(&codec::encode(&decision.reply)).unwrap(),
@@ -142,23 +143,23 @@ impl World {
             let stored = usize::from(matches!(command, Command::InSession { .. }));
             assert!(
                 decision.changes.len() <= stored,
-                "refused, {command:?} changes {:?}",
+                "{command:?} was rejected but changes {:?}",
                 decision.changes
             );
         }
         self.rows.apply(decision.changes);
-        if !self.unchecked {
+        if !self.skip_invariants {
             self.ledger.count(&self.rows);
-            self.past.note(&self.rows);
+            self.history.record(&self.rows);
         }
         self.log.push((at, encoded));
-        if !self.unchecked {
+        if !self.skip_invariants {
             self.check(command);
         }
         decision.reply
     }
 
-    /// What another replica has that applies the same log.
+    /// Returns the table of another replica that applies the same log.
     pub fn replayed(&self) -> Memory {
         let mut rows = Memory::default();
         for (at, encoded) in &self.log {
@@ -174,11 +175,11 @@ impl World {
         }
     }
 
-    /// Decides a command that must be refused, and gives the refusal.
-    pub fn refused(&mut self, command: &Command) -> Rejection {
+    /// Decides a command that must be rejected, and returns the rejection.
+    pub fn rejected(&mut self, command: &Command) -> Rejection {
         match self.decide(command) {
             Reply::Refused(rejection) => rejection,
-            reply => panic!("{command:?} was answered {reply:?}"),
+            reply => panic!("expected a rejection of {command:?}, got {reply:?}"),
         }
     }
 
@@ -191,7 +192,6 @@ impl World {
         }
     }
 
-    /// Opens a session.
     pub fn session(&mut self) -> SessionId {
         match self.decide(&Command::OpenSession {
             gateway: "gateway".to_owned(),
@@ -202,7 +202,7 @@ impl World {
         }
     }
 
-    /// The next sequence of a session.
+    /// Allocates the next sequence of a session.
     pub fn next_sequence(&mut self, session: SessionId) -> u64 {
         let next = self.sequences.entry(session).or_default();
         *next += 1;
@@ -219,15 +219,15 @@ impl World {
         })
     }
 
-    /// As [`World::submit`], and gives the refusal, which there must be.
-    pub fn submit_refused(&mut self, session: SessionId, command: SessionCommand) -> Rejection {
+    /// Like [`World::submit`], but the command must be rejected. Returns the rejection.
+    pub fn submit_rejected(&mut self, session: SessionId, command: SessionCommand) -> Rejection {
         match self.submit(session, command) {
             Reply::Refused(rejection) => rejection,
-            reply => panic!("was answered {reply:?}"),
+            reply => panic!("expected a rejection, got {reply:?}"),
         }
     }
 
-    /// Locks `bytes` at each of `vendors`.
+    /// Leases `bytes` at each of `vendors`.
     pub fn lease(&mut self, session: SessionId, vendors: &[VendorId], bytes: u64) -> LeaseId {
         match self.submit(session, allocate(vendors, bytes)) {
             Reply::Lease { lease, .. } => lease,
@@ -235,36 +235,35 @@ impl World {
         }
     }
 
-    /// Advances cluster time by so many ms.
-    pub fn pass(&mut self, ms: u64) {
+    /// Advances cluster time.
+    pub fn advance_time(&mut self, ms: u64) {
         let to = self.now().plus(ms);
         assert_eq!(self.decide(&Command::Tick { to }), Reply::Done);
     }
 
-    /// Cluster time.
     pub fn now(&self) -> ClusterTime {
         query::cluster_time(&self.rows).unwrap()
     }
 
-    /// Room of a vendor's [`HDD`] devices.
-    pub fn room(&self, vendor: VendorId) -> SpaceRow {
-        let rooms = query::spaces(&self.rows, vendor).unwrap();
-        rooms
+    /// Returns the space row of a vendor's [`HDD`] devices.
+    pub fn space(&self, vendor: VendorId) -> SpaceRow {
+        let spaces = query::spaces(&self.rows, vendor).unwrap();
+        spaces
             .into_iter()
             .find(|(class, _)| class == HDD)
             .map(|(_, row)| row)
             .unwrap_or_default()
     }
 
-    /// Name and settings version of `STANDARD`.
-    pub fn placed(&self) -> (String, u64) {
+    /// Returns the name and settings version of `STANDARD`.
+    pub fn class_ref(&self) -> (String, u64) {
         let row = query::class(&self.rows, STANDARD).unwrap().unwrap();
         (row.name, row.settings_version)
     }
 
-    /// A slice of one-chunk steps that goes on at `first`.
+    /// Builds a command that commits `chunks` to `blob`, starting at chunk index `first`.
     pub fn slice(&self, blob: BlobId, first: u32, chunks: Vec<ChunkRow>) -> SessionCommand {
-        let class = self.placed();
+        let class = self.class_ref();
         SessionCommand::Slice(SliceCommand {
             blob,
             first,
@@ -274,18 +273,18 @@ impl World {
         })
     }
 
-    /// Drains the release queue.
-    pub fn drain(&mut self) {
+    /// Runs garbage collection until its queue is empty.
+    pub fn collect_garbage(&mut self) {
         for _ in 0..10_000 {
             match self.decide(&Command::DrainReleases {
                 permit: DeletionPermit::ALL,
             }) {
                 Reply::Progress { more: true } => {}
                 Reply::Progress { more: false } => return,
-                reply => panic!("drain: {reply:?}"),
+                reply => panic!("garbage collection: {reply:?}"),
             }
         }
-        panic!("the drain does not end");
+        panic!("garbage collection did not finish");
     }
 
     /// Abandons an ended session's blobs and leases.
@@ -297,11 +296,11 @@ impl World {
                 reply => panic!("abandon: {reply:?}"),
             }
         }
-        panic!("the abandoning does not end");
+        panic!("the cleanup of the session did not finish");
     }
 
-    /// Lets a vendor acknowledge every erase order it has.
-    pub fn erase_all(&mut self, vendor: VendorId) {
+    /// Acknowledges all of a vendor's deletion orders.
+    pub fn acknowledge_deletions(&mut self, vendor: VendorId) {
         let permit = query::DeletionPermit {
             below_index: u64::MAX,
             released_before: ClusterTime::default(),
@@ -318,15 +317,15 @@ impl World {
         }
     }
 
-    /// Lets a vendor confirm every close it is asked for.
-    pub fn confirm_all(&mut self, vendor: VendorId) {
+    /// Confirms every lease close that is waiting for a vendor.
+    pub fn confirm_closes(&mut self, vendor: VendorId) {
         for lease in query::leases_to_confirm(&self.rows, vendor, usize::MAX).unwrap() {
             assert_eq!(self.decide(&Command::ConfirmClose { lease, vendor }), Reply::Done);
         }
     }
 }
 
-/// Asks for `bytes` at each of `vendors`, for `STANDARD`.
+/// Builds a request for a `STANDARD` lease of `bytes` at each of `vendors`.
 pub fn allocate(vendors: &[VendorId], bytes: u64) -> SessionCommand {
     SessionCommand::Allocate {
         class: STANDARD.to_owned(),
@@ -338,7 +337,7 @@ pub fn allocate(vendors: &[VendorId], bytes: u64) -> SessionCommand {
     }
 }
 
-/// A chunk placed under `lease` at each of `vendors`, in one piece each.
+/// Returns a chunk placed under `lease` at each of `vendors`, in one piece each.
 pub fn chunk(lease: LeaseId, counter: u32, plaintext_bytes: u64, vendors: &[VendorId]) -> ChunkRow {
     let copy = |vendor: &VendorId| CopyRow {
         vendor: *vendor,
@@ -356,12 +355,12 @@ pub fn chunk(lease: LeaseId, counter: u32, plaintext_bytes: u64, vendors: &[Vend
     }
 }
 
-/// The `counter`th blob of a session.
+/// Returns the id of a session's blob number `counter`.
 pub fn blob(session: SessionId, counter: u64) -> BlobId {
     BlobId { session, counter }
 }
 
-/// Some sealed bytes.
+/// Returns `len` bytes that stand in for encrypted data.
 pub fn sealed(len: u64) -> Bytes {
     Bytes::from(vec![7; usize::try_from(len).unwrap()])
 }

@@ -127,7 +127,7 @@ fn rejections() {
 fn query() {
     assert!(Query::Prices.check_level(6).is_err() && Query::Prices.check_level(7).is_ok());
     check("prices", &Query::Prices);
-    let answer = QueryResponse::Prices(Prices {
+    let response = QueryResponse::Prices(Prices {
         approval_required: true,
         increases: vec![increase(IncreaseState::Pending)],
     });
@@ -135,7 +135,7 @@ fn query() {
         "prices",
         &QueryReply {
             index: 70_000,
-            answer,
+            answer: response,
         },
     );
 }

@@ -1,4 +1,4 @@
-//! What is kept of objects that their users took back.
+//! The layouts of checkout records and their commands.
 
 use crate::{BLOB, COPY, SESSION, check};
 use bytes::Bytes;
@@ -27,7 +27,7 @@ fn receipt() -> DeletionReceipt {
 }
 
 #[test]
-fn rows_of_checkouts() {
+fn checkout_rows() {
     check(
         "sample",
         &CheckoutRow {
@@ -72,8 +72,8 @@ fn rows_of_checkouts() {
 }
 
 #[test]
-fn commands_of_checkouts() {
-    let release = CheckOut {
+fn checkout_commands() {
+    let checkout = CheckOut {
         actor: Actor {
             user: UserId(3),
             settings_version: 300,
@@ -93,7 +93,7 @@ fn commands_of_checkouts() {
         &Command::InSession {
             session: SESSION,
             sequence: BLOB.counter,
-            command: SessionCommand::CheckOut(release),
+            command: SessionCommand::CheckOut(checkout),
         },
     );
     check(

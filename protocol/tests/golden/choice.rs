@@ -1,4 +1,4 @@
-//! What users choose and reserve, and how vendors stand.
+//! The layouts of placement constraints, vendor selections, reservations and audit results.
 
 use crate::support::{HDD, chunk, class};
 use crate::{BLOB, COPY, LEASE, SESSION, check};
@@ -42,8 +42,8 @@ fn in_session(command: SessionCommand) -> Command {
 }
 
 #[test]
-fn bounds_and_selections() {
-    let bounded = ClassRow {
+fn constraints_and_selections() {
+    let constrained = ClassRow {
         bounds: PlacementConstraints {
             regions: vec!["eu-*".to_owned()],
             max_latency_ms: Some(30),
@@ -52,9 +52,9 @@ fn bounds_and_selections() {
         },
         ..class(3, 2)
     };
-    let bounded = ClassRow3::from(&bounded);
-    check("full", &bounded);
-    check("set-class-bounds", &Command::SetClassBounds(bounded));
+    let constrained = ClassRow3::from(&constrained);
+    check("full", &constrained);
+    check("set-class-bounds", &Command::SetClassBounds(constrained));
     let place = ChunkLocation { blob: BLOB, index: 7 };
     let add = AddCopy {
         session: SESSION,
@@ -134,8 +134,8 @@ fn reservations() {
         now: NOW,
     };
     check("extend-reservation", &in_session(extend));
-    let give_back = SessionCommand::ReturnReservation { user, reservation };
-    check("return-reservation", &in_session(give_back));
+    let return_reservation = SessionCommand::ReturnReservation { user, reservation };
+    check("return-reservation", &in_session(return_reservation));
     let allocate = SessionCommand::AllocateReserved {
         reservation,
         user,

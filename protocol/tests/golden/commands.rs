@@ -1,4 +1,5 @@
-//! Commands as they lie in the log, and answers as outcomes keep them: those that the samples of the FAT leave out.
+//! Commands as they are stored in the log, and replies as they are stored in outcome rows. This file has
+//! those that the FAT's samples do not cover.
 
 use crate::namespace::{VERSION, checksum, key, metadata};
 use crate::support::{HDD, chunk, class, device};
@@ -89,7 +90,7 @@ fn check_session(samples: impl IntoIterator<Item = (&'static str, SessionCommand
 }
 
 #[test]
-fn commands_about_room() {
+fn lease_and_blob_commands() {
     let slice = SliceCommand {
         blob: BLOB,
         first: 56,
@@ -119,7 +120,7 @@ fn commands_about_room() {
 }
 
 #[test]
-fn commands_about_objects() {
+fn object_commands() {
     let inline = Body::Inline {
         blob: BLOB,
         plaintext_bytes: 5,
@@ -194,7 +195,7 @@ fn commands_about_objects() {
         ("set-object-tags", SessionCommand::SetObjectTags(tags)),
         ("set-object-acl", acl),
     ]);
-    let look = ExpectedAttributes {
+    let expected = ExpectedAttributes {
         exists: true,
         etags: Some(vec![text("etag")]),
         bytes: Some(300),
@@ -202,7 +203,7 @@ fn commands_about_objects() {
     };
     let delete = SessionCommand::DeleteObject(DeleteObject {
         conditions: Conditions {
-            if_match: Some(EtagMatch::Like(Box::new(look))),
+            if_match: Some(EtagMatch::Like(Box::new(expected))),
             if_none_match: None,
         },
         ..delete
@@ -212,7 +213,7 @@ fn commands_about_objects() {
 }
 
 #[test]
-fn commands_about_uploads() {
+fn upload_commands() {
     let create = SessionCommand::CreateUpload {
         actor: ACTOR,
         bucket: BUCKET,
@@ -292,9 +293,9 @@ fn commands_about_uploads() {
     ]);
 }
 
-/// What a checksum makes of a command: one that names a later algorithm is for later releases only.
+/// A command that names a newer checksum algorithm requires a higher format level.
 #[test]
-fn commands_with_checksums_that_came_later() {
+fn commands_with_newer_checksum_algorithms() {
     let create = |algorithm| SessionCommand::CreateUpload {
         actor: ACTOR,
         bucket: BUCKET,
@@ -338,7 +339,7 @@ fn commands_with_checksums_that_came_later() {
 }
 
 #[test]
-fn commands_about_buckets_and_users() {
+fn bucket_and_user_commands() {
     let access = BucketAccess {
         acl: CannedAcl::PublicRead,
         ..BucketAccess::default()
@@ -407,7 +408,7 @@ fn commands_about_buckets_and_users() {
 }
 
 #[test]
-fn commands_of_the_leader() {
+fn leader_commands() {
     let inline = InlineRow {
         cap_bytes: 4096,
         budget_bytes: 1 << 30,
@@ -488,12 +489,12 @@ fn commands_of_the_leader() {
 }
 
 #[test]
-fn answers() {
+fn replies() {
     let name = Some(VersionName::Id(VERSION));
     let sum = Some(checksum(ChecksumAlgorithm::Sha256, ChecksumKind::Composite));
     let samples = [
         ("done", Reply::Done),
-        // The last refusal: whatever comes before it has its place.
+        // Sampling the last rejection variant detects any variant that is inserted or removed before it.
         ("refused", Reply::Refused(Rejection::TooManyReferences)),
         ("abandoned", Reply::Abandoned),
         ("progress", Reply::Progress { more: true }),

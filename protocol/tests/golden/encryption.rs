@@ -1,4 +1,4 @@
-//! Object keys, KMS keys, and the rotation of the KEK.
+//! Object keys, KMS keys and KEK rotation.
 
 use crate::namespace::key;
 use crate::{BLOB, SESSION, check};
@@ -122,7 +122,7 @@ fn rows() {
 }
 
 #[test]
-fn commands_and_refusals() {
+fn commands_and_rejections() {
     let update = UpdateEncryption {
         actor: Actor {
             user: UserId(4),
@@ -190,7 +190,7 @@ fn commands_and_refusals() {
 }
 
 #[test]
-fn questions_and_answers() {
+fn queries_and_responses() {
     let alias = KmsKeyName::Alias(AccountId(3), "payroll".to_owned());
     let status = KekStatus {
         gateways: vec![("gateway".to_owned(), Some(KEK))],
@@ -206,7 +206,7 @@ fn questions_and_answers() {
         scanned: 300,
         next: Some(cursor()),
     };
-    for (name, query, answer) in [
+    for (name, query, response) in [
         (
             "kms-key",
             EncryptionQuery::Key(alias, Some(2)),
@@ -238,7 +238,7 @@ fn questions_and_answers() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer: QueryResponse::Encryption(Box::new(answer)),
+                answer: QueryResponse::Encryption(Box::new(response)),
             },
         );
     }

@@ -31,7 +31,7 @@ const BLOCK: PublicAccessBlock = PublicAccessBlock {
     restrict_public_buckets: false,
 };
 
-fn of_bucket() -> BucketGrantsRow {
+fn bucket_grants() -> BucketGrantsRow {
     BucketGrantsRow {
         list: Some(GRANTS.to_vec()),
         without_ownership_controls: true,
@@ -41,7 +41,7 @@ fn of_bucket() -> BucketGrantsRow {
 
 #[test]
 fn rows() {
-    check("bucket-grants", &of_bucket());
+    check("bucket-grants", &bucket_grants());
     check("account-block", &AccountBlockRow { block: BLOCK });
     let mut row = version(Content::Empty);
     row.metadata.set_grants(Some(ACCOUNT), &GRANTS);
@@ -66,7 +66,7 @@ fn commands() {
         region: "eu".to_owned(),
         now: WallTime(8),
         access,
-        grants: of_bucket(),
+        grants: bucket_grants(),
         tags: Some("<Tagging/>".to_owned()),
         object_lock: true,
     };
@@ -77,7 +77,7 @@ fn commands() {
             actor,
             bucket,
             access,
-            grants: of_bucket(),
+            grants: bucket_grants(),
         },
     );
     check(
@@ -114,7 +114,7 @@ fn commands() {
 }
 
 #[test]
-fn questions() {
+fn queries() {
     let buckets = GrantsQuery::Buckets {
         account: ACCOUNT,
         prefix: "a".to_owned(),
@@ -122,7 +122,7 @@ fn questions() {
         limit: 3,
     };
     let owners = GrantsQuery::Owners(BucketId(5), vec![("k".to_owned(), VersionName::Null)]);
-    for (name, query, answer) in [
+    for (name, query, response) in [
         (
             "buckets-of-account",
             buckets,
@@ -148,7 +148,7 @@ fn questions() {
         check(
             name,
             &QueryReply {
-                answer: QueryResponse::Grants(Box::new(answer)),
+                answer: QueryResponse::Grants(Box::new(response)),
                 index: 9,
             },
         );

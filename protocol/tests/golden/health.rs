@@ -152,7 +152,7 @@ fn heartbeat_reply() {
 }
 
 #[test]
-fn status_of_the_leader() {
+fn leader_status() {
     let old = RepairStatusReply2 {
         chunks: None,
         surveying: true,

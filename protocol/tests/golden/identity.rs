@@ -1,4 +1,4 @@
-//! Accounts and their entities.
+//! IAM accounts and their entities.
 
 use crate::{SESSION, check};
 use bytes::Bytes;
@@ -18,7 +18,7 @@ use ullage_model::reply::{IdentityReply, Reply};
 use ullage_protocol::metad::QueryReply;
 
 const ACCOUNT: AccountId = AccountId(3);
-/// The seventh id, in that account.
+/// The seventh id in that account.
 const ID: UserId = UserId(0x8000_0003_0000_0007);
 const NOW: WallTime = WallTime(1_797_928_200_000);
 
@@ -31,7 +31,7 @@ fn account() -> AccountRow {
     }
 }
 
-fn own() -> PolicyName {
+fn own_policy() -> PolicyName {
     PolicyName::Own {
         name: "p".into(),
         path: "/x/".into(),
@@ -56,7 +56,7 @@ fn entity(detail: Detail) -> EntityRow {
         description: "words".into(),
         tags: vec![("team".into(), "red".into())],
         inline: [("own".into(), "{}".into())].into(),
-        attached: [own()].into(),
+        attached: [own_policy()].into(),
         boundary: Some(PolicyName::Builtin("ReadOnlyAccess".into())),
         ..EntityRow::new(ID, "ann", NOW, detail)
     }
@@ -155,7 +155,7 @@ fn commands() {
                 document: "{}".into(),
             }),
         ),
-        ("detach", change(Change::Detach(own()))),
+        ("detach", change(Change::Detach(own_policy()))),
         (
             "set-key-active",
             change(Change::SetKeyActive("AKIA".into(), true)),
@@ -204,7 +204,7 @@ fn commands() {
 }
 
 #[test]
-fn questions() {
+fn queries() {
     let rights = Box::new(Rights {
         policies: vec![PolicyText::Document("{}".into())],
         boundary: Some(PolicyText::Builtin("ReadOnlyAccess".into())),
@@ -224,7 +224,7 @@ fn questions() {
         from: from.clone(),
         limit: 100,
     };
-    for (name, query, answer) in [
+    for (name, query, response) in [
         (
             "accounts",
             IdentityQuery::Accounts(Some(AccountName::Name("acme".into()))),
@@ -237,7 +237,7 @@ fn questions() {
         ),
         (
             "rights",
-            IdentityQuery::Rights(ID, vec![own()]),
+            IdentityQuery::Rights(ID, vec![own_policy()]),
             IdentityResponse::Rights(Some(rights)),
         ),
         (
@@ -253,20 +253,20 @@ fn questions() {
         ("list", list, IdentityResponse::Page(vec![found], Some(from))),
         (
             "count",
-            IdentityQuery::Count(ACCOUNT, Link::Uses(own())),
+            IdentityQuery::Count(ACCOUNT, Link::Uses(own_policy())),
             IdentityResponse::Count(2),
         ),
     ] {
-        let (name, answer) = (
+        let (name, response) = (
             format!("identity-{name}"),
-            QueryResponse::Identity(Box::new(answer)),
+            QueryResponse::Identity(Box::new(response)),
         );
         check(&name, &Query::Identity(query));
         check(
             &name,
             &QueryReply {
                 index: 70_000,
-                answer,
+                answer: response,
             },
         );
     }

@@ -1,4 +1,4 @@
-//! No layout that is stored is without a sample: the lists of them are read from the sources.
+//! Checks that every stored layout has a sample. The list of layouts is parsed from the source code.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +15,15 @@ fn source_files(directory: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
-/// The arguments of each call of a macro in `code`.
+/// Returns the arguments of each call of the macro `name` in `code`.
 fn calls<'a>(code: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
     code.split(name)
         .skip(1)
         .filter_map(|rest| Some(rest.split_once(");")?.0))
 }
 
-/// Name and version of each layout that a source file declares: see the macros `versioned` and `follows`.
+/// Returns the name and version of each layout that a source file declares with the `versioned` and `follows`
+/// macros.
 fn layouts(code: &str) -> Vec<(String, u8)> {
     let mut types = BTreeMap::new();
     for item in calls(code, "versioned!(").flat_map(|list| list.split(',')) {
@@ -53,7 +54,7 @@ fn every_stored_layout_has_a_sample() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     let mut files = Vec::new();
-    // Only the model's layouts are stored. The macros themselves declare nothing.
+    // Only the model's layouts are stored. `codec.rs` defines the macros and declares no layouts.
     let model = package.join("../model/src");
     source_files(&model, &mut files);
     files.retain(|file| *file != model.join("codec.rs"));
@@ -61,17 +62,20 @@ fn every_stored_layout_has_a_sample() {
         .iter()
         .flat_map(|file| layouts(&fs::read_to_string(file).unwrap()))
         .collect();
-    assert!(declared.len() > 30, "the lists are not found: {declared:?}");
+    assert!(
+        declared.len() > 30,
+        "found too few layout declarations: {declared:?}"
+    );
     let missing: Vec<_> = declared
         .iter()
         .map(|(name, version)| format!("{name}-{version}-"))
         .filter(|prefix| !samples.iter().any(|sample| sample.starts_with(prefix)))
         .collect();
-    assert!(missing.is_empty(), "no samples of {missing:?}");
+    assert!(missing.is_empty(), "these layouts have no sample: {missing:?}");
 }
 
 #[test]
-fn lists_are_read_as_the_macros_read_them() {
+fn layout_parser_matches_the_macros() {
     let code = "versioned!(A, B = 3,\n    C1 as \"C\",);\nfollows!(C2 after C1, level 2);\nfollows!(C after C2, level 4);";
     let mut found = layouts(code);
     found.sort();

@@ -172,7 +172,7 @@ fn commands() {
 }
 
 #[test]
-fn questions() {
+fn queries() {
     check("lifecycle-status", &Query::Lifecycle(LifecycleQuery::Status));
     let status = LifecycleStatus {
         buckets: 6,
@@ -183,18 +183,18 @@ fn questions() {
         day_ms: 1000,
         done: DONE,
     };
-    let answer = QueryResponse::Lifecycle(Box::new(LifecycleResponse::Status(Some(status))));
+    let response = QueryResponse::Lifecycle(Box::new(LifecycleResponse::Status(Some(status))));
     check(
         "lifecycle-status",
         &QueryReply {
             index: 70_000,
-            answer,
+            answer: response,
         },
     );
 }
 
 #[test]
-fn a_copy_that_names_the_class_of_its_source() {
+fn copy_command_with_source_class() {
     let bucket = BucketRef {
         bucket: BUCKET,
         settings_version: 6,

@@ -1,4 +1,4 @@
-//! The layouts of format level 7 for a vendor's own time before it is declared lost.
+//! The layouts of format level 7 for a vendor's own timeout before it is declared lost.
 
 use crate::check;
 use ullage_model::command::Command;

@@ -1,5 +1,6 @@
-//! Messages between services that an earlier release reads and writes. Rows in them do not know who reads them: one that grows
-//! is sent to old services as it was, and has a place of its own at the end of `QueryResponse` besides.
+//! Messages between services that an earlier release reads and writes. A row inside a message is encoded the
+//! same way for every reader. When a row gains fields, older services still receive its old layout, and the
+//! new layout gets its own variant at the end of `QueryResponse`.
 
 use crate::namespace::{VERSION, checksum, extent, key, version};
 use crate::support::{HDD, chunk, class, device, registration};
@@ -39,7 +40,7 @@ const VENDOR: VendorId = VendorId(9);
 const BUCKET: BucketId = BucketId(300);
 const USER: UserId = UserId(3);
 const TIME: WallTime = WallTime(1_700_000_000_123);
-const PLACE: ChunkLocation = ChunkLocation { blob: BLOB, index: 4 };
+const LOCATION: ChunkLocation = ChunkLocation { blob: BLOB, index: 4 };
 const UPLOAD: UploadRef = UploadRef {
     upload: UploadId(80_000),
     random: u64::MAX,
@@ -151,7 +152,7 @@ fn spans() -> Vec<LocatedSpan> {
     ]
 }
 
-fn grant() -> AccessToken {
+fn access_token() -> AccessToken {
     AccessToken {
         body: Bytes::from_static(b"body"),
         issuer: PublicKey([7; 32]),
@@ -160,7 +161,7 @@ fn grant() -> AccessToken {
 }
 
 #[test]
-fn answers_to_gateways_of_earlier_releases() {
+fn responses_to_older_gateways() {
     let object = LocatedObject {
         version: version(Content::Manifest(ManifestId(6))),
         spans: spans(),
@@ -177,13 +178,13 @@ fn answers_to_gateways_of_earlier_releases() {
         modified: TIME,
         checksum: part().checksum,
     };
-    let room = SpaceRow1 {
+    let space = SpaceRow1 {
         capacity: 1 << 40,
         leased: 300,
         used: 5,
         erasing: 7,
     };
-    let held = LeaseVendorRow {
+    let leased = LeaseVendorRow {
         device_class: HDD.to_owned(),
         locked: 1 << 33,
         settled: 9,
@@ -212,7 +213,7 @@ fn answers_to_gateways_of_earlier_releases() {
         documents: vec![(BucketDocumentKind::Policy, "{}".to_owned())],
     };
     let next = Some(("cellar".to_owned(), Some(("key".to_owned(), VERSION))));
-    let answers = [
+    let responses = [
         ("access-key", QueryResponse::AccessKey(Some((access_key, user())))),
         ("bucket", QueryResponse::Bucket(Some(settings))),
         ("buckets", QueryResponse::Buckets(vec![bucket()], true)),
@@ -242,13 +243,13 @@ fn answers_to_gateways_of_earlier_releases() {
         ),
         (
             "leases",
-            QueryResponse::Leases(vec![(lease(), vec![(VENDOR, held)])]),
+            QueryResponse::Leases(vec![(lease(), vec![(VENDOR, leased)])]),
         ),
         (
             "vendors",
             QueryResponse::Vendors(vec![(
                 vendor(),
-                vec![(HDD.to_owned(), room), ("ssd".to_owned(), room)],
+                vec![(HDD.to_owned(), space), ("ssd".to_owned(), space)],
             )]),
         ),
         (
@@ -263,7 +264,7 @@ fn answers_to_gateways_of_earlier_releases() {
                 next,
             ),
         ),
-        ("copies", QueryResponse::Copies(vec![(COPY, PLACE)], true)),
+        ("copies", QueryResponse::Copies(vec![(COPY, LOCATION)], true)),
         (
             "uploads",
             QueryResponse::Uploads(UploadsReply {
@@ -292,13 +293,19 @@ fn answers_to_gateways_of_earlier_releases() {
         ("moves", QueryResponse::Moves(vec![vec![note]])),
         ("sole-copies", QueryResponse::SoleCopies(300, Some(COPY))),
     ];
-    for (sample, answer) in answers {
-        check(sample, &QueryReply { index: 5000, answer });
+    for (sample, response) in responses {
+        check(
+            sample,
+            &QueryReply {
+                index: 5000,
+                answer: response,
+            },
+        );
     }
 }
 
 #[test]
-fn questions_of_gateways_of_earlier_releases() {
+fn queries_from_older_gateways() {
     let (prefix, delimiter) = ("a".to_owned(), "/".to_owned());
     let versions = VersionsRequest {
         bucket: BUCKET,
@@ -406,7 +413,7 @@ fn questions_of_gateways_of_earlier_releases() {
             },
         ),
         ("users-named", Query::UsersNamed(vec!["ann".to_owned()])),
-        ("moves", Query::Moves(vec![PLACE])),
+        ("moves", Query::Moves(vec![LOCATION])),
         (
             "sole-copies",
             Query::SoleCopies {
@@ -421,14 +428,14 @@ fn questions_of_gateways_of_earlier_releases() {
 }
 
 #[test]
-fn what_keeps_gateways_of_earlier_releases_going() {
+fn session_lease_and_status_messages_of_older_gateways() {
     let renewed = RenewSessionReply2 {
         cluster_time: ClusterTime(60_000),
         index: 5000,
         leases: vec![lease()],
         vendors: vec![VendorInfo {
             row: vendor(),
-            read_grant: grant(),
+            read_grant: access_token(),
         }],
         classes: vec![ClassRow2::from(&class(3, 2))],
         inline: InlineRow {
@@ -465,7 +472,7 @@ fn what_keeps_gateways_of_earlier_releases_going() {
         finished_ago_s: Some(300),
         copies: 5,
     };
-    let upkeep = RepairStatusReply2 {
+    let repair_status = RepairStatusReply2 {
         chunks: Some(ChunkCounts {
             full: 300,
             misplaced: 2,
@@ -499,11 +506,11 @@ fn what_keeps_gateways_of_earlier_releases_going() {
         oldest_ms: Some(300),
         backup: Some(TIME),
     };
-    check("sample", &upkeep);
+    check("sample", &repair_status);
 }
 
 #[test]
-fn reports_of_vendors_of_earlier_releases_and_their_answers() {
+fn heartbeats_of_older_vendors_and_their_replies() {
     let report = Heartbeat4 {
         vendor: VENDOR,
         devices: vec![device(300, HDD, 1 << 40)],
@@ -536,7 +543,7 @@ fn reports_of_vendors_of_earlier_releases_and_their_answers() {
         life: None,
     };
     check("sample", &report);
-    let answer = HeartbeatReply4 {
+    let response = HeartbeatReply4 {
         epoch: Epoch(300),
         term: 5,
         cluster_time: ClusterTime(60_000),
@@ -560,5 +567,5 @@ fn reports_of_vendors_of_earlier_releases_and_their_answers() {
         quarantine_ends: Epoch(300),
         founded: 1 << 40,
     };
-    check("sample", &answer);
+    check("sample", &response);
 }

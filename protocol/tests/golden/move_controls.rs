@@ -1,4 +1,5 @@
-//! The layouts of format level 7 for the controls of repair and rebalancing, and for a reservation that is short.
+//! The layouts of format level 7 for repair and rebalancing controls, and for the rejection of a reservation
+//! that is short of space.
 
 use crate::check;
 use std::num::NonZeroU64;
@@ -39,8 +40,14 @@ fn row_commands_and_messages() {
     }
     assert!(Query::MoveControls.check_level(6).is_err());
     check("move-controls", &Query::MoveControls);
-    let answer = QueryResponse::MoveControls(CONTROLS);
-    check("move-controls", &QueryReply { index: 9, answer });
+    let response = QueryResponse::MoveControls(CONTROLS);
+    check(
+        "move-controls",
+        &QueryReply {
+            index: 9,
+            answer: response,
+        },
+    );
     let short = ReservationProblem::Short.of(ReservationId(4));
     check("reservation-short", &Reply::Refused(short));
 }

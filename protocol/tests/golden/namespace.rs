@@ -1,4 +1,5 @@
-//! Rows of buckets, objects, uploads and users: every choice that a row can hold is in one of its samples.
+//! Rows of buckets, objects, uploads and users. Every variant that a row can contain appears in one of its
+//! samples.
 
 use crate::{BLOB, SESSION, check};
 use bytes::Bytes;
@@ -91,14 +92,14 @@ fn versions() {
     for (sample, content) in contents {
         check(sample, &VersionEntry::Object(Box::new(version(content))));
     }
-    let of_parts = VersionRow {
+    let multipart = VersionRow {
         null: true,
         etag: Etag::Multipart([2; 16], 300),
         metadata: Metadata::default(),
         checksum: None,
         ..version(Content::Manifest(MANIFEST))
     };
-    check("manifest", &VersionEntry::Object(Box::new(of_parts.clone())));
+    check("manifest", &VersionEntry::Object(Box::new(multipart.clone())));
     let marker = DeleteMarkerRow {
         version: VERSION,
         null: true,
@@ -106,10 +107,10 @@ fn versions() {
         modified: MODIFIED,
     };
     check("delete-marker", &VersionEntry::DeleteMarker(marker));
-    check("here", &NullRow::Here(Box::new(of_parts.clone())));
+    check("here", &NullRow::Here(Box::new(multipart.clone())));
     check("at", &NullRow::At(VERSION));
     check("sample", &LiveRow::from(&version(Content::Empty)));
-    check("of-parts", &LiveRow::from(&of_parts));
+    check("of-parts", &LiveRow::from(&multipart));
 }
 
 #[test]

@@ -42,13 +42,13 @@ fn command(sample: &str, command: OutboxCommand) {
     check(sample, &SessionCommand::Outbox(Box::new(command)));
 }
 
-fn asked(sample: &str, query: OutboxQuery, answer: OutboxResponse) {
+fn check_query(sample: &str, query: OutboxQuery, response: OutboxResponse) {
     check(sample, &Query::Outbox(query));
     check(
         sample,
         &QueryReply {
             index: 9,
-            answer: QueryResponse::Outbox(Box::new(answer)),
+            answer: QueryResponse::Outbox(Box::new(response)),
         },
     );
 }
@@ -148,7 +148,7 @@ fn targets() {
             is_due: true,
         }],
     };
-    asked(
+    check_query(
         "outbox",
         OutboxQuery::Overview,
         OutboxResponse::Overview(overview),
@@ -185,7 +185,7 @@ fn rules() {
         document: "<x/>".into(),
     };
     let query = OutboxQuery::Configuration(BUCKET, ConfigurationKind::Replication);
-    asked(
+    check_query(
         "outbox-configuration",
         query,
         OutboxResponse::Configuration(Some(configuration.clone())),
@@ -236,7 +236,7 @@ fn entries() {
     let entries = (1..)
         .zip(transfers.map(|it| entry(Work::Replicate(VersionName::Null, it))))
         .collect();
-    asked(
+    check_query(
         "outbox-entries",
         OutboxQuery::Entries {
             target: TARGET,

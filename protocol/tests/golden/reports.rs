@@ -1,4 +1,4 @@
-//! Configurations by id, and the schedule of inventories.
+//! Bucket configurations that are stored by id, and inventory schedules.
 
 use crate::check;
 use ullage_model::cluster_time::WallTime;
@@ -111,7 +111,7 @@ fn commands_and_replies() {
 }
 
 #[test]
-fn questions_and_answers() {
+fn queries_and_responses() {
     let cursor = Some(("a/b".to_owned(), Some(VersionName::Null)));
     let marker = DeleteMarkerRow {
         version: VersionId { order: 5, random: 6 },
@@ -125,7 +125,7 @@ fn questions_and_answers() {
         version: VersionEntry::DeleteMarker(marker),
     };
     let failures = vec![("cellar".into(), "all".into(), "no room".into())];
-    for (name, query, answer) in [
+    for (name, query, response) in [
         (
             "configurations",
             ReportsQuery::Configurations {
@@ -172,7 +172,7 @@ fn questions_and_answers() {
         check(
             name,
             &QueryReply {
-                answer: QueryResponse::Reports(Box::new(answer)),
+                answer: QueryResponse::Reports(Box::new(response)),
                 index: 70_000,
             },
         );

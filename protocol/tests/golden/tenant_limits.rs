@@ -119,8 +119,8 @@ fn commands_and_rejections() {
 
 #[test]
 fn queries() {
-    let limits = |answer| QueryResponse::Limits(Box::new(answer));
-    let identity = |answer| QueryResponse::Identity(Box::new(answer));
+    let limits = |response| QueryResponse::Limits(Box::new(response));
+    let identity = |response| QueryResponse::Identity(Box::new(response));
     let all = LIMITS.map(|(_, scope, limit)| (scope, limit)).to_vec();
     let summary = AccountSummary {
         users: 1,
@@ -131,7 +131,7 @@ fn queries() {
         policies_in_use: 6,
         root_has_keys: true,
     };
-    for (name, query, answer) in [
+    for (name, query, response) in [
         (
             "account-quota",
             Query::Limits(LimitsQuery::AccountQuota(ACCOUNT)),
@@ -167,14 +167,14 @@ fn queries() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer,
+                answer: response,
             },
         );
     }
 }
 
 #[test]
-fn a_reservation_request_has_the_layout_of_its_reader() {
+fn reservation_request_is_encoded_for_the_readers_format_level() {
     let request = ReserveRequest {
         session: SESSION,
         sequence: 300,
@@ -188,9 +188,9 @@ fn a_reservation_request_has_the_layout_of_its_reader() {
     );
     let older = encode_at(&request, 6);
     check("sample", &decode::<ReserveRequest1>(&older).unwrap());
-    let of_a_user = ReserveRequest {
+    let by_user = ReserveRequest {
         by_operator: false,
         ..request
     };
-    assert_eq!(decode::<ReserveRequest>(&older).unwrap(), of_a_user);
+    assert_eq!(decode::<ReserveRequest>(&older).unwrap(), by_user);
 }

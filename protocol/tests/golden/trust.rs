@@ -108,7 +108,7 @@ fn queries() {
         others: vec![(Verdict::Owner, 3), (Verdict::Probation, 2)],
         ..Selection::default()
     };
-    for (name, answer) in [
+    for (name, response) in [
         ("trust-vendors", QueryResponse::Trust(vec![(VENDOR, TRUST)])),
         (
             "trust-selections",
@@ -119,7 +119,7 @@ fn queries() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer,
+                answer: response,
             },
         );
     }

@@ -14,7 +14,7 @@ fn registration_request() {
 }
 
 #[test]
-fn judgements_of_copies() {
+fn copy_verdicts() {
     let request = CopyVerdictRequest {
         vendor: VendorId(9),
         copies: vec![COPY],
@@ -32,7 +32,7 @@ fn judgements_of_copies() {
 }
 
 #[test]
-fn comparisons_of_copies() {
+fn copy_comparisons() {
     let request = CompareRequest {
         vendor: VendorId(9),
         after: Some(COPY),

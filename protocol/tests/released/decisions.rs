@@ -1,5 +1,5 @@
-//! Replays a release's commands through today's `decide`. The recorded commands set the cluster's format level themselves,
-//! so it never exceeds the release's.
+//! Replays a release's commands through the current `decide`. The recorded commands set the cluster's format
+//! level themselves, so it never exceeds the release's.
 
 use crate::recording::History;
 use ullage_model::codec::{decode, encode};

@@ -1,8 +1,10 @@
-//! Checks today's code against recordings that earlier releases made of their own wire messages and decisions.
+//! Checks the current code against recordings that earlier releases made of their own wire messages and
+//! decisions.
 //!
-//! During a rolling upgrade, processes of two releases exchange messages and apply the same Raft log. A message that one
-//! side misreads fails requests, and a single byte that `decide` writes differently stops a replica, because replicas
-//! compare digests of their changes. Each directory beside this file holds the recording of one release; see `README.md`.
+//! During a rolling upgrade, processes of two releases exchange messages and apply the same Raft log. A
+//! message that one side misreads makes requests fail, and a single byte that `decide` writes differently
+//! stops a replica, because replicas compare digests of their changes. Each directory next to this file holds
+//! the recording of one release; see `README.md`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

@@ -1,7 +1,7 @@
-//! Calls: their answers and refusals, their bounds, and the connections they share.
+//! Unary calls: responses, rejections, size limits and connection sharing.
 
 use crate::support::{
-    self, Cluster, CountingNetwork, Echo, LONG, Seen, Server, echo, echo_api, metad, vendor,
+    self, CallCounter, Cluster, CountingNetwork, Echo, LONG, Server, echo, echo_api, metad, vendor,
 };
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -24,32 +24,32 @@ fn status<T: std::fmt::Debug>(outcome: Result<T, CallError<Bytes>>) -> u16 {
             assert!(!text.contains('\n') && text.len() <= 1024, "{text:?}");
             status
         }
-        other => panic!("expected a status, found {other:?}"),
+        other => panic!("expected an HTTP status error, got {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn the_services_own_error_comes_back_as_such() {
+async fn application_error_is_returned_to_the_caller() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
-    let refused = echo(
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
+    let outcome = echo(
         &cluster.client(vendor(3)),
         &server.target(Expect::AnyMetad),
         "fail",
     )
     .await;
     assert!(
-        matches!(&refused, Err(CallError::Application(error)) if error.text == "refused"),
-        "{refused:?}"
+        matches!(&outcome, Err(CallError::Application(error)) if error.text == "refused"),
+        "{outcome:?}"
     );
     server.stop().await;
 }
 
 #[tokio::test]
-async fn what_is_no_call_of_the_table_is_refused_with_a_line_of_text() {
+async fn rejects_unknown_routes_and_invalid_bodies_with_one_line_of_text() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
     let client = cluster.client(vendor(3));
     let target = server.target(Expect::AnyMetad);
     let send = |path: &'static str, body: Vec<u8>| {
@@ -59,35 +59,35 @@ async fn what_is_no_call_of_the_table_is_refused_with_a_line_of_text() {
     assert_eq!(status(send("/echo", vec![]).await), 400);
     assert_eq!(status(send("/echo", vec![9, 9, 9]).await), 400);
     assert_eq!(status(send("/echo", vec![1; 1025]).await), 413);
-    assert_eq!(seen.count(), 0);
+    assert_eq!(calls_seen.count(), 0);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_body_over_the_bound_is_refused_without_being_taken() {
+async fn rejects_oversized_body_without_reading_it() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let client = cluster.client(vendor(3));
     let pulled = Arc::new(AtomicUsize::new(0));
-    let counted = pulled.clone();
-    // It would go on for ever.
+    let counter = pulled.clone();
+    // This body never ends.
     let endless = stream::repeat(Bytes::from(vec![0; 64 * 1024])).map(move |part| {
-        counted.fetch_add(part.len(), SeqCst);
+        counter.fetch_add(part.len(), SeqCst);
         Ok(Frame::data(part))
     });
     let body = StreamBody::new(endless).boxed_unsync();
     let target = server.target(Expect::AnyMetad);
     let opened = client.open(&target, "/echo", HeaderMap::new(), body);
-    let answer = tokio::time::timeout(LONG, opened).await.unwrap().unwrap();
-    assert_eq!(answer.status(), 413);
-    drop(answer);
+    let response = tokio::time::timeout(LONG, opened).await.unwrap().unwrap();
+    assert_eq!(response.status(), 413);
+    drop(response);
     let windows = ServerLimits::default().stream_window_bytes as usize + 4 * 1024 * 1024;
     assert!(pulled.load(SeqCst) <= windows, "{} bytes", pulled.load(SeqCst));
     server.stop().await;
 }
 
 #[tokio::test]
-async fn headers_reach_a_handler_that_asks_for_them() {
+async fn handler_receives_request_headers() {
     let cluster = Cluster::new(1);
     let api = Api::new(()).call_with(support::route("/who", Callers::METAD), |(), caller, _: Echo| {
         Box::pin(async move {
@@ -101,7 +101,7 @@ async fn headers_reach_a_handler_that_asks_for_them() {
         "x-ullage-forwarded-for",
         HeaderValue::from_static("ullage:vendor/1"),
     );
-    let answer: Result<Echo, CallError<Echo>> = cluster
+    let response: Result<Echo, CallError<Echo>> = cluster
         .client(metad(8))
         .call_with(
             &server.target(Expect::AnyMetad),
@@ -111,17 +111,17 @@ async fn headers_reach_a_handler_that_asks_for_them() {
             LONG,
         )
         .await;
-    assert_eq!(answer.unwrap().text, "ullage:vendor/1");
+    assert_eq!(response.unwrap().text, "ullage:vendor/1");
     server.stop().await;
 }
 
-/// A message of format level 1 …
+/// A message at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct Note1 {
     text: String,
 }
 
-/// … and of level 2.
+/// The same message at format level 2.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 struct Note {
     text: String,
@@ -157,7 +157,8 @@ fn note(author: &str) -> Note {
     }
 }
 
-/// `/old` knows messages as the release before did, `/new` as this one does; both answer with what they were sent.
+/// `/old` decodes messages as the previous release did, and `/new` as the current one does. Both echo the
+/// request.
 fn notes_api() -> Api<()> {
     Api::new(())
         .call(support::route("/old", Callers::METAD), |(), _, note: Note1| {
@@ -169,26 +170,27 @@ fn notes_api() -> Api<()> {
 }
 
 #[tokio::test]
-async fn messages_are_as_new_as_whoever_reads_them() {
+async fn messages_are_encoded_for_the_readers_format_level() {
     let cluster = Cluster::new(1);
     let server = cluster.serve(metad(7), notes_api()).await;
     let (client, target) = (cluster.client(metad(8)), server.target(Expect::AnyMetad));
     let call = async |path: &str, headers: HeaderMap| -> Note {
-        let answer = client
+        let response = client
             .call_with(&target, path, headers, &note("alice"), LONG)
             .await;
-        answer.map_err(|error: CallError<Echo>| error).unwrap()
+        response.map_err(|error: CallError<Echo>| error).unwrap()
     };
-    // The first request on a connection has all its fields, like the later ones.
+    // The first request on a connection carries all its fields, as later ones do.
     assert_eq!(call("/new", HeaderMap::new()).await, note("alice"));
     assert_eq!(call("/new", HeaderMap::new()).await, note("alice"));
-    // It says to be new, and cannot read what is: a call is as good as not made, and is made again.
+    // The server advertises the new level but cannot decode the new layout. The call therefore had no effect,
+    // and is retried with the old layout.
     assert_eq!(call("/old", HeaderMap::new()).await, note("unknown"));
     let old = HeaderMap::from_iter([(routes::FORMAT_LEVEL.parse().unwrap(), HeaderValue::from(1))]);
     assert_eq!(
         call("/new", old).await,
         note("unknown"),
-        "an answer for an older caller"
+        "an older caller should receive the older layout"
     );
     server.stop().await;
 }
@@ -210,13 +212,13 @@ impl Versioned for LevelProbe {
 }
 
 #[tokio::test]
-async fn first_request_to_an_older_release_is_repeated_at_its_level() {
+async fn first_request_to_an_older_release_is_retried_at_its_level() {
     let route = support::route("/level-2", Callers::METAD);
     let api = Api::new(()).stream(route, |(), _, request| {
         Box::pin(async move {
             let mut response = match read_message::<Note1>(request.into_body(), 1024).await {
                 Ok(note) => unary_response(Ok::<Note1, Echo>(note), 1),
-                Err(refused) => *refused,
+                Err(rejection) => *rejection,
             };
             response.headers_mut().insert(routes::FORMAT_LEVEL, 2.into());
             response
@@ -231,9 +233,9 @@ async fn first_request_to_an_older_release_is_repeated_at_its_level() {
 }
 
 #[tokio::test]
-async fn an_answer_over_the_bound_is_not_taken() {
+async fn rejects_oversized_response() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let limits = ClientLimits {
         response_bytes: 16,
         ..ClientLimits::default()
@@ -243,15 +245,15 @@ async fn an_answer_over_the_bound_is_not_taken() {
         cluster.credentials(vendor(3)),
         limits,
     );
-    let answer = echo(&client, &server.target(Expect::AnyMetad), "hello").await;
-    assert!(matches!(answer, Err(CallError::Unknown { .. })), "{answer:?}");
+    let response = echo(&client, &server.target(Expect::AnyMetad), "hello").await;
+    assert!(matches!(response, Err(CallError::Unknown { .. })), "{response:?}");
     server.stop().await;
 }
 
 #[tokio::test]
 async fn many_calls_share_few_connections_and_idle_ones_close() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let network = CountingNetwork::default();
     let limits = ClientLimits {
         idle: Duration::from_millis(200),
@@ -260,13 +262,13 @@ async fn many_calls_share_few_connections_and_idle_ones_close() {
     let client = Client::new(Arc::new(network.clone()), cluster.credentials(vendor(3)), limits);
     let target = server.target(Expect::AnyMetad);
     let calls = (0..300).map(|_| echo(&client, &target, "hello"));
-    for answer in futures::future::join_all(calls).await {
-        answer.unwrap();
+    for response in futures::future::join_all(calls).await {
+        response.unwrap();
     }
     assert!((1..=2).contains(&network.connects()), "{}", network.connects());
     let before = network.connects();
     tokio::time::timeout(LONG, async {
-        // Each look is shorter than the idle time, and none uses the connection.
+        // The poll interval is shorter than the idle timeout, and polling does not use the connection.
         while !format!("{client:?}").contains("targets: 0") {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -279,10 +281,10 @@ async fn many_calls_share_few_connections_and_idle_ones_close() {
 }
 
 #[tokio::test]
-async fn calls_beyond_the_streams_of_all_connections_wait_for_their_turn() {
+async fn calls_queue_when_all_streams_are_in_use() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
     let network = CountingNetwork::default();
     let limits = ClientLimits {
         connections_per_target: 1,
@@ -292,34 +294,36 @@ async fn calls_beyond_the_streams_of_all_connections_wait_for_their_turn() {
     let client = Client::new(Arc::new(network.clone()), cluster.credentials(vendor(3)), limits);
     let target = server.target(Expect::AnyMetad);
     let calls = (0..20).map(|_| echo(&client, &target, "hello"));
-    for answer in futures::future::join_all(calls).await {
-        answer.unwrap();
+    for response in futures::future::join_all(calls).await {
+        response.unwrap();
     }
-    let hangs = {
+    let hanging = {
         let (client, target) = (client.clone(), target.clone());
         tokio::spawn(async move { echo(&client, &target, "hang").await })
     };
     tokio::time::timeout(LONG, async {
-        while seen.count() < 21 {
+        while calls_seen.count() < 21 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     })
     .await
     .unwrap();
-    // The one stream is taken: a call that cannot wait any longer was surely not sent.
-    let soon = Duration::from_millis(50);
-    let waited: Result<Echo, CallError<Echo>> = client.call(&target, "/echo", &Echo::of("hello"), soon).await;
+    // The only stream is in use, so a call that times out while it waits was definitely not sent.
+    let short_timeout = Duration::from_millis(50);
+    let waited: Result<Echo, CallError<Echo>> = client
+        .call(&target, "/echo", &Echo::of("hello"), short_timeout)
+        .await;
     assert!(matches!(waited, Err(CallError::NotSent { .. })), "{waited:?}");
-    hangs.abort();
+    hanging.abort();
     echo(&client, &target, "hello").await.unwrap();
     assert_eq!(network.connects(), 1);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_stop_lets_calls_end_and_cuts_those_that_do_not() {
+async fn shutdown_lets_calls_finish_and_aborts_those_that_hang() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
+    let calls_seen = CallCounter::default();
     let limits = ServerLimits {
         drain: Duration::from_secs(2),
         ..ServerLimits::default()
@@ -333,38 +337,38 @@ async fn a_stop_lets_calls_end_and_cuts_those_that_do_not() {
             })
         },
     );
-    let router = echo_api(&seen).into_router().merge(slow.into_router());
+    let router = echo_api(&calls_seen).into_router().merge(slow.into_router());
     let server = Server::start("127.0.0.1:0", cluster.credentials(metad(7)), router, limits).await;
     let client = cluster.client(vendor(3));
     let target = server.target(Expect::AnyMetad);
     echo(&client, &target, "warm").await.unwrap();
     let hello = Echo::of("hello");
-    let ends = client.call::<Echo, Echo, Echo>(&target, "/slow", &hello, LONG);
-    let hangs = echo(&client, &target, "hang");
+    let finishing = client.call::<Echo, Echo, Echo>(&target, "/slow", &hello, LONG);
+    let hanging = echo(&client, &target, "hang");
     let stopped = async {
-        while seen.count() < 2 {
+        while calls_seen.count() < 2 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
         server.stop().await;
     };
-    let (ended, hung, ()) = tokio::join!(ends, hangs, stopped);
+    let (ended, hung, ()) = tokio::join!(finishing, hanging, stopped);
     assert_eq!(ended.unwrap(), hello);
     assert!(matches!(hung, Err(CallError::Unknown { .. })), "{hung:?}");
 }
 
 #[tokio::test]
 #[should_panic(expected = "in the table already")]
-async fn a_path_has_one_handler() {
-    let _ = echo_api(&Seen::default()).stream(support::route("/echo", Callers::METAD), |_, _, _| {
+async fn registering_a_path_twice_panics() {
+    let _ = echo_api(&CallCounter::default()).stream(support::route("/echo", Callers::METAD), |_, _, _| {
         Box::pin(async { http::Response::new(axum::body::Body::empty()) })
     });
 }
 
 #[tokio::test]
-async fn a_burst_of_more_calls_than_the_connections_take_is_served_in_turns() {
+async fn burst_of_calls_beyond_the_stream_limit_is_served_completely() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
     let limits = ClientLimits {
         connections_per_target: 3,
         streams_per_connection: 2,
@@ -374,9 +378,9 @@ async fn a_burst_of_more_calls_than_the_connections_take_is_served_in_turns() {
     let client = Client::new(network, cluster.credentials(vendor(3)), limits);
     let target = server.target(Expect::AnyMetad);
     let calls = (0..200).map(|_| echo(&client, &target, "hello"));
-    for answer in futures::future::join_all(calls).await {
-        assert!(answer.unwrap().starts_with("hello"));
+    for response in futures::future::join_all(calls).await {
+        assert!(response.unwrap().starts_with("hello"));
     }
-    assert_eq!(seen.count(), 200);
+    assert_eq!(calls_seen.count(), 200);
     server.stop().await;
 }

@@ -1,7 +1,9 @@
-//! What a call says when it fails: surely not done, or maybe done; and how fast a dead peer is noticed.
+//! Whether a failed call is reported as not sent or as possibly executed, and how quickly a dead peer is
+//! detected.
 
 use crate::support::{
-    Cluster, CountingNetwork, Echo, LONG, Relay, Seen, Server, Wire, echo, echo_api, metad, target, vendor,
+    CallCounter, Cluster, CountingNetwork, Echo, LONG, Relay, RelayMode, Server, echo, echo_api, metad,
+    target, vendor,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +15,7 @@ use ullage_transport::server::ServerLimits;
 
 const KEEP_ALIVE: Duration = Duration::from_millis(500);
 
-fn counted(cluster: &Cluster, limits: ClientLimits) -> (Client, CountingNetwork) {
+fn counting_client(cluster: &Cluster, limits: ClientLimits) -> (Client, CountingNetwork) {
     let network = CountingNetwork::default();
     let credentials = cluster.credentials(vendor(3));
     (
@@ -22,9 +24,9 @@ fn counted(cluster: &Cluster, limits: ClientLimits) -> (Client, CountingNetwork)
     )
 }
 
-async fn until_seen(seen: &Seen, count: usize) {
+async fn wait_for_calls(calls_seen: &CallCounter, count: usize) {
     let waited = tokio::time::timeout(LONG, async {
-        while seen.count() < count {
+        while calls_seen.count() < count {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     });
@@ -37,18 +39,22 @@ fn hang(client: &Client, target: &Target) -> tokio::task::JoinHandle<Result<Stri
 }
 
 #[tokio::test]
-async fn without_a_connection_nothing_is_sent() {
+async fn call_is_not_sent_if_no_connection_can_be_made() {
     let cluster = Cluster::new(1);
     let limits = ClientLimits {
         connect: Duration::from_millis(500),
         ..ClientLimits::default()
     };
-    let (client, _) = counted(&cluster, limits);
-    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    // Not at 127.0.0.1, where the server of another test may get the port.
-    let nobody = TcpListener::bind("127.0.0.10:0").await.unwrap();
-    let addresses = [nobody.local_addr().unwrap(), silent.local_addr().unwrap()].map(|at| at.to_string());
-    drop(nobody);
+    let (client, _) = counting_client(&cluster, limits);
+    let unresponsive = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    // Avoid 127.0.0.1, where another test's server might take the port.
+    let closed_port = TcpListener::bind("127.0.0.10:0").await.unwrap();
+    let addresses = [
+        closed_port.local_addr().unwrap(),
+        unresponsive.local_addr().unwrap(),
+    ]
+    .map(|at| at.to_string());
+    drop(closed_port);
     for address in addresses
         .iter()
         .map(String::as_str)
@@ -63,30 +69,32 @@ async fn without_a_connection_nothing_is_sent() {
 }
 
 #[tokio::test]
-async fn a_call_without_an_answer_in_time_is_maybe_done() {
+async fn timed_out_call_has_an_unknown_outcome() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let target = server.target(Expect::AnyMetad);
     let client = cluster.client(vendor(3));
-    // A call whose time ends during the handshake is surely not sent.
+    // Connect first, because a call that times out during the handshake is reported as not sent.
     echo(&client, &target, "connect").await.unwrap();
-    let soon = Duration::from_millis(200);
-    let late: Result<Echo, CallError<Echo>> = client.call(&target, "/echo", &Echo::of("hang"), soon).await;
+    let short_timeout = Duration::from_millis(200);
+    let late: Result<Echo, CallError<Echo>> = client
+        .call(&target, "/echo", &Echo::of("hang"), short_timeout)
+        .await;
     assert!(matches!(late, Err(CallError::Unknown { .. })), "{late:?}");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_cut_connection_leaves_the_call_maybe_done_and_the_next_connects_afresh() {
+async fn broken_connection_gives_an_unknown_outcome_and_the_next_call_reconnects() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
     let relay = Relay::to(&server.address).await;
-    let (client, network) = counted(&cluster, ClientLimits::default());
+    let (client, network) = counting_client(&cluster, ClientLimits::default());
     let target = target(&relay.address, Expect::AnyMetad);
     let hanging = hang(&client, &target);
-    until_seen(&seen, 1).await;
-    relay.now(Wire::Cut);
+    wait_for_calls(&calls_seen, 1).await;
+    relay.set_mode(RelayMode::Cut);
     let outcome = hanging.await.unwrap();
     assert!(matches!(outcome, Err(CallError::Unknown { .. })), "{outcome:?}");
     echo(&client, &target, "hello").await.unwrap();
@@ -95,44 +103,47 @@ async fn a_cut_connection_leaves_the_call_maybe_done_and_the_next_connects_afres
 }
 
 #[tokio::test]
-async fn a_dead_peer_is_noticed_and_the_next_call_connects_afresh() {
+async fn dead_peer_is_detected_and_the_next_call_reconnects() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
     let relay = Relay::to(&server.address).await;
     let limits = ClientLimits {
         keep_alive: KEEP_ALIVE,
         ..ClientLimits::default()
     };
-    let (client, network) = counted(&cluster, limits);
+    let (client, network) = counting_client(&cluster, limits);
     let target = target(&relay.address, Expect::AnyMetad);
     let hanging = hang(&client, &target);
-    until_seen(&seen, 1).await;
-    // As long as the other end lives, a call may take its time.
+    wait_for_calls(&calls_seen, 1).await;
+    // A call may take a long time as long as the peer is alive.
     tokio::time::sleep(3 * KEEP_ALIVE).await;
     assert!(!hanging.is_finished());
-    let silent_since = Instant::now();
-    relay.now(Wire::Silent);
+    let blackholed_at = Instant::now();
+    relay.set_mode(RelayMode::Blackhole);
     let outcome = hanging.await.unwrap();
     assert!(matches!(outcome, Err(CallError::Unknown { .. })), "{outcome:?}");
-    let noticed = silent_since.elapsed();
-    assert!(noticed < 2 * KEEP_ALIVE + Duration::from_secs(1), "{noticed:?}");
+    let detected_after = blackholed_at.elapsed();
+    assert!(
+        detected_after < 2 * KEEP_ALIVE + Duration::from_secs(1),
+        "{detected_after:?}"
+    );
     echo(&client, &target, "hello").await.unwrap();
     assert_eq!(network.connects(), 2);
-    // Its end of the silent connection waits for nobody here.
+    // Abort the server rather than wait for its end of the dead connection to close.
     server.task.abort();
 }
 
 #[tokio::test]
-async fn a_restarted_service_is_found_again_without_a_failed_call() {
+async fn client_reconnects_to_a_restarted_service_without_a_failed_call() {
     let cluster = Cluster::new(1);
-    let (client, network) = counted(&cluster, ClientLimits::default());
+    let (client, network) = counting_client(&cluster, ClientLimits::default());
     let start = |address: String| {
-        let router = echo_api(&Seen::default()).into_router();
+        let router = echo_api(&CallCounter::default()).into_router();
         let credentials = cluster.credentials(metad(7));
         async move { Server::start(&address, credentials, router, ServerLimits::default()).await }
     };
-    // Not at 127.0.0.1, where an outgoing connection may take the port while the service is away.
+    // Avoid 127.0.0.1, where an outgoing connection might take the port while the service is down.
     let mut server = start("127.0.0.9:0".to_owned()).await;
     for round in 1..=5 {
         let address = server.address.clone();
@@ -147,13 +158,13 @@ async fn a_restarted_service_is_found_again_without_a_failed_call() {
 }
 
 #[tokio::test]
-async fn lanes_share_no_connection() {
+async fn channels_do_not_share_connections() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
-    let (client, network) = counted(&cluster, ClientLimits::default());
-    for lane in 0..3 {
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
+    let (client, network) = counting_client(&cluster, ClientLimits::default());
+    for channel in 0..3 {
         let mut target = server.target(Expect::AnyMetad);
-        target.channel = lane;
+        target.channel = channel;
         echo(&client, &target, "hello").await.unwrap();
         echo(&client, &target, "again").await.unwrap();
     }

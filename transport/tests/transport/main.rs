@@ -1,4 +1,5 @@
-//! The transport's tests. They are one program, so that `support` is compiled and the crate is linked only once.
+//! The transport's tests. They form one binary, so that `support` is compiled and the crate is linked only
+//! once.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 

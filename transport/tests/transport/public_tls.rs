@@ -1,4 +1,5 @@
-//! Certificates in files that operators replace: which one clients are shown, and when.
+//! Reloading of certificate files that operators replace: which certificate is presented to clients, and
+//! when.
 
 use base64::Engine as _;
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
@@ -15,8 +16,8 @@ use ullage_transport::public_tls::{PemFiles, PublicTls, ReloadOutcome};
 
 const NAME: &str = "s3.test";
 
-/// A certificate that vouches for itself, and its key, as PEM.
-struct Made {
+/// A self-signed certificate and its key, in PEM format.
+struct TestCertificate {
     der: CertificateDer<'static>,
     certificate: String,
     key: String,
@@ -31,25 +32,25 @@ fn pem(label: &str, der: &[u8]) -> String {
     )
 }
 
-fn made(until_year: i32) -> Made {
+fn self_signed(until_year: i32) -> TestCertificate {
     let key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new([NAME.to_owned()]).unwrap();
     params.not_before = date_time_ymd(2020, 1, 1);
     params.not_after = date_time_ymd(until_year, 1, 1);
     let der = params.self_signed(&key).unwrap().der().clone();
-    Made {
+    TestCertificate {
         certificate: pem("CERTIFICATE", &der),
         key: pem("PRIVATE KEY", key.serialized_der()),
         der,
     }
 }
 
-/// Puts a file in the place of another at once.
-fn put(path: &Path, text: &str) {
-    let beside = path.with_extension("new");
-    fs::write(&beside, text).unwrap();
-    fs::set_permissions(&beside, Permissions::from_mode(0o600)).unwrap();
-    fs::rename(beside, path).unwrap();
+/// Replaces a file atomically.
+fn replace_file(path: &Path, text: &str) {
+    let temporary = path.with_extension("new");
+    fs::write(&temporary, text).unwrap();
+    fs::set_permissions(&temporary, Permissions::from_mode(0o600)).unwrap();
+    fs::rename(temporary, path).unwrap();
 }
 
 fn files(directory: &Path) -> PemFiles {
@@ -59,23 +60,23 @@ fn files(directory: &Path) -> PemFiles {
     }
 }
 
-fn put_both(directory: &Path, made: &Made) {
+fn replace_files(directory: &Path, certified: &TestCertificate) {
     let files = files(directory);
-    put(&files.certificate, &made.certificate);
-    put(&files.key, &made.key);
+    replace_file(&files.certificate, &certified.certificate);
+    replace_file(&files.key, &certified.key);
 }
 
-fn opened(made: &Made) -> (TempDir, PublicTls) {
+fn open_tls(certified: &TestCertificate) -> (TempDir, PublicTls) {
     let directory = tempfile::tempdir().unwrap();
-    put_both(directory.path(), made);
+    replace_files(directory.path(), certified);
     let tls = PublicTls::open(files(directory.path())).unwrap();
     (directory, tls)
 }
 
-/// Whether a client that trusts `made` alone gets an answer.
-async fn serves(tls: &PublicTls, made: &Made) -> bool {
+/// Returns whether a client that trusts only `certified` gets a response.
+async fn serves(tls: &PublicTls, certified: &TestCertificate) -> bool {
     let mut roots = RootCertStore::empty();
-    roots.add(made.der.clone()).unwrap();
+    roots.add(certified.der.clone()).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
@@ -89,9 +90,9 @@ async fn serves(tls: &PublicTls, made: &Made) -> bool {
             .connect(ServerName::try_from(NAME).unwrap(), near)
             .await
             .ok()?;
-        let mut answer = [0; 5];
-        stream.read_exact(&mut answer).await.ok()?;
-        Some(&answer == b"hello")
+        let mut response = [0; 5];
+        stream.read_exact(&mut response).await.ok()?;
+        Some(&response == b"hello")
     };
     let server = async {
         if let Ok((mut stream, _)) = tls.accept(Box::new(far)).await {
@@ -103,17 +104,17 @@ async fn serves(tls: &PublicTls, made: &Made) -> bool {
 }
 
 #[tokio::test]
-async fn a_replaced_certificate_is_used_as_soon_as_its_key_is_there() {
-    let (first, second) = (made(2100), made(2101));
-    let (directory, tls) = opened(&first);
+async fn new_certificate_is_used_as_soon_as_its_key_is_in_place() {
+    let (first, second) = (self_signed(2100), self_signed(2101));
+    let (directory, tls) = open_tls(&first);
     assert!(serves(&tls, &first).await && !serves(&tls, &second).await);
     assert_eq!(tls.reload(), ReloadOutcome::Unchanged);
     let expires = tls.expires();
-    // One file comes after the other: nobody is told of what stands between them.
-    put(&files(directory.path()).certificate, &second.certificate);
+    // The two files are replaced one after the other. The mismatch in between is not reported.
+    replace_file(&files(directory.path()).certificate, &second.certificate);
     assert_eq!(tls.reload(), ReloadOutcome::Unchanged);
     assert!(serves(&tls, &first).await);
-    put(&files(directory.path()).key, &second.key);
+    replace_file(&files(directory.path()).key, &second.key);
     assert_eq!(tls.reload(), ReloadOutcome::Replaced);
     assert!(serves(&tls, &second).await && !serves(&tls, &first).await);
     assert!(tls.expires() > expires);
@@ -121,14 +122,15 @@ async fn a_replaced_certificate_is_used_as_soon_as_its_key_is_there() {
 }
 
 #[tokio::test]
-async fn a_volume_whose_links_are_swapped_counts_as_replaced() {
-    let (first, second) = (made(2100), made(2101));
-    // As Kubernetes does it: the files are links into ..data, a link to a directory that another takes the place of.
+async fn detects_replacement_by_swapping_symlinks() {
+    let (first, second) = (self_signed(2100), self_signed(2101));
+    // This is what Kubernetes does: the files are symlinks into ..data, which is a symlink to a directory and
+    // is replaced atomically.
     let volume = tempfile::tempdir().unwrap();
     let at = |name: &str| volume.path().join(name);
-    for (name, made) in [("..1", &first), ("..2", &second)] {
+    for (name, certified) in [("..1", &first), ("..2", &second)] {
         fs::create_dir(at(name)).unwrap();
-        put_both(&at(name), made);
+        replace_files(&at(name), certified);
     }
     symlink("..1", at("..data")).unwrap();
     for name in ["tls.crt", "tls.key"] {
@@ -142,19 +144,21 @@ async fn a_volume_whose_links_are_swapped_counts_as_replaced() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_used_is_told_once_and_the_old_one_stays() {
-    let (first, other) = (made(2100), made(2101));
-    let (directory, tls) = opened(&first);
+async fn invalid_files_are_reported_once_and_the_old_certificate_stays_in_use() {
+    let (first, other) = (self_signed(2100), self_signed(2101));
+    let (directory, tls) = open_tls(&first);
     let PemFiles { certificate, key } = files(directory.path());
     let cases: [(&str, &dyn Fn()); 6] = [
-        ("not the key", &|| put(&key, &other.key)),
-        ("no private key", &|| put(&key, "")),
+        ("not the key", &|| replace_file(&key, &other.key)),
+        ("no private key", &|| replace_file(&key, "")),
         ("644", &|| {
-            put(&key, &first.key);
+            replace_file(&key, &first.key);
             fs::set_permissions(&key, Permissions::from_mode(0o644)).unwrap();
         }),
-        ("breaks off", &|| put(&certificate, &first.certificate[..200])),
-        ("expired", &|| put_both(directory.path(), &made(2021))),
+        ("breaks off", &|| {
+            replace_file(&certificate, &first.certificate[..200])
+        }),
+        ("expired", &|| replace_files(directory.path(), &self_signed(2021))),
         ("tls.crt", &|| fs::remove_file(&certificate).unwrap()),
     ];
     for (reason, damage) in cases {
@@ -162,19 +166,23 @@ async fn what_cannot_be_used_is_told_once_and_the_old_one_stays() {
         assert_eq!(
             tls.reload(),
             ReloadOutcome::Unchanged,
-            "{reason}: it may be half of a change"
+            "{reason}: the first poll may see a half-finished change"
         );
         match tls.reload() {
-            ReloadOutcome::Rejected(said) => assert!(said.contains(reason), "{said}"),
-            look => panic!("{reason}: {look:?}"),
+            ReloadOutcome::Rejected(message) => assert!(message.contains(reason), "{message}"),
+            outcome => panic!("{reason}: {outcome:?}"),
         }
-        assert_eq!(tls.reload(), ReloadOutcome::Unchanged, "{reason}: it was said");
+        assert_eq!(
+            tls.reload(),
+            ReloadOutcome::Unchanged,
+            "{reason}: the error should be reported only once"
+        );
         assert!(serves(&tls, &first).await, "{reason}");
-        put_both(directory.path(), &first);
+        replace_files(directory.path(), &first);
         assert_eq!(
             tls.reload(),
             ReloadOutcome::Replaced,
-            "{reason}: and all is well again"
+            "{reason}: the restored files should be loaded"
         );
     }
 }

@@ -1,4 +1,4 @@
-//! Reversed connections, on an in-memory network with paused time.
+//! Reverse connections, on an in-memory network with paused time.
 
 use crate::support::{self, Cluster, Echo, LONG, gateway, route, vendor};
 use futures::FutureExt as _;
@@ -32,14 +32,14 @@ const fn seconds(seconds: u64) -> Duration {
 
 /// A network on which every address leads to the gateway.
 #[derive(Debug)]
-struct Wires {
+struct MemoryNetwork {
     port: mpsc::UnboundedSender<(BoxStream, SocketAddr)>,
     connects: AtomicUsize,
     /// Cancelling it makes the current connections drop all data, as an expired NAT mapping does.
     mapping: Mutex<CancellationToken>,
 }
 
-impl Wires {
+impl MemoryNetwork {
     fn open_from(&self, host: u8) -> DuplexStream {
         let (near, far) = tokio::io::duplex(64 * 1024);
         let from = SocketAddr::from(([192, 0, 2, host], 1));
@@ -52,7 +52,7 @@ impl Wires {
     }
 }
 
-impl Network for Wires {
+impl Network for MemoryNetwork {
     fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         self.connects.fetch_add(1, SeqCst);
         let (near, mut inside) = tokio::io::duplex(64 * 1024);
@@ -80,9 +80,9 @@ impl Network for Wires {
 }
 
 #[derive(Debug)]
-struct Accepted(mpsc::UnboundedReceiver<(BoxStream, SocketAddr)>);
+struct ChannelListener(mpsc::UnboundedReceiver<(BoxStream, SocketAddr)>);
 
-impl Listener for Accepted {
+impl Listener for ChannelListener {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         Box::pin(async move {
             match self.0.recv().await {
@@ -115,25 +115,25 @@ fn router(name: &'static str) -> axum::Router {
 }
 
 /// A gateway with a vendor port.
-struct Site {
+struct TestGateway {
     cluster: Cluster,
-    wires: Arc<Wires>,
+    network: Arc<MemoryNetwork>,
     client: Client,
     gateways: watch::Sender<Vec<String>>,
     open: IntGauge,
 }
 
-impl Site {
+impl TestGateway {
     fn new() -> Self {
         let (port, accepted) = mpsc::unbounded_channel();
-        let wires = Arc::new(Wires {
+        let network = Arc::new(MemoryNetwork {
             port,
             connects: AtomicUsize::new(0),
             mapping: Mutex::default(),
         });
         let cluster = Cluster::new(1);
         let credentials = cluster.credentials(gateway(1));
-        let client = Client::new(wires.clone(), credentials.clone(), ClientLimits::default());
+        let client = Client::new(network.clone(), credentials.clone(), ClientLimits::default());
         let adopter = Adopter {
             client: client.clone(),
             admits: Box::new(|vendor| vendor != REVOKED),
@@ -142,7 +142,7 @@ impl Site {
             handshakes: HANDSHAKES,
             ..ServerLimits::default()
         };
-        let (listener, stop) = (Box::new(Accepted(accepted)), CancellationToken::new());
+        let (listener, stop) = (Box::new(ChannelListener(accepted)), CancellationToken::new());
         tokio::spawn(serve_port(
             listener,
             credentials,
@@ -153,7 +153,7 @@ impl Site {
         ));
         Self {
             cluster,
-            wires,
+            network,
             client,
             gateways: watch::Sender::new(vec![ADDRESS.to_owned()]),
             open: IntGauge::new("open", "open").unwrap(),
@@ -171,10 +171,10 @@ impl Site {
         credentials
     }
 
-    /// Starts a vendor that claims the identity of `claimed` and presents `shown`.
-    fn start(&self, claimed: Credentials, shown: Credentials, name: &'static str, limits: ServerLimits) {
+    /// Starts a vendor that claims the identity of `claimed` but authenticates with `presented`.
+    fn start(&self, claimed: Credentials, presented: Credentials, name: &'static str, limits: ServerLimits) {
         let dialer = Dialer::start(DialerParts {
-            network: self.wires.clone(),
+            network: self.network.clone(),
             credentials: claimed,
             gateways: self.gateways.subscribe(),
             random: Box::new(|| 100),
@@ -182,15 +182,21 @@ impl Site {
         });
         tokio::spawn(serve(
             Box::new(dialer),
-            shown,
+            presented,
             router(name),
             limits,
             CancellationToken::new(),
         ));
     }
 
-    async fn call_with(&self, id: u64, lane: u8, path: &str, text: &str) -> Result<String, CallError<Echo>> {
-        let (target, request) = (reverse::target(VendorId(id), lane), Echo::of(text));
+    async fn call_with(
+        &self,
+        id: u64,
+        channel: u8,
+        path: &str,
+        text: &str,
+    ) -> Result<String, CallError<Echo>> {
+        let (target, request) = (reverse::target(VendorId(id), channel), Echo::of(text));
         let response: Echo = self.client.call(&target, path, &request, seconds(100)).await?;
         Ok(response.text)
     }
@@ -200,33 +206,36 @@ impl Site {
     }
 
     fn connects(&self) -> usize {
-        self.wires.connects.load(SeqCst)
+        self.network.connects.load(SeqCst)
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_serves_its_routes_on_each_lane_and_idle_connections_stay_open() {
-    let site = Site::new();
-    site.start_vendor(7);
+async fn vendor_serves_its_routes_on_each_channel_and_idle_connections_stay_open() {
+    let setup = TestGateway::new();
+    setup.start_vendor(7);
     for _ in 0..2 {
-        for lane in 0..3 {
-            assert_eq!(site.call_with(7, lane, "/gateways", "").await.unwrap(), "vendor");
+        for channel in 0..3 {
+            assert_eq!(
+                setup.call_with(7, channel, "/gateways", "").await.unwrap(),
+                "vendor"
+            );
         }
         // A new leader does not know the gateways yet.
-        site.gateways.send_replace(Vec::new());
+        setup.gateways.send_replace(Vec::new());
         sleep(seconds(300)).await;
     }
-    assert_eq!((site.connects(), site.open.get()), (3, 3));
-    let forbidden = site.call_with(7, 0, "/vendors", "").await;
+    assert_eq!((setup.connects(), setup.open.get()), (3, 3));
+    let forbidden = setup.call_with(7, 0, "/vendors", "").await;
     assert!(matches!(forbidden, Err(CallError::Status { status: 403, .. })));
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_port_also_serves_ordinary_clients() {
-    let site = Site::new();
+async fn vendor_port_also_serves_ordinary_clients() {
+    let setup = TestGateway::new();
     let client = Client::new(
-        site.wires.clone(),
-        site.cluster.credentials(vendor(7)),
+        setup.network.clone(),
+        setup.cluster.credentials(vendor(7)),
         ClientLimits::default(),
     );
     let target = support::target(ADDRESS, Expect::AnyGateway);
@@ -235,94 +244,94 @@ async fn the_port_also_serves_ordinary_clients() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_call_waits_briefly_for_the_vendor_and_longer_after_the_port_has_opened() {
-    let site = Site::new();
+async fn call_waits_briefly_for_the_vendor_and_longer_just_after_the_port_opens() {
+    let setup = TestGateway::new();
     let start_later = async |id, after| {
         sleep(seconds(after)).await;
-        site.start_vendor(id);
+        setup.start_vendor(id);
     };
-    assert!(tokio::join!(site.call(7), start_later(7, 6)).0.is_ok());
+    assert!(tokio::join!(setup.call(7), start_later(7, 6)).0.is_ok());
     sleep(seconds(60)).await;
-    assert!(tokio::join!(site.call(8), start_later(8, 1)).0.is_ok());
+    assert!(tokio::join!(setup.call(8), start_later(8, 1)).0.is_ok());
     let started = Instant::now();
-    assert!(matches!(site.call(9).await, Err(CallError::NotSent { .. })));
+    assert!(matches!(setup.call(9).await, Err(CallError::NotSent { .. })));
     assert_eq!(started.elapsed(), seconds(2));
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_does_not_prove_its_claim_is_not_used_and_displaces_nothing() {
-    let site = Site::new();
-    let genuine = site.start_vendor(7);
-    site.call(7).await.unwrap();
-    for shown in [
-        site.cluster.credentials(vendor(8)),
-        site.cluster.credentials(gateway(7)),
+async fn connection_with_an_unproven_identity_is_not_used_and_displaces_nothing() {
+    let setup = TestGateway::new();
+    let genuine = setup.start_vendor(7);
+    setup.call(7).await.unwrap();
+    for presented in [
+        setup.cluster.credentials(vendor(8)),
+        setup.cluster.credentials(gateway(7)),
         Cluster::new(2).credentials(vendor(7)),
     ] {
-        site.start(genuine.clone(), shown, "other", ServerLimits::default());
+        setup.start(genuine.clone(), presented, "other", ServerLimits::default());
         sleep(seconds(5)).await;
-        assert_eq!(site.call(7).await.unwrap(), "vendor");
+        assert_eq!(setup.call(7).await.unwrap(), "vendor");
     }
-    site.start_vendor(REVOKED.0);
+    setup.start_vendor(REVOKED.0);
     for id in [8, REVOKED.0] {
-        assert!(matches!(site.call(id).await, Err(CallError::NotSent { .. })));
+        assert!(matches!(setup.call(id).await, Err(CallError::NotSent { .. })));
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_newer_connection_replaces_the_older_one_whose_calls_still_finish() {
-    let site = Site::new();
-    let credentials = site.start_vendor(7);
+async fn newer_connection_replaces_the_older_one_whose_calls_still_finish() {
+    let setup = TestGateway::new();
+    let credentials = setup.start_vendor(7);
     let replace = async {
         sleep(seconds(1)).await;
-        site.start(
+        setup.start(
             credentials.clone(),
             credentials.clone(),
             "newer",
             ServerLimits::default(),
         );
         sleep(Duration::from_millis(10)).await;
-        site.call(7).await
+        setup.call(7).await
     };
-    let (slow, later) = tokio::join!(site.call_with(7, 0, "/gateways", "slow"), replace);
+    let (slow, later) = tokio::join!(setup.call_with(7, 0, "/gateways", "slow"), replace);
     assert_eq!([slow.unwrap(), later.unwrap()], ["vendor", "newer"]);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_vendor_notices_dead_connections_and_redials_only_listed_gateways() {
-    let site = Site::new();
-    site.start_vendor(7);
-    site.call(7).await.unwrap();
+async fn vendor_detects_dead_connections_and_redials_only_listed_gateways() {
+    let setup = TestGateway::new();
+    setup.start_vendor(7);
+    setup.call(7).await.unwrap();
     sleep(seconds(1)).await;
-    site.wires.expire_mappings();
+    setup.network.expire_mappings();
     sleep(seconds(25)).await;
-    site.call(7).await.unwrap();
-    assert_eq!((site.connects(), site.open.get()), (6, 3));
+    setup.call(7).await.unwrap();
+    assert_eq!((setup.connects(), setup.open.get()), (6, 3));
 
-    site.gateways.send_replace(Vec::new());
-    site.wires.expire_mappings();
+    setup.gateways.send_replace(Vec::new());
+    setup.network.expire_mappings();
     sleep(seconds(60)).await;
-    assert_eq!((site.connects(), site.open.get()), (6, 0));
-    site.gateways.send_replace(vec![ADDRESS.to_owned()]);
+    assert_eq!((setup.connects(), setup.open.get()), (6, 0));
+    setup.gateways.send_replace(vec![ADDRESS.to_owned()]);
     sleep(seconds(1)).await;
-    site.call(7).await.unwrap();
+    setup.call(7).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
 async fn connections_are_replaced_before_their_maximum_age_and_when_the_identity_changes() {
-    let site = Site::new();
-    let credentials = site.cluster.credentials(vendor(7));
+    let setup = TestGateway::new();
+    let credentials = setup.cluster.credentials(vendor(7));
     let rare_pings = ServerLimits {
         keep_alive: seconds(600),
         ..ServerLimits::default()
     };
-    site.start(credentials.clone(), credentials.clone(), "vendor", rare_pings);
+    setup.start(credentials.clone(), credentials.clone(), "vendor", rare_pings);
     sleep(seconds(13 * 3600)).await;
-    site.call(7).await.unwrap();
-    assert_eq!((site.connects(), site.open.get()), (9, 3));
-    credentials.replace(&site.cluster.credentials(vendor(8)));
+    setup.call(7).await.unwrap();
+    assert_eq!((setup.connects(), setup.open.get()), (9, 3));
+    credentials.replace(&setup.cluster.credentials(vendor(8)));
     sleep(seconds(5)).await;
-    site.call(8).await.unwrap();
+    setup.call(8).await.unwrap();
 }
 
 async fn is_closed(stream: &mut DuplexStream) -> bool {
@@ -333,12 +342,12 @@ async fn is_closed(stream: &mut DuplexStream) -> bool {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unauthenticated_connections_are_bounded_in_number_and_time_without_harm_to_other_sources() {
-    let site = Site::new();
-    let mut other = site.wires.open_from(2);
+async fn unauthenticated_connections_are_limited_without_harming_other_sources() {
+    let setup = TestGateway::new();
+    let mut other = setup.network.open_from(2);
     other.write_all(&reverse::preamble(VendorId(9), 0)).await.unwrap();
     assert!(!is_closed(&mut other).await);
-    let mut many: Vec<_> = (0..5 * HANDSHAKES).map(|_| site.wires.open_from(3)).collect();
+    let mut many: Vec<_> = (0..5 * HANDSHAKES).map(|_| setup.network.open_from(3)).collect();
     let mut open = 0;
     for stream in &mut many {
         open += usize::from(!is_closed(stream).await);
@@ -348,15 +357,15 @@ async fn unauthenticated_connections_are_bounded_in_number_and_time_without_harm
         !is_closed(&mut other).await,
         "the oldest connection is from another source"
     );
-    site.start_vendor(7);
-    site.call(7).await.unwrap();
+    setup.start_vendor(7);
+    setup.call(7).await.unwrap();
 
     sleep(ServerLimits::default().handshake).await;
     for stream in many.iter_mut().chain([&mut other]) {
         assert!(is_closed(stream).await);
     }
     for invalid in [reverse::preamble(VendorId(9), 3), b"ULLAGEv9123456780".to_vec()] {
-        let mut stream = site.wires.open_from(2);
+        let mut stream = setup.network.open_from(2);
         stream.write_all(&invalid).await.unwrap();
         assert!(is_closed(&mut stream).await);
     }

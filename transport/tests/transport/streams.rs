@@ -1,4 +1,4 @@
-//! Bodies that stream, both ways at once.
+//! Streaming bodies, in both directions at once.
 
 use crate::support::{self, Cluster, LONG, gateway, route, vendor};
 use axum::body::Body;
@@ -19,7 +19,7 @@ use ullage_transport::server::ServerLimits;
 
 const PART: usize = 64 * 1024;
 
-/// The byte at `at` of a long body.
+/// Returns the byte at offset `at` of a long body.
 fn byte(at: usize) -> u8 {
     (at / 251 + at).to_le_bytes()[0]
 }
@@ -31,8 +31,8 @@ fn part(index: usize) -> Bytes {
         .into()
 }
 
-/// `/back` sends back what comes, as it comes.
-fn back() -> Api<()> {
+/// `/back` echoes the request body as it arrives.
+fn echo_stream_api() -> Api<()> {
     Api::new(()).stream(
         route("/back", Callers::GATEWAY),
         |(), _, request: StreamRequest| Box::pin(async move { Response::new(request.into_body()) }),
@@ -40,29 +40,29 @@ fn back() -> Api<()> {
 }
 
 #[tokio::test]
-async fn a_hundred_mebibytes_go_both_ways_at_once_in_bounded_memory() {
+async fn streams_100_mib_in_both_directions_at_once_in_bounded_memory() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(vendor(1), back()).await;
+    let server = cluster.serve(vendor(1), echo_stream_api()).await;
     let client = cluster.client(gateway(1));
     let parts = 100 * 1024 * 1024 / PART;
-    // Made once: the test is about the way, not about making bytes.
+    // Generate the data only once, because the test is about the transfer.
     let pattern = part(0);
     let sent = Arc::new(AtomicUsize::new(0));
-    let counted = sent.clone();
+    let counter = sent.clone();
     let sending = pattern.clone();
     let upload = stream::iter(0..parts).map(move |_| {
-        counted.fetch_add(PART, SeqCst);
+        counter.fetch_add(PART, SeqCst);
         Ok(Frame::data(sending.clone()))
     });
     let body = StreamBody::new(upload).boxed_unsync();
     let target = server.target(Expect::Exactly(vendor(1)));
-    let mut answer = client
+    let mut response = client
         .open(&target, "/back", HeaderMap::new(), body)
         .await
         .unwrap()
         .into_body();
-    let (mut received, mut most) = (0, 0);
-    while let Some(frame) = tokio::time::timeout(LONG, answer.frame()).await.unwrap() {
+    let (mut received, mut max_in_flight) = (0, 0);
+    while let Some(frame) = tokio::time::timeout(LONG, response.frame()).await.unwrap() {
         for part in frame.unwrap().data_ref().unwrap().chunks(PART) {
             let at = received % PART;
             let first = part.len().min(PART - at);
@@ -71,18 +71,21 @@ async fn a_hundred_mebibytes_go_both_ways_at_once_in_bounded_memory() {
             );
             received += part.len();
         }
-        most = most.max(sent.load(SeqCst) - received);
+        max_in_flight = max_in_flight.max(sent.load(SeqCst) - received);
     }
     assert_eq!(received, parts * PART);
-    // Two windows of 2 MiB, two buffers of 1 MiB, and the sockets'.
-    assert!(most <= 24 * 1024 * 1024, "{most} bytes were on their way");
+    // This allows for two 2 MiB windows, two 1 MiB buffers and the socket buffers.
+    assert!(
+        max_in_flight <= 24 * 1024 * 1024,
+        "{max_in_flight} bytes were in flight"
+    );
     server.stop().await;
 }
 
 #[tokio::test]
-async fn an_answer_may_begin_before_the_request_ends() {
+async fn response_can_start_before_the_request_ends() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(vendor(1), back()).await;
+    let server = cluster.serve(vendor(1), echo_stream_api()).await;
     let client = cluster.client(gateway(1));
     let (send, parts) = mpsc::channel::<Bytes>(1);
     let upload = stream::unfold(parts, |mut parts| async move {
@@ -90,14 +93,14 @@ async fn an_answer_may_begin_before_the_request_ends() {
     });
     let body = StreamBody::new(upload).boxed_unsync();
     let target = server.target(Expect::Exactly(vendor(1)));
-    let mut answer = client
+    let mut response = client
         .open(&target, "/back", HeaderMap::new(), body)
         .await
         .unwrap()
         .into_body();
     for text in ["one", "two", "three"] {
         send.send(Bytes::from(text)).await.unwrap();
-        let frame = tokio::time::timeout(LONG, answer.frame())
+        let frame = tokio::time::timeout(LONG, response.frame())
             .await
             .unwrap()
             .unwrap()
@@ -105,22 +108,22 @@ async fn an_answer_may_begin_before_the_request_ends() {
         assert_eq!(frame.into_data().unwrap(), text);
     }
     drop(send);
-    assert!(answer.frame().await.is_none());
+    assert!(response.frame().await.is_none());
     server.stop().await;
 }
 
-/// How a request's body ended: after so many bytes, or broken.
-type Ended = Result<usize, String>;
+/// How a request body ended: with its length in bytes, or with an error.
+type BodyOutcome = Result<usize, String>;
 
-/// `/watch` answers at once, and tells how its request's body ended.
-fn watched(arrived: Arc<Notify>) -> (Api<mpsc::Sender<Ended>>, mpsc::Receiver<Ended>) {
-    let (tell, told) = mpsc::channel(4);
-    let api = Api::new(tell).stream(
+/// `/watch` responds as soon as the first frame arrives, and reports how the request body ended.
+fn watch_api(arrived: Arc<Notify>) -> (Api<mpsc::Sender<BodyOutcome>>, mpsc::Receiver<BodyOutcome>) {
+    let (outcome_sender, outcomes) = mpsc::channel(4);
+    let api = Api::new(outcome_sender).stream(
         route("/watch", Callers::GATEWAY),
-        move |tell: mpsc::Sender<Ended>, _, request: StreamRequest| {
+        move |outcome_sender: mpsc::Sender<BodyOutcome>, _, request: StreamRequest| {
             arrived.notify_one();
             Box::pin(async move {
-                let (began, begins) = oneshot::channel::<()>();
+                let (began, first_frame) = oneshot::channel::<()>();
                 tokio::spawn(async move {
                     let mut body = request.into_body();
                     let mut began = Some(began);
@@ -133,15 +136,15 @@ fn watched(arrived: Arc<Notify>) -> (Api<mpsc::Sender<Ended>>, mpsc::Receiver<En
                         }
                         began.take().map(|began| began.send(()));
                     };
-                    tell.send(ended).await.unwrap();
+                    outcome_sender.send(ended).await.unwrap();
                 });
-                begins.await.unwrap();
+                first_frame.await.unwrap();
                 let open = stream::pending::<Result<Bytes, std::io::Error>>();
                 Response::new(Body::from_stream(open))
             })
         },
     );
-    (api, told)
+    (api, outcomes)
 }
 
 fn endless() -> client::StreamBody {
@@ -153,38 +156,48 @@ fn endless() -> client::StreamBody {
 }
 
 #[tokio::test]
-async fn dropping_the_answer_or_the_call_resets_the_stream() {
+async fn dropping_the_response_or_the_call_resets_the_stream() {
     let cluster = Cluster::new(1);
-    let (api, mut told) = watched(Arc::default());
+    let (api, mut outcomes) = watch_api(Arc::default());
     let server = cluster.serve(vendor(1), api).await;
     let client = cluster.client(gateway(1));
     let target = server.target(Expect::Exactly(vendor(1)));
-    let answer = client
+    let response = client
         .open(&target, "/watch", HeaderMap::new(), endless())
         .await
         .unwrap();
-    assert!(told.try_recv().is_err(), "the body goes on");
-    drop(answer);
-    let ended = tokio::time::timeout(LONG, told.recv()).await.unwrap().unwrap();
+    assert!(
+        outcomes.try_recv().is_err(),
+        "the request body should still be streaming"
+    );
+    drop(response);
+    let ended = tokio::time::timeout(LONG, outcomes.recv())
+        .await
+        .unwrap()
+        .unwrap();
     assert!(
         ended.is_err(),
-        "a body that was given up must not look complete: {ended:?}"
+        "an aborted body must not look complete: {ended:?}"
     );
 
     let arrived = Arc::new(Notify::new());
-    let (api, mut told) = watched(Arc::clone(&arrived));
+    let (api, mut outcomes) = watch_api(Arc::clone(&arrived));
     let other = cluster.serve(vendor(2), api).await;
     let target = other.target(Expect::Exactly(vendor(2)));
-    // The first bytes come late: the call is dropped while there is no answer yet, after the request went out.
+    // Hold back the first bytes, so that the call is dropped after the request was sent but before there is a
+    // response.
     let (send, mut parts) = mpsc::channel::<Bytes>(1);
     let upload = stream::poll_fn(move |cx| parts.poll_recv(cx)).map(|part| Ok(Frame::data(part)));
     let body = StreamBody::new(upload).boxed_unsync();
     let opening = client.open(&target, "/watch", HeaderMap::new(), body);
     tokio::select! {
         _ = opening => panic!("the call ended before its first bytes"),
-        came = tokio::time::timeout(LONG, arrived.notified()) => came.unwrap(),
+        arrival = tokio::time::timeout(LONG, arrived.notified()) => arrival.unwrap(),
     }
-    let ended = tokio::time::timeout(LONG, told.recv()).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(LONG, outcomes.recv())
+        .await
+        .unwrap()
+        .unwrap();
     assert!(ended.is_err(), "{ended:?}");
     drop(send);
     server.stop().await;
@@ -192,9 +205,9 @@ async fn dropping_the_answer_or_the_call_resets_the_stream() {
 }
 
 #[tokio::test]
-async fn a_body_that_fails_resets_the_stream() {
+async fn failing_body_resets_the_stream() {
     let cluster = Cluster::new(1);
-    let (api, mut told) = watched(Arc::default());
+    let (api, mut outcomes) = watch_api(Arc::default());
     let server = cluster.serve(vendor(1), api).await;
     let client = cluster.client(gateway(1));
     let target = server.target(Expect::Exactly(vendor(1)));
@@ -204,13 +217,16 @@ async fn a_body_that_fails_resets_the_stream() {
     ];
     let body = StreamBody::new(stream::iter(parts)).boxed_unsync();
     let _outcome = client.open(&target, "/watch", HeaderMap::new(), body).await;
-    let ended = tokio::time::timeout(LONG, told.recv()).await.unwrap().unwrap();
+    let ended = tokio::time::timeout(LONG, outcomes.recv())
+        .await
+        .unwrap()
+        .unwrap();
     assert!(ended.is_err(), "{ended:?}");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn empty_parts_of_a_body_do_no_harm() {
+async fn empty_body_frames_are_harmless() {
     let cluster = Cluster::new(1);
     let api = Api::new(()).stream(
         route("/empty", Callers::GATEWAY),
@@ -229,18 +245,18 @@ async fn empty_parts_of_a_body_do_no_harm() {
     let target = server.target(Expect::Exactly(vendor(1)));
     let parts = (0..500).map(|_| Bytes::new()).chain([Bytes::from_static(b"end")]);
     let body = StreamBody::new(stream::iter(parts.map(|part| Ok(Frame::data(part))))).boxed_unsync();
-    let answer = client
+    let response = client
         .open(&target, "/empty", HeaderMap::new(), body)
         .await
         .unwrap();
-    assert_eq!(answer.into_body().collect().await.unwrap().to_bytes(), "end");
+    assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "end");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn messages_and_the_bytes_after_them_come_out_as_they_went_in() {
+async fn framed_messages_and_trailing_bytes_arrive_unchanged() {
     let cluster = Cluster::new(1);
-    let api = back();
+    let api = echo_stream_api();
     let server = cluster.serve(vendor(1), api).await;
     let client = cluster.client(gateway(1));
     let target = server.target(Expect::Exactly(vendor(1)));
@@ -251,16 +267,16 @@ async fn messages_and_the_bytes_after_them_come_out_as_they_went_in() {
         Bytes::from_static(b"tail"),
     ]
     .concat();
-    // Cut where it hurts: one byte at a time at first.
+    // Send the first bytes one at a time, to split the length prefixes.
     let mut parts: Vec<Bytes> = all[..30].iter().map(|byte| Bytes::from(vec![*byte])).collect();
     parts.push(Bytes::copy_from_slice(&all[30..]));
     let body =
         StreamBody::new(stream::iter(parts.into_iter().map(|part| Ok(Frame::data(part))))).boxed_unsync();
-    let answer = client
+    let response = client
         .open(&target, "/back", HeaderMap::new(), body)
         .await
         .unwrap();
-    let mut reader = FrameReader::new(answer.into_body());
+    let mut reader = FrameReader::new(response.into_body());
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), "header");
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), "");
     assert_eq!(reader.message(PART).await.unwrap().unwrap(), part(0));
@@ -270,7 +286,7 @@ async fn messages_and_the_bytes_after_them_come_out_as_they_went_in() {
 }
 
 #[tokio::test]
-async fn messages_end_with_their_body_and_an_error_ends_them() {
+async fn message_stream_ends_with_its_body_or_at_the_first_error() {
     let body = |bytes: Vec<u8>| http_body_util::Full::new(Bytes::from(bytes));
     let whole = [framed(b"one"), framed(b"two")].concat();
     let found: Vec<_> = messages(body(whole.clone()), 3).collect().await;
@@ -289,7 +305,7 @@ async fn messages_end_with_their_body_and_an_error_ends_them() {
         ),
         "{found:?}"
     );
-    // A length alone must not take memory.
+    // A length prefix alone must not cause an allocation.
     let found: Vec<_> = messages(body(u32::MAX.to_be_bytes().to_vec()), usize::MAX)
         .collect()
         .await;
@@ -300,10 +316,10 @@ async fn messages_end_with_their_body_and_an_error_ends_them() {
 }
 
 #[tokio::test]
-async fn streams_that_nobody_reads_do_not_hold_up_the_others() {
+async fn unread_streams_do_not_block_other_streams() {
     let cluster = Cluster::new(1);
-    // Says that it is there, and reads nothing.
-    let api = back().stream(
+    // This route sends response headers but never reads the request body.
+    let api = echo_stream_api().stream(
         route("/deaf", Callers::GATEWAY),
         |(), _, request: StreamRequest| {
             Box::pin(async move {
@@ -326,10 +342,10 @@ async fn streams_that_nobody_reads_do_not_hold_up_the_others() {
     let sent = Arc::new(AtomicUsize::new(0));
     let mut stuck = Vec::new();
     for _ in 0..20 {
-        let counted = sent.clone();
+        let counter = sent.clone();
         let part = Bytes::from(vec![0; PART]);
         let parts = stream::repeat(part).map(move |part| {
-            counted.fetch_add(part.len(), SeqCst);
+            counter.fetch_add(part.len(), SeqCst);
             Ok(Frame::data(part))
         });
         let body = StreamBody::new(parts).boxed_unsync();
@@ -340,7 +356,7 @@ async fn streams_that_nobody_reads_do_not_hold_up_the_others() {
                 .unwrap(),
         );
     }
-    // Until their windows are full: nothing has moved for a while.
+    // Wait until the flow-control windows are full and nothing more is being sent.
     let (mut before, began) = (0, std::time::Instant::now());
     while before <= 20 * 2 * 1024 * 1024 || before < sent.load(SeqCst) {
         assert!(began.elapsed() < LONG, "{before} bytes were sent");
@@ -351,13 +367,13 @@ async fn streams_that_nobody_reads_do_not_hold_up_the_others() {
         .map_err(|never| match never {})
         .boxed_unsync();
     let opened = client.open(&target, "/back", HeaderMap::new(), body);
-    let answer = tokio::time::timeout(LONG, opened).await.unwrap().unwrap();
-    let back = tokio::time::timeout(LONG, answer.into_body().collect())
+    let response = tokio::time::timeout(LONG, opened).await.unwrap().unwrap();
+    let echoed = tokio::time::timeout(LONG, response.into_body().collect())
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(back.to_bytes(), "through");
-    // Nor do those that are given up while they are stuck: they are reset, and the server need not wait for them.
+    assert_eq!(echoed.to_bytes(), "through");
+    // Streams that are dropped while blocked are reset, so they do not delay the server's shutdown.
     drop(stuck);
     let stopping = std::time::Instant::now();
     server.stop().await;

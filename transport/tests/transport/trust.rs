@@ -1,7 +1,7 @@
-//! Who reaches whom, over loopback sockets.
+//! Mutual authentication, over loopback sockets.
 
 use crate::support::{
-    self, Cluster, CountingNetwork, Echo, LONG, Seen, Server, echo, echo_api, gateway, metad, vendor,
+    self, CallCounter, Cluster, CountingNetwork, Echo, LONG, Server, echo, echo_api, gateway, metad, vendor,
 };
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
@@ -19,36 +19,36 @@ const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 fn not_sent<T: std::fmt::Debug>(outcome: Result<T, CallError<Echo>>) -> String {
     match outcome {
         Err(CallError::NotSent { reason, .. }) => reason,
-        other => panic!("expected NotSent, found {other:?}"),
+        other => panic!("expected NotSent, got {other:?}"),
     }
 }
 
 #[tokio::test]
-async fn services_of_one_cluster_reach_each_other_and_know_who_calls() {
+async fn services_of_one_cluster_connect_and_identify_the_caller() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let client = cluster.client(vendor(3));
     for expect in [Expect::AnyMetad, Expect::Exactly(metad(7))] {
-        let answer = echo(&client, &server.target(expect), "hello").await.unwrap();
-        assert_eq!(answer, format!("hello from {}", vendor(3)));
+        let response = echo(&client, &server.target(expect), "hello").await.unwrap();
+        assert_eq!(response, format!("hello from {}", vendor(3)));
     }
     server.stop().await;
 }
 
 #[tokio::test]
-async fn a_vendor_with_an_enrolled_certificate_is_known_and_one_of_another_authority_is_not_made() {
+async fn enrolled_certificate_is_accepted_only_with_matching_ca_and_key() {
     let (cluster, other) = (Cluster::new(1), Cluster::new(2));
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let key = TlsKey::generate().unwrap();
-    let kept = TlsKey::from_pkcs8(&key.to_pkcs8()).unwrap();
+    let reloaded = TlsKey::from_pkcs8(&key.to_pkcs8()).unwrap();
     let chain = cluster
         .authority
         .issue(vendor(5), &key.spki(), SystemTime::now())
         .unwrap();
-    let enrolled = Credentials::enrolled(kept, &chain, cluster.authority.fingerprint()).unwrap();
+    let enrolled = Credentials::enrolled(reloaded, &chain, cluster.authority.fingerprint()).unwrap();
     assert_eq!(enrolled.identity(), Some(vendor(5)));
-    let answer = echo(&support::client(enrolled), &server.target(Expect::AnyMetad), "hi").await;
-    assert_eq!(answer.unwrap(), format!("hi from {}", vendor(5)));
+    let response = echo(&support::client(enrolled), &server.target(Expect::AnyMetad), "hi").await;
+    assert_eq!(response.unwrap(), format!("hi from {}", vendor(5)));
 
     let pinned = cluster.authority.fingerprint();
     assert!(Credentials::enrolled(key.clone(), &chain, other.authority.fingerprint()).is_err());
@@ -63,27 +63,27 @@ async fn a_vendor_with_an_enrolled_certificate_is_known_and_one_of_another_autho
 }
 
 #[tokio::test]
-async fn another_authority_is_refused() {
-    let seen = Seen::default();
-    let server = Cluster::new(1).serve(metad(7), echo_api(&seen)).await;
+async fn rejects_certificate_from_another_ca() {
+    let calls_seen = CallCounter::default();
+    let server = Cluster::new(1).serve(metad(7), echo_api(&calls_seen)).await;
     let client = Cluster::new(2).client(vendor(3));
     let reason = not_sent(echo(&client, &server.target(Expect::AnyMetad), "hello").await);
     assert!(reason.contains("not of this cluster"), "{reason}");
-    let stranger = Credentials::anonymous(Cluster::new(2).authority.fingerprint()).unwrap();
+    let other_cluster = Credentials::anonymous(Cluster::new(2).authority.fingerprint()).unwrap();
     not_sent(
         echo(
-            &support::client(stranger),
+            &support::client(other_cluster),
             &server.target(Expect::AnyMetad),
             "hello",
         )
         .await,
     );
-    assert_eq!(seen.count(), 0);
+    assert_eq!(calls_seen.count(), 0);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn both_ends_of_a_connection_know_its_binding_and_no_other_has_it() {
+async fn channel_binding_matches_at_both_ends_and_is_unique_per_connection() {
     let cluster = Cluster::new(1);
     let bindings: Arc<Mutex<Vec<Binding>>> = Arc::default();
     let api = Api::new(Arc::clone(&bindings)).call_with(
@@ -95,37 +95,46 @@ async fn both_ends_of_a_connection_know_its_binding_and_no_other_has_it() {
     );
     let server = cluster.serve(metad(7), api).await;
     let target = server.target(Expect::AnyMetad);
-    let mut seen = Vec::new();
+    let mut client_bindings = Vec::new();
     for _ in 0..2 {
         let client = support::client(Credentials::without_server_verification().unwrap());
         for _ in 0..2 {
-            let mut made_for = None;
+            let mut request_binding = None;
             let request = |binding: &Binding| {
-                made_for = Some(*binding);
+                request_binding = Some(*binding);
                 Echo::of("hello")
             };
-            let answer = client.call_bound::<_, Echo, Echo>(&target, "/public", request, LONG);
-            let (answer, binding) = answer.await.unwrap();
-            assert_eq!((answer.text.as_str(), made_for), ("hello", Some(binding)));
-            seen.push(binding);
+            let response = client.call_bound::<_, Echo, Echo>(&target, "/public", request, LONG);
+            let (response, binding) = response.await.unwrap();
+            assert_eq!(
+                (response.text.as_str(), request_binding),
+                ("hello", Some(binding))
+            );
+            client_bindings.push(binding);
         }
     }
-    assert_eq!(*bindings.lock().unwrap(), seen);
-    assert!(seen[0] == seen[1] && seen[2] == seen[3], "one connection each");
-    assert!(seen[0] != seen[2], "another connection");
-    // Whoever has shown who he is needs no other proof.
-    let known = cluster.client(vendor(3));
-    let answer = known.call_bound::<_, Echo, Echo>(&target, "/public", |_| Echo::of("hello"), LONG);
-    answer.await.unwrap();
+    assert_eq!(*bindings.lock().unwrap(), client_bindings);
+    assert!(
+        client_bindings[0] == client_bindings[1] && client_bindings[2] == client_bindings[3],
+        "calls on one connection should share a binding"
+    );
+    assert!(
+        client_bindings[0] != client_bindings[2],
+        "different connections should have different bindings"
+    );
+    // A caller with a certificate needs no other proof, so the handler gets no binding.
+    let authenticated = cluster.client(vendor(3));
+    let response = authenticated.call_bound::<_, Echo, Echo>(&target, "/public", |_| Echo::of("hello"), LONG);
+    response.await.unwrap();
     assert_eq!(bindings.lock().unwrap().len(), 4);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn somebody_else_at_the_address_gets_no_request() {
+async fn request_is_not_sent_to_a_server_with_an_unexpected_identity() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(vendor(9), echo_api(&seen)).await;
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(vendor(9), echo_api(&calls_seen)).await;
     let client = cluster.client(vendor(3));
     for expect in [
         Expect::AnyMetad,
@@ -135,7 +144,7 @@ async fn somebody_else_at_the_address_gets_no_request() {
         let reason = not_sent(echo(&client, &server.target(expect), "hello").await);
         assert!(reason.contains(&vendor(9).to_string()), "{reason}");
     }
-    assert_eq!(seen.count(), 0);
+    assert_eq!(calls_seen.count(), 0);
     echo(&client, &server.target(Expect::Exactly(vendor(9))), "hello")
         .await
         .unwrap();
@@ -143,12 +152,12 @@ async fn somebody_else_at_the_address_gets_no_request() {
 }
 
 #[tokio::test]
-async fn a_caller_without_a_certificate_is_served_on_public_routes_only() {
+async fn caller_without_a_certificate_is_served_on_public_routes_only() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
-    let nobody = Credentials::anonymous(cluster.authority.fingerprint()).unwrap();
-    let client = support::client(nobody);
+    let calls_seen = CallCounter::default();
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
+    let anonymous = Credentials::anonymous(cluster.authority.fingerprint()).unwrap();
+    let client = support::client(anonymous);
     let target = server.target(Expect::AnyMetad);
     let public: Result<Echo, CallError<Echo>> =
         client.call(&target, "/public", &Echo::of("hello"), LONG).await;
@@ -163,26 +172,27 @@ async fn a_caller_without_a_certificate_is_served_on_public_routes_only() {
         matches!(gateway, Err(CallError::Status { status: 403, .. })),
         "{gateway:?}"
     );
-    assert_eq!(seen.count(), 1);
+    assert_eq!(calls_seen.count(), 1);
     server.stop().await;
 }
 
 #[tokio::test]
-async fn callers_without_a_certificate_do_not_keep_out_those_who_belong_here() {
+async fn callers_without_a_certificate_cannot_lock_out_cluster_members() {
     let cluster = Cluster::new(1);
     let limits = ServerLimits {
         anonymous: 2,
         ..ServerLimits::default()
     };
-    let router = echo_api(&Seen::default()).into_router();
+    let router = echo_api(&CallCounter::default()).into_router();
     let server = Server::start("127.0.0.1:0", cluster.credentials(metad(7)), router, limits).await;
     let target = server.target(Expect::AnyMetad);
     let hello = Echo::of("hello");
-    let nobody = || support::client(Credentials::anonymous(cluster.authority.fingerprint()).unwrap());
-    let all = [nobody(), nobody(), nobody()];
+    let anonymous_client =
+        || support::client(Credentials::anonymous(cluster.authority.fingerprint()).unwrap());
+    let all = [anonymous_client(), anonymous_client(), anonymous_client()];
     let mut outcomes = Vec::new();
     for client in &all {
-        // Their connections stay.
+        // Their connections stay open.
         outcomes.push(
             client
                 .call::<_, Echo, Echo>(&target, "/public", &hello, LONG)
@@ -196,7 +206,7 @@ async fn callers_without_a_certificate_do_not_keep_out_those_who_belong_here() {
 }
 
 #[tokio::test]
-async fn those_who_connect_and_say_nothing_keep_out_nobody() {
+async fn idle_connections_without_a_handshake_do_not_lock_out_other_callers() {
     let cluster = Cluster::new(1);
     let limits = ServerLimits {
         connections: 2,
@@ -204,34 +214,35 @@ async fn those_who_connect_and_say_nothing_keep_out_nobody() {
         handshake: LONG * 10,
         ..ServerLimits::default()
     };
-    let router = echo_api(&Seen::default()).into_router();
+    let router = echo_api(&CallCounter::default()).into_router();
     let server = Server::start("127.0.0.1:0", cluster.credentials(metad(7)), router, limits).await;
     let target = server.target(Expect::AnyMetad);
-    let mut silent = Vec::new();
+    let mut idle = Vec::new();
     for _ in 0..10 {
-        silent.push(TcpStream::connect(&target.address).await.unwrap());
+        idle.push(TcpStream::connect(&target.address).await.unwrap());
     }
     echo(&cluster.client(vendor(3)), &target, "hello").await.unwrap();
-    let closed = tokio::time::timeout(LONG, silent[0].read_u8()).await.unwrap();
-    assert!(closed.is_err(), "the oldest gave way");
+    let closed = tokio::time::timeout(LONG, idle[0].read_u8()).await.unwrap();
+    assert!(closed.is_err(), "the oldest pending handshake should be evicted");
     server.stop().await;
 }
 
 #[tokio::test]
-async fn an_expired_certificate_is_refused_on_either_side() {
+async fn rejects_expired_certificate_on_either_side() {
     let cluster = Cluster::new(1);
-    let seen = Seen::default();
+    let calls_seen = CallCounter::default();
     let long_ago = SystemTime::now() - YEAR;
     let old = |identity| Credentials::issued_by(&cluster.authority, identity, long_ago).unwrap();
-    let server = cluster.serve(metad(7), echo_api(&seen)).await;
-    // TLS has ended for the client when the server refuses it; the call is not sent all the same.
+    let server = cluster.serve(metad(7), echo_api(&calls_seen)).await;
+    // The client has finished its TLS handshake when the server rejects it, but the call is still reported as
+    // not sent.
     let client = support::client(old(vendor(3)));
     let reason = not_sent(echo(&client, &server.target(Expect::AnyMetad), "hello").await);
     assert!(
         reason.contains("refused") && reason.contains("CertificateExpired"),
         "{reason}"
     );
-    let router = echo_api(&seen).into_router();
+    let router = echo_api(&calls_seen).into_router();
     let expired = Server::start("127.0.0.1:0", old(metad(8)), router, ServerLimits::default()).await;
     not_sent(
         echo(
@@ -241,15 +252,15 @@ async fn an_expired_certificate_is_refused_on_either_side() {
         )
         .await,
     );
-    assert_eq!(seen.count(), 0);
+    assert_eq!(calls_seen.count(), 0);
     server.stop().await;
     expired.stop().await;
 }
 
 #[tokio::test]
-async fn validity_is_judged_by_the_wall_clock_that_is_given() {
+async fn certificate_validity_is_checked_against_the_configured_clock() {
     let cluster = Cluster::new(1);
-    let server = cluster.serve(metad(7), echo_api(&Seen::default())).await;
+    let server = cluster.serve(metad(7), echo_api(&CallCounter::default())).await;
     let at = |offset: Duration| {
         let credentials = cluster.credentials(vendor(3));
         let wall = Arc::new(move || SystemTime::now() + offset);
@@ -262,10 +273,10 @@ async fn validity_is_judged_by_the_wall_clock_that_is_given() {
 }
 
 #[tokio::test]
-async fn renewal_goes_on_under_calls_and_new_connections_use_it() {
+async fn certificates_are_renewed_during_calls_and_used_by_new_connections() {
     let cluster = Cluster::new(1);
     let serving = cluster.credentials(metad(7));
-    let router = echo_api(&Seen::default()).into_router();
+    let router = echo_api(&CallCounter::default()).into_router();
     let server = Server::start("127.0.0.1:0", serving.clone(), router, ServerLimits::default()).await;
     let calling = cluster.credentials(vendor(3));
     let network = CountingNetwork::default();
@@ -274,25 +285,25 @@ async fn renewal_goes_on_under_calls_and_new_connections_use_it() {
         calling.clone(),
         ClientLimits::default(),
     );
-    for lane in 0..10 {
+    for channel in 0..10 {
         let mut target = server.target(Expect::AnyMetad);
-        target.channel = lane;
+        target.channel = channel;
         let calls = (0..20).map(|_| echo(&client, &target, "hello"));
-        let (answers, ()) = tokio::join!(futures::future::join_all(calls), async {
+        let (responses, ()) = tokio::join!(futures::future::join_all(calls), async {
             serving.replace(&cluster.credentials(metad(7)));
             calling.replace(&cluster.credentials(vendor(3)));
         });
-        for answer in answers {
-            answer.unwrap();
+        for response in responses {
+            response.unwrap();
         }
     }
-    // What is open stays as it is, but for who has become somebody else.
+    // Open connections are kept, unless the client's identity has changed.
     let connects = network.connects();
     let target = server.target(Expect::AnyMetad);
     echo(&client, &target, "hello").await.unwrap();
     assert_eq!(network.connects(), connects);
     calling.replace(&cluster.credentials(vendor(109)));
-    let answer = echo(&client, &target, "hello").await.unwrap();
-    assert_eq!(answer, format!("hello from {}", vendor(109)));
+    let response = echo(&client, &target, "hello").await.unwrap();
+    assert_eq!(response, format!("hello from {}", vendor(109)));
     server.stop().await;
 }

@@ -1,5 +1,5 @@
-//! Compaction against what is going on at the same time, and against restarts after it: no acknowledged copy
-//! may be lost.
+//! Tests that compaction loses no acknowledged copy, either during concurrent writes or across later
+//! restarts.
 
 use crate::support::cluster::until;
 use crate::support::*;
@@ -19,14 +19,14 @@ use ullage_vendor_agent::storage::device::{
     Device, DurableBatch, Location, Position, SegmentInfo, Space, Wait, WritePurpose,
 };
 
-/// A device that is slow to answer for groups that go on in another segment: long enough for compaction to
-/// look while they are durable and nobody knows.
-struct SlowToAnswer(MemoryDevice);
+/// A device that delays its response to a write batch that spans two segments. The delay is long enough for
+/// compaction to run while the records are durable but not yet in the index.
+struct SlowResponseDevice(MemoryDevice);
 
-/// Longer than compaction waits between two looks.
-const ANSWER_PAUSE: Duration = Duration::from_millis(1300);
+/// Longer than compaction's poll interval.
+const RESPONSE_DELAY: Duration = Duration::from_millis(1300);
 
-impl Device for SlowToAnswer {
+impl Device for SlowResponseDevice {
     fn id(&self) -> DeviceId {
         self.0.id()
     }
@@ -34,7 +34,7 @@ impl Device for SlowToAnswer {
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         let durable = self.0.put_batch(records, purpose)?;
         if durable.locations.first().map(|first| first.segment) != Some(durable.end.segment) {
-            std::thread::sleep(ANSWER_PAUSE);
+            std::thread::sleep(RESPONSE_DELAY);
         }
         Ok(durable)
     }
@@ -91,12 +91,16 @@ impl Device for SlowToAnswer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn compaction_leaves_alone_what_is_durable_and_not_yet_in_the_index() {
+async fn compaction_keeps_records_that_are_durable_but_not_yet_indexed() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let device = Arc::new(SlowToAnswer(MemoryDevice::new(DeviceId(0), 1 << 30, 1 << 20)));
+    let device = Arc::new(SlowResponseDevice(MemoryDevice::new(
+        DeviceId(0),
+        1 << 30,
+        1 << 20,
+    )));
     let running = start_on(dir.path(), vec![device.clone() as Arc<dyn Device>], &metad).await;
-    // Each round is more than a segment, so its groups cross segment ends.
+    // Each round writes more than one segment, so some of its batches cross a segment boundary.
     let mut stored = Vec::new();
     for round in 0..3u32 {
         let puts = (0..100u32).map(|number| {
@@ -114,15 +118,16 @@ async fn compaction_leaves_alone_what_is_durable_and_not_yet_in_the_index() {
     }
     running.stop().await;
     std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
-    let again = Arc::new(device.0.restarted());
-    let running = start_on(dir.path(), vec![again as Arc<dyn Device>], &metad).await;
+    let restarted = Arc::new(device.0.restarted());
+    let running = start_on(dir.path(), vec![restarted as Arc<dyn Device>], &metad).await;
     for name in &stored {
         check_copy(&running.agent, *name, 30_000).await;
     }
     running.stop().await;
 }
 
-/// The files below `directory`, with their lengths unless they have just gone.
+/// Returns the files under `directory` with their lengths. The length is `None` if the file has just been
+/// deleted.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Option<u64>> {
     let mut found = BTreeMap::new();
     for entry in std::fs::read_dir(directory).unwrap() {
@@ -137,9 +142,14 @@ fn files(directory: &Path) -> BTreeMap<PathBuf, Option<u64>> {
     found
 }
 
-/// Copies what a killed agent leaves, starts an agent on it and stops the other one.
-async fn kill_and_start(running: Running, from: &TempDir, metad: &Arc<FakeMetad>) -> (Running, TempDir) {
-    // A kill takes no time. A copy during which compaction went on is of no single instant.
+/// Simulates a kill: copies the running agent's files, stops that agent, and starts a new one on the copy.
+async fn kill_and_start(
+    running: RunningAgent,
+    from: &TempDir,
+    metad: &Arc<FakeMetad>,
+) -> (RunningAgent, TempDir) {
+    // A real kill is instantaneous. If compaction changed the files during the copy, it is not a
+    // point-in-time snapshot, so retry.
     let to = loop {
         let (before, to) = (files(from.path()), TempDir::new().unwrap());
         copy_tree(from.path(), to.path());
@@ -162,20 +172,21 @@ async fn copies_stored_after_compaction_removed_the_newest_segment_survive_kills
     for name in &first {
         put_ok(&running.agent, *name, 30_000, 1).await;
     }
-    // Erased while their device is away: the tombstones lie on the other, and nothing follows on this one.
+    // Delete the copies while their device is offline. The tombstones go to the other device, so nothing more
+    // is written to this one.
     std::fs::rename(&device, dir.path().join("pulled")).unwrap();
     running.agent.trigger_heartbeat();
     metad
-        .until("gone", |state| {
+        .until("the device is reported as gone", |state| {
             let last = state.heartbeats.last();
             last.is_some_and(|beat| beat.devices[0].state == DeviceState::Gone)
         })
         .await;
-    metad.erase_and_wait(&running.agent, &first).await;
+    metad.delete_and_wait(&running.agent, &first).await;
     running.stop().await;
     std::fs::rename(dir.path().join("pulled"), &device).unwrap();
     let running = start(dir.path(), 2, &metad).await;
-    until("no segment is left", || segments(&device).is_empty()).await;
+    until("all segments are removed", || segments(&device).is_empty()).await;
     let (running, second_dir) = kill_and_start(running, &dir, &metad).await;
     let mut devices = std::collections::BTreeSet::new();
     let second: Vec<CopyId> = (100..110).map(|counter| copy(1, counter)).collect();

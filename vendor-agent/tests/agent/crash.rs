@@ -1,4 +1,5 @@
-//! What only the real thing shows: a process killed in the middle, a file system without room.
+//! Tests that cannot be simulated: a process that is killed while it writes, and a real file system that runs
+//! out of space.
 
 use crate::support::{self, *};
 use std::io::{BufRead, BufReader};
@@ -11,8 +12,8 @@ use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::CopyId;
 use ullage_protocol::chunk::ChunkRejection;
 
-/// Not a test by itself: the process that [`acknowledged_copies_survive_kill_9`] kills. It prints the name of
-/// each copy when its receipt is there.
+/// Not a standalone test: this is the child process that [`acknowledged_copies_survive_kill_9`] kills. It
+/// prints each copy's counter after receiving its receipt.
 #[tokio::test(flavor = "multi_thread")]
 async fn child_that_is_killed() {
     let Ok(dir) = std::env::var("ULLAGE_TEST_CHILD_DIR") else {
@@ -59,11 +60,11 @@ async fn acknowledged_copies_survive_kill_9() {
             .spawn()
             .unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
-        let wanted = stored.len() + 60 + 17 * round as usize;
-        while stored.len() < wanted {
+        let target_count = stored.len() + 60 + 17 * round as usize;
+        while stored.len() < target_count {
             let line = lines
                 .next()
-                .expect("the child test exists and is still running")
+                .expect("the child test is missing or has exited")
                 .unwrap();
             if let Some(counter) = line.strip_prefix("STORED ") {
                 stored.push(copy(1, counter.parse().unwrap()));
@@ -71,7 +72,7 @@ async fn acknowledged_copies_survive_kill_9() {
         }
         child.kill().unwrap();
         child.wait().unwrap();
-        // What it had printed before it died counts, too.
+        // Copies that the child printed before it died were acknowledged too.
         let rest = lines
             .map_while(Result::ok)
             .filter_map(|line| line.strip_prefix("STORED ")?.parse().ok());
@@ -85,7 +86,7 @@ async fn acknowledged_copies_survive_kill_9() {
     for name in &stored {
         check_copy(&running.agent, *name, plaintext_of(*name)).await;
     }
-    // Nothing half-written passes for a copy.
+    // No partially written copy is listed as complete.
     for listed in running.agent.list_copies(None, 100_000).await.unwrap() {
         if listed.complete {
             check_copy(&running.agent, listed.copy, plaintext_of(listed.copy)).await;
@@ -94,7 +95,7 @@ async fn acknowledged_copies_survive_kill_9() {
     running.stop().await;
 }
 
-/// A small ext4 on a loop device; unmounted when dropped.
+/// A small ext4 file system on a loop device. It is unmounted when dropped.
 struct SmallDisk {
     mount: TempDir,
 }
@@ -111,21 +112,19 @@ impl SmallDisk {
                 .status()
                 .is_ok_and(|status| status.success())
         };
-        let made = run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(image))
+        let is_mounted = run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(image))
             && run(Command::new("mount")
                 .args(["-o", "loop"])
                 .arg(image)
                 .arg(mount.path()));
-        if made {
+        if is_mounted {
             return Some(Self { mount });
         }
         assert!(
             std::env::var_os("CI").is_none(),
             "CI must be able to mount a loop device"
         );
-        eprintln!(
-            "SKIPPED: cannot mount a loop device (not root?); the test of a full file system did not run"
-        );
+        eprintln!("SKIPPED: cannot mount a loop device (not root?); the full file system test did not run");
         None
     }
 }
@@ -138,7 +137,7 @@ impl Drop for SmallDisk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again() {
+async fn full_file_system_rejects_puts_but_reads_deletes_and_recovers() {
     let dir = TempDir::new().unwrap();
     let Some(disk) = SmallDisk::new(&dir.path().join("image"), 400) else {
         return;
@@ -146,7 +145,7 @@ async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again
     let metad = FakeMetad::new(1);
     let peers = Arc::new(Peers::default());
     let mut config = config(dir.path(), 1);
-    // Promised more than there is: the file system runs out first.
+    // The configured capacity exceeds the file system's size, so the file system fills up first.
     config.device[0].path = disk.mount.path().to_owned();
     let running = start_with(
         config,
@@ -155,7 +154,7 @@ async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again
         &peers,
     )
     .await;
-    // Somebody else fills the disk while the agent writes.
+    // Another program fills the disk while the agent is writing.
     let mut stored = Vec::new();
     for counter in 0..20 {
         put_ok(&running.agent, copy(1, counter), 4 << 20, 1).await;
@@ -169,24 +168,24 @@ async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again
             free /= 2;
         }
     }
-    let mut refused = None;
+    let mut rejection = None;
     for counter in 20..80 {
-        let bytes = support::stored(4 << 20, u64::from(counter) + 1000);
+        let bytes = support::generate_chunk(4 << 20, u64::from(counter) + 1000);
         match put(&running.agent, copy(1, counter), &bytes, 4 << 20, 1).await {
             Ok(_) => stored.push(copy(1, counter)),
             Err(refusal) => {
-                refused = Some(refusal);
+                rejection = Some(refusal);
                 break;
             }
         }
     }
     assert!(
-        matches!(refused, Some(ChunkRejection::Full { .. })),
-        "{refused:?}"
+        matches!(rejection, Some(ChunkRejection::Full { .. })),
+        "{rejection:?}"
     );
     running.agent.trigger_heartbeat();
     metad
-        .until("reported full", |state| {
+        .until("the device is reported as full", |state| {
             state
                 .heartbeats
                 .last()
@@ -197,11 +196,11 @@ async fn a_full_file_system_refuses_puts_reads_on_erases_on_and_takes_puts_again
         check_copy(&running.agent, *name, 4 << 20).await;
     }
     let half = stored.split_off(stored.len() / 2);
-    metad.erase_and_wait(&running.agent, &half).await;
+    metad.delete_and_wait(&running.agent, &half).await;
     drop(hog);
     std::fs::remove_file(disk.mount.path().join("hog")).unwrap();
     metad
-        .until("healthy again", |state| {
+        .until("the device is healthy again", |state| {
             state.heartbeats.last().is_some_and(|beat| {
                 beat.devices[0].state == DeviceState::Healthy && beat.devices[0].free > 8 << 20
             })

@@ -1,4 +1,4 @@
-//! File systems without hole punching, full disks, and devices that hang or are merely slow.
+//! Tests for file systems without hole punching, full disks, and devices that hang or are merely slow.
 
 use crate::support::cluster::until;
 use crate::support::*;
@@ -23,7 +23,7 @@ use ullage_vendor_agent::{Agent, Config};
 
 const MIB: u64 = 1 << 20;
 
-/// A file system in memory, unmounted when it is dropped.
+/// An in-memory file system. It is unmounted when dropped.
 struct Mount(PathBuf);
 
 /// Announces that a test is skipped. Under `CI=true` that is a failure.
@@ -34,7 +34,7 @@ fn skip(reason: &str) -> Option<Mount> {
 }
 
 impl Mount {
-    /// Returns `None` without root.
+    /// Returns `None` unless the test runs as root.
     fn new(path: PathBuf, kind: &str, options: &str) -> Option<Self> {
         if !rustix::process::geteuid().is_root() {
             return skip("mounting needs root");
@@ -56,7 +56,7 @@ impl Mount {
         Some(Self(path))
     }
 
-    /// Takes all free space, as the disk's owner might.
+    /// Uses up all free space, as the disk's owner might.
     fn fill(&self) {
         let mut options = std::fs::File::options();
         let mut file = options
@@ -85,28 +85,28 @@ impl Drop for Mount {
     }
 }
 
-async fn start_as(config: Config, metad: &Arc<FakeMetad>) -> Running {
+async fn start_with_config(config: Config, metad: &Arc<FakeMetad>) -> RunningAgent {
     let peers = Arc::new(Peers::default());
     let environment = environment(Arc::clone(metad), Arc::clone(&peers));
     start_with(config, environment, Arc::clone(metad), &peers).await
 }
 
-async fn present(running: &Running) -> Vec<CopyId> {
+async fn stored_copies(running: &RunningAgent) -> Vec<CopyId> {
     let all = running.agent.list_copies(None, 10_000).await.unwrap();
     let with_pieces = all.into_iter().filter(|copy| !copy.pieces.is_empty());
     with_pieces.map(|copy| copy.copy).collect()
 }
 
-/// Waits until a new heartbeat reports the first device in `wanted`.
-async fn wait_for_state(running: &Running, wanted: DeviceState) {
+/// Waits until a new heartbeat reports the first device in the state `expected`.
+async fn wait_for_state(running: &RunningAgent, expected: DeviceState) {
     running.metad.exchange(&running.agent).await;
-    let reported = |state: &MetadState| state.heartbeats.last().unwrap().devices[0].state == wanted;
-    running.metad.until(&format!("{wanted:?}"), reported).await;
+    let reported = |state: &MetadState| state.heartbeats.last().unwrap().devices[0].state == expected;
+    running.metad.until(&format!("{expected:?}"), reported).await;
 }
 
 /// Whether any segment contains the first bytes of a copy that `put_ok` stored.
 fn has_bytes_of(device: &Path, copy: CopyId) -> bool {
-    let bytes = stored(32, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
+    let bytes = generate_chunk(32, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
     segments(device).iter().any(|segment| {
         let content = std::fs::read(segment).unwrap();
         content.windows(32).any(|window| window == &bytes[..32])
@@ -114,7 +114,7 @@ fn has_bytes_of(device: &Path, copy: CopyId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ramfs_is_a_device_whose_deleted_copies_are_overwritten_and_compacted() {
+async fn ramfs_device_overwrites_and_compacts_deleted_copies() {
     let dir = TempDir::new().unwrap();
     let device = dir.path().join("device-0");
     let Some(_ramfs) = Mount::new(device.clone(), "ramfs", "mode=700") else {
@@ -141,16 +141,16 @@ async fn ramfs_is_a_device_whose_deleted_copies_are_overwritten_and_compacted() 
     // Too little garbage for compaction: only overwriting can remove these bytes before the receipt is signed.
     assert!(copies[..2].iter().all(|copy| has_bytes_of(&device, *copy)));
     metad.with(|state| state.receipts.extend(&copies[..2]));
-    metad.erase_and_wait(&running.agent, &copies[..2]).await;
+    metad.delete_and_wait(&running.agent, &copies[..2]).await;
     assert!(!copies[..2].iter().any(|copy| has_bytes_of(&device, *copy)));
-    metad.erase_and_wait(&running.agent, &copies[2..36]).await;
+    metad.delete_and_wait(&running.agent, &copies[2..36]).await;
     running.stop().await;
 
     // The first start seals the segment, which is then compacted.
     for _ in 0..2 {
         std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
         let running = start(dir.path(), 1, &metad).await;
-        assert_eq!(present(&running).await, copies[36..]);
+        assert_eq!(stored_copies(&running).await, copies[36..]);
         until("the segment is compacted", || {
             du(&device.join("segments")) < MIB / 2
         })
@@ -164,7 +164,7 @@ async fn ramfs_is_a_device_whose_deleted_copies_are_overwritten_and_compacted() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_starts_reads_and_deletes_on_a_full_disk_and_becomes_writable_again() {
+async fn agent_starts_reads_and_deletes_on_a_full_disk_and_becomes_writable_again() {
     for has_index in [true, false] {
         let dir = TempDir::new().unwrap();
         let Some(data) = Mount::new(dir.path().join("data"), "tmpfs", "size=32m") else {
@@ -174,38 +174,38 @@ async fn an_agent_starts_reads_and_deletes_on_a_full_disk_and_becomes_writable_a
         let mut config = config(&disk.0, 1);
         config.data = data.0.join("agent");
         let metad = FakeMetad::new(1);
-        let running = start_as(config.clone(), &metad).await;
+        let running = start_with_config(config.clone(), &metad).await;
         let copies: Vec<CopyId> = (0..10).map(|counter| copy(1, counter)).collect();
         for copy in &copies {
             put_ok(&running.agent, *copy, 200_000, 1).await;
         }
         running.stop().await;
         // This start frees the preallocated end of the segment, so that nothing but the reserve is left for tombstones.
-        start_as(config.clone(), &metad).await.stop().await;
+        start_with_config(config.clone(), &metad).await.stop().await;
         if !has_index {
             std::fs::remove_dir_all(config.data.join("index")).unwrap();
         }
         data.fill();
         disk.fill();
 
-        let running = start_as(config.clone(), &metad).await;
+        let running = start_with_config(config.clone(), &metad).await;
         check_copy(&running.agent, copies[0], 200_000).await;
-        metad.erase_and_wait(&running.agent, &copies[..5]).await;
+        metad.delete_and_wait(&running.agent, &copies[..5]).await;
         until("the deletion frees space", || disk.free() > 0).await;
         running.stop().await;
 
         disk.empty();
-        let running = start_as(config.clone(), &metad).await;
-        assert_eq!(present(&running).await, copies[5..]);
+        let running = start_with_config(config.clone(), &metad).await;
+        assert_eq!(stored_copies(&running).await, copies[5..]);
         wait_for_state(&running, DeviceState::ReadOnly).await;
         data.empty();
         wait_for_state(&running, DeviceState::Healthy).await;
         put_ok(&running.agent, copy(1, 10), 200_000, 1).await;
-        let expected = present(&running).await;
+        let expected = stored_copies(&running).await;
         assert_eq!(expected.len(), 6);
         running.stop().await;
-        let running = start_as(config, &metad).await;
-        assert_eq!(present(&running).await, expected);
+        let running = start_with_config(config, &metad).await;
+        assert_eq!(stored_copies(&running).await, expected);
         running.stop().await;
     }
 }
@@ -227,19 +227,19 @@ async fn devices_become_writable_again_after_the_index_ran_out_of_space() {
     }
     wait_for_state(&running, DeviceState::ReadOnly).await;
     check_copy(&running.agent, copies[1], 700_000).await;
-    metad.erase_and_wait(&running.agent, &copies[..1]).await;
+    metad.delete_and_wait(&running.agent, &copies[..1]).await;
     data.empty();
     wait_for_state(&running, DeviceState::Healthy).await;
     put_ok(&running.agent, copy(1, 2), 5000, 1).await;
-    assert_eq!(present(&running).await, [copies[1], copy(1, 2)]);
+    assert_eq!(stored_copies(&running).await, [copies[1], copy(1, 2)]);
     running.stop().await;
     let running = start_on(dir.path(), vec![Arc::new(device.restarted())], &metad).await;
-    assert_eq!(present(&running).await, [copies[1], copy(1, 2)]);
+    assert_eq!(stored_copies(&running).await, [copies[1], copy(1, 2)]);
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_file_system_without_preallocation_rejects_writes_and_still_deletes() {
+async fn full_file_system_without_preallocation_rejects_writes_and_still_deletes() {
     let dir = TempDir::new().unwrap();
     let Some(disk) = Mount::new(dir.path().join("disk"), "tmpfs", "size=200m") else {
         return;
@@ -254,13 +254,20 @@ async fn a_full_file_system_without_preallocation_rejects_writes_and_still_delet
         put_ok(&running.agent, *copy, 200_000, 1).await;
     }
     disk.fill();
-    let rejected = put(&running.agent, copy(1, 10), &stored(200_000, 1), 200_000, 1).await;
+    let rejected = put(
+        &running.agent,
+        copy(1, 10),
+        &generate_chunk(200_000, 1),
+        200_000,
+        1,
+    )
+    .await;
     assert!(
         matches!(rejected, Err(ChunkRejection::Full { .. })),
         "{rejected:?}"
     );
     // The segment ends at a block boundary, so the tombstones need the reserve, as does moving the last copy.
-    metad.erase_and_wait(&running.agent, &copies[..9]).await;
+    metad.delete_and_wait(&running.agent, &copies[..9]).await;
     until("compaction frees space", || disk.free() > MIB).await;
     disk.empty();
     wait_for_state(&running, DeviceState::Healthy).await;
@@ -269,13 +276,13 @@ async fn a_full_file_system_without_preallocation_rejects_writes_and_still_delet
 
     std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
     let running = start(dir.path(), 1, &metad).await;
-    assert_eq!(present(&running).await, [copies[9], copy(1, 11)]);
+    assert_eq!(stored_copies(&running).await, [copies[9], copy(1, 11)]);
     check_copy(&running.agent, copies[9], 200_000).await;
     running.stop().await;
 }
 
 /// A device whose calls can be blocked or delayed.
-struct Sluggish {
+struct BlockableDevice {
     inner: MemoryDevice,
     hangs: Mutex<bool>,
     released: Condvar,
@@ -283,7 +290,7 @@ struct Sluggish {
     delay_ms: AtomicU64,
 }
 
-impl Sluggish {
+impl BlockableDevice {
     fn new(id: u32) -> Arc<Self> {
         Arc::new(Self {
             inner: MemoryDevice::new(DeviceId(id), 1 << 30, 8 * MIB),
@@ -312,7 +319,7 @@ impl Sluggish {
 
 type Each<'a> = &'a mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>;
 
-impl Device for Sluggish {
+impl Device for BlockableDevice {
     fn id(&self) -> DeviceId {
         self.inner.id()
     }
@@ -371,10 +378,14 @@ impl Device for Sluggish {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hung_device_releases_its_callers_and_a_slow_one_stays_in_service() {
+async fn hung_device_unblocks_its_callers_and_slow_device_stays_in_service() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let (hung, slow, fast) = (Sluggish::new(0), Sluggish::new(1), Sluggish::new(2));
+    let (hung, slow, fast) = (
+        BlockableDevice::new(0),
+        BlockableDevice::new(1),
+        BlockableDevice::new(2),
+    );
     let mut config = config(dir.path(), 0);
     config.lost_after_s = 3600;
     let peers = Arc::new(Peers::default());
@@ -383,14 +394,14 @@ async fn a_hung_device_releases_its_callers_and_a_slow_one_stays_in_service() {
         [&hung, &slow, &fast].map(|device| ("ssd".to_owned(), Arc::clone(device) as Arc<dyn Device>));
     environment.devices = Some(devices.into());
     let running = start_with(config, environment, Arc::clone(&metad), &peers).await;
-    let mut homes = [None; 3];
+    let mut copy_per_device = [None; 3];
     let mut counter = 0;
-    while homes.contains(&None) {
+    while copy_per_device.contains(&None) {
         let receipt = put_ok(&running.agent, copy(1, counter), 5000, 1).await;
-        homes[receipt.pieces[0].device.0 as usize] = Some(receipt.copy);
+        copy_per_device[receipt.pieces[0].device.0 as usize] = Some(receipt.copy);
         counter += 1;
     }
-    let [on_hung, _, on_fast] = homes.map(Option::unwrap);
+    let [on_hung, _, on_fast] = copy_per_device.map(Option::unwrap);
 
     hung.set_hanging(true);
     slow.delay_ms.store(2000, Ordering::Relaxed);
@@ -410,8 +421,11 @@ async fn a_hung_device_releases_its_callers_and_a_slow_one_stays_in_service() {
     slow.delay_ms.store(0, Ordering::Relaxed);
 
     for reader in readers {
-        let refused = reader.await.unwrap();
-        assert!(matches!(refused, Err(ChunkRejection::Devices(_))), "{refused:?}");
+        let rejection = reader.await.unwrap();
+        assert!(
+            matches!(rejection, Err(ChunkRejection::Devices(_))),
+            "{rejection:?}"
+        );
     }
     let receipt = writing.await.unwrap();
     assert!(receipt.pieces.iter().all(|piece| piece.device != DeviceId(0)));
@@ -419,9 +433,9 @@ async fn a_hung_device_releases_its_callers_and_a_slow_one_stays_in_service() {
         running.agent.in_flight_bytes() == 0
     })
     .await;
-    metad.erase_and_wait(&running.agent, &[on_hung, on_fast]).await;
+    metad.delete_and_wait(&running.agent, &[on_hung, on_fast]).await;
     metad.close_and_wait(&running.agent, LeaseId(1)).await;
-    assert_eq!(present(&running).await, [copy(2, 0)]);
+    assert_eq!(stored_copies(&running).await, [copy(2, 0)]);
     metad.with(|state| {
         assert!(state.damaged.is_empty());
         let mut slow_reports = state.heartbeats.iter().map(|beat| beat.devices[1].state);

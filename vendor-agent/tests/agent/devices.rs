@@ -1,5 +1,5 @@
-//! Devices that come and go while the agent runs: pulled directories, settings that are read again, copies that are
-//! lost and found.
+//! Tests for devices that go offline and return while the agent runs: removed directories, reloaded settings,
+//! and copies that are lost and found again.
 
 use crate::support::cluster::until;
 use crate::support::{
@@ -20,16 +20,21 @@ use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::device::memory::{Faults, MemoryDevice};
 use ullage_vendor_agent::{AgentError, DeviceConfig};
 
-async fn start(home: &Path, metad: &Arc<FakeMetad>, devices: usize, lost_after_s: u64) -> support::Running {
+async fn start(
+    dir: &Path,
+    metad: &Arc<FakeMetad>,
+    devices: usize,
+    lost_after_s: u64,
+) -> support::RunningAgent {
     let peers = Arc::new(Peers::default());
-    let mut config = config(home, devices);
+    let mut config = config(dir, devices);
     config.lost_after_s = lost_after_s;
     let environment = environment(Arc::clone(metad), Arc::clone(&peers));
     start_with(config, environment, Arc::clone(metad), &peers).await
 }
 
-/// Stores a copy of two pieces on as many devices for each of `counters`.
-async fn fill(running: &support::Running, counters: std::ops::Range<u32>) -> BTreeSet<CopyId> {
+/// Stores one copy for each of `counters`, as two pieces on two devices.
+async fn fill(running: &support::RunningAgent, counters: std::ops::Range<u32>) -> BTreeSet<CopyId> {
     let mut copies = BTreeSet::new();
     for counter in counters {
         let receipt = put_ok(&running.agent, copy(1, counter), 200_000, 2).await;
@@ -39,51 +44,60 @@ async fn fill(running: &support::Running, counters: std::ops::Range<u32>) -> BTr
     copies
 }
 
-async fn until_state(metad: &FakeMetad, running: &support::Running, device: u32, wanted: DeviceState) {
+async fn wait_for_device_state(
+    metad: &FakeMetad,
+    running: &support::RunningAgent,
+    device: u32,
+    expected: DeviceState,
+) {
     metad.exchange(&running.agent).await;
     metad
-        .until(&format!("device {device} is {wanted:?}"), |state| {
+        .until(&format!("device {device} is {expected:?}"), |state| {
             let last = state.heartbeats.last();
             last.is_some_and(|beat| {
                 let mut devices = beat.devices.iter();
-                devices.any(|report| report.device == DeviceId(device) && report.state == wanted)
+                devices.any(|report| report.device == DeviceId(device) && report.state == expected)
             })
         })
         .await;
 }
 
-/// Copies that any report so far named damaged, and found.
-fn told(metad: &FakeMetad) -> (BTreeSet<CopyId>, BTreeSet<CopyId>) {
+/// Returns the copies that heartbeats have reported so far as damaged, and as found.
+fn reported_damaged_and_found(metad: &FakeMetad) -> (BTreeSet<CopyId>, BTreeSet<CopyId>) {
     metad.with(|state| (state.damaged.clone(), state.found.clone()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_is_back_soon_has_cost_nothing_and_is_in_use_again() {
-    let home = TempDir::new().unwrap();
+async fn briefly_missing_device_loses_nothing_and_is_used_again() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(home.path(), &metad, 2, 3600).await;
+    let running = start(dir.path(), &metad, 2, 3600).await;
     let copies = fill(&running, 0..5).await;
-    let (here, away) = (home.path().join("device-0"), home.path().join("away"));
+    let (device_path, moved_path) = (dir.path().join("device-0"), dir.path().join("away"));
     for _ in 0..2 {
-        std::fs::rename(&here, &away).unwrap();
-        until_state(&metad, &running, 0, DeviceState::Gone).await;
-        // The other one goes on.
+        std::fs::rename(&device_path, &moved_path).unwrap();
+        wait_for_device_state(&metad, &running, 0, DeviceState::Gone).await;
+        // The other device keeps working.
         let only = put_ok(&running.agent, copy(2, rand::random()), 200_000, 2).await;
         assert!(only.pieces.iter().all(|piece| piece.device == DeviceId(1)));
-        std::fs::rename(&away, &here).unwrap();
-        until_state(&metad, &running, 0, DeviceState::Healthy).await;
+        std::fs::rename(&moved_path, &device_path).unwrap();
+        wait_for_device_state(&metad, &running, 0, DeviceState::Healthy).await;
         for copy in &copies {
             check_copy(&running.agent, *copy, 200_000).await;
         }
     }
     let both = put_ok(&running.agent, copy(3, 1), 200_000, 2).await;
     let devices: BTreeSet<DeviceId> = both.pieces.iter().map(|piece| piece.device).collect();
-    assert_eq!(devices.len(), 2, "both take pieces again");
-    assert_eq!(told(&metad), Default::default(), "nothing was said to be lost");
+    assert_eq!(devices.len(), 2, "both devices should accept pieces again");
+    assert_eq!(
+        reported_damaged_and_found(&metad),
+        Default::default(),
+        "no copy should have been reported as lost"
+    );
     running.stop().await;
-    // What was written after the return is on the medium and known there.
-    std::fs::remove_dir_all(home.path().join("agent/index")).unwrap();
-    let running = start(home.path(), &metad, 2, 3600).await;
+    // Data written after the device returned is durable, and the index can be rebuilt from it.
+    std::fs::remove_dir_all(dir.path().join("agent/index")).unwrap();
+    let running = start(dir.path(), &metad, 2, 3600).await;
     for copy in copies.into_iter().chain([copy(3, 1)]) {
         check_copy(&running.agent, copy, 200_000).await;
     }
@@ -91,50 +105,67 @@ async fn a_directory_that_is_back_soon_has_cost_nothing_and_is_in_use_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_device_that_is_away_still_has_is_signed_for_when_it_is_back() {
-    let home = TempDir::new().unwrap();
+async fn deletion_receipt_for_an_offline_device_is_signed_only_after_it_returns() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(home.path(), &metad, 2, 3600).await;
-    // Each has a piece on either device.
+    let running = start(dir.path(), &metad, 2, 3600).await;
+    // Each copy has one piece on each device.
     let copies = fill(&running, 0..4).await;
-    let wanted = BTreeSet::from([copy(1, 0), copy(1, 1)]);
-    let (here, away) = (home.path().join("device-0"), home.path().join("away"));
-    std::fs::rename(&here, &away).unwrap();
-    until_state(&metad, &running, 0, DeviceState::Gone).await;
+    let receipt_copies = BTreeSet::from([copy(1, 0), copy(1, 1)]);
+    let (device_path, moved_path) = (dir.path().join("device-0"), dir.path().join("away"));
+    std::fs::rename(&device_path, &moved_path).unwrap();
+    wait_for_device_state(&metad, &running, 0, DeviceState::Gone).await;
     metad.with(|state| {
-        state.receipts.clone_from(&wanted);
-        state.erase.clone_from(&copies);
+        state.receipts.clone_from(&receipt_copies);
+        state.deletion_orders.clone_from(&copies);
     });
     running.agent.trigger_heartbeat();
     metad
-        .until("the others", |state| state.erase == state.receipts)
+        .until("the copies that need no receipt are deleted", |state| {
+            state.deletion_orders == state.receipts
+        })
         .await;
-    // Ordered again and again, and after a restart.
-    let answered = metad.with(|state| state.answered);
+    // The orders stay unconfirmed although they are repeated, even after a restart.
+    let responses_before = metad.with(|state| state.heartbeat_responses);
     metad
-        .until("more reports", |state| state.answered > answered + 3)
+        .until("more heartbeats have arrived", |state| {
+            state.heartbeat_responses > responses_before + 3
+        })
         .await;
     running.stop().await;
-    let running = start(home.path(), &metad, 2, 3600).await;
-    until_state(&metad, &running, 0, DeviceState::Gone).await;
-    let answered = metad.with(|state| state.answered);
+    let running = start(dir.path(), &metad, 2, 3600).await;
+    wait_for_device_state(&metad, &running, 0, DeviceState::Gone).await;
+    let responses_before = metad.with(|state| state.heartbeat_responses);
     metad
-        .until("more reports", |state| state.answered > answered + 3)
+        .until("more heartbeats have arrived", |state| {
+            state.heartbeat_responses > responses_before + 3
+        })
         .await;
-    assert_eq!(metad.with(|state| state.erase.clone()), wanted);
+    assert_eq!(metad.with(|state| state.deletion_orders.clone()), receipt_copies);
     for copy in &copies {
-        let refused = read(&running.agent, *copy, 0, 1).await;
-        assert!(matches!(refused, Err(ChunkRejection::NotFound(_))), "{refused:?}");
+        let rejection = read(&running.agent, *copy, 0, 1).await;
+        assert!(
+            matches!(rejection, Err(ChunkRejection::NotFound(_))),
+            "{rejection:?}"
+        );
     }
-    std::fs::rename(&away, &here).unwrap();
-    metad.until("the rest", |state| state.erase.is_empty()).await;
-    // No list that names one of them names a copy that was there still.
+    std::fs::rename(&moved_path, &device_path).unwrap();
+    metad
+        .until("the remaining copies are deleted", |state| {
+            state.deletion_orders.is_empty()
+        })
+        .await;
+    // A signed list that contains one of these copies must not contain a copy whose bytes were still on the
+    // device.
     metad.with(|state| {
         for outcome in &state.outcomes {
             if let CommandOutcome::Erased { copies, .. } = outcome
-                && copies.iter().any(|copy| wanted.contains(copy))
+                && copies.iter().any(|copy| receipt_copies.contains(copy))
             {
-                assert!(copies.iter().all(|copy| wanted.contains(copy)), "{copies:?}");
+                assert!(
+                    copies.iter().all(|copy| receipt_copies.contains(copy)),
+                    "{copies:?}"
+                );
             }
         }
     });
@@ -142,85 +173,89 @@ async fn what_a_device_that_is_away_still_has_is_signed_for_when_it_is_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_device_that_is_not_there_at_the_start_is_used_when_it_comes() {
-    let home = TempDir::new().unwrap();
+async fn device_missing_at_startup_is_used_when_it_appears() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(home.path(), &metad, 2, 3600).await;
+    let running = start(dir.path(), &metad, 2, 3600).await;
     let copies = fill(&running, 0..5).await;
     running.stop().await;
-    let (here, away) = (home.path().join("device-0"), home.path().join("away"));
-    std::fs::rename(&here, &away).unwrap();
-    let running = start(home.path(), &metad, 2, 3600).await;
-    until_state(&metad, &running, 0, DeviceState::Gone).await;
-    let refused = read(&running.agent, copy(1, 0), 0, 1).await;
+    let (device_path, moved_path) = (dir.path().join("device-0"), dir.path().join("away"));
+    std::fs::rename(&device_path, &moved_path).unwrap();
+    let running = start(dir.path(), &metad, 2, 3600).await;
+    wait_for_device_state(&metad, &running, 0, DeviceState::Gone).await;
+    let rejection = read(&running.agent, copy(1, 0), 0, 1).await;
     let other = read(&running.agent, copy(1, 0), 6, 1).await;
-    let refusals: Vec<_> = [refused, other].into_iter().filter_map(Result::err).collect();
+    let refusals: Vec<_> = [rejection, other].into_iter().filter_map(Result::err).collect();
     assert!(
         matches!(refusals.as_slice(), [ChunkRejection::Devices(_)]),
-        "one half is away and no reader calls it damaged: {refusals:?}"
+        "reading the offline piece must return a device error, not damage: {refusals:?}"
     );
-    // A mount point without its device is not the device.
-    std::fs::create_dir(&here).unwrap();
-    until_state(&metad, &running, 0, DeviceState::Gone).await;
-    std::fs::remove_dir(&here).unwrap();
-    std::fs::rename(&away, &here).unwrap();
-    until_state(&metad, &running, 0, DeviceState::Healthy).await;
+    // An empty mount point is not mistaken for the device.
+    std::fs::create_dir(&device_path).unwrap();
+    wait_for_device_state(&metad, &running, 0, DeviceState::Gone).await;
+    std::fs::remove_dir(&device_path).unwrap();
+    std::fs::rename(&moved_path, &device_path).unwrap();
+    wait_for_device_state(&metad, &running, 0, DeviceState::Healthy).await;
     for copy in copies {
         check_copy(&running.agent, copy, 200_000).await;
     }
-    assert_eq!(told(&metad), Default::default());
+    assert_eq!(reported_damaged_and_found(&metad), Default::default());
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_of_a_device_that_stays_away_are_lost_and_found_when_it_is_back_even_after_a_restart() {
-    let home = TempDir::new().unwrap();
+async fn copies_on_an_offline_device_are_reported_lost_then_found_after_a_restart() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(home.path(), &metad, 2, 0).await;
+    let running = start(dir.path(), &metad, 2, 0).await;
     let copies = fill(&running, 0..5).await;
     let listed = running.agent.list_copies(None, 1).await.unwrap().remove(0);
     let mut pieces = listed.pieces.into_iter();
     let piece = pieces.find(|piece| piece.device == DeviceId(0)).unwrap();
-    let (here, away) = (home.path().join("device-0"), home.path().join("away"));
-    std::fs::rename(&here, &away).unwrap();
+    let (device_path, moved_path) = (dir.path().join("device-0"), dir.path().join("away"));
+    std::fs::rename(&device_path, &moved_path).unwrap();
     metad
-        .until("lost", |state| state.damaged == copies && state.found.is_empty())
+        .until("all copies are reported as lost", |state| {
+            state.damaged == copies && state.found.is_empty()
+        })
         .await;
     running.stop().await;
-    std::fs::rename(&away, &here).unwrap();
-    // One did not survive its time away.
+    std::fs::rename(&moved_path, &device_path).unwrap();
+    // One copy was corrupted while the device was offline.
     let segment = format!("segments/{:016x}.seg", piece.segment);
     let file = File::options()
         .read(true)
         .write(true)
-        .open(here.join(segment))
+        .open(device_path.join(segment))
         .unwrap();
     let (mut byte, at) = ([0], u64::from(piece.offset) + 10_000);
     file.read_exact_at(&mut byte, at).unwrap();
     file.write_all_at(&[byte[0] ^ 1], at).unwrap();
-    let running = start(home.path(), &metad, 2, 0).await;
+    let running = start(dir.path(), &metad, 2, 0).await;
     metad
-        .until("all but one found", |state| state.found.len() == copies.len() - 1)
+        .until("all copies but one are reported as found", |state| {
+            state.found.len() == copies.len() - 1
+        })
         .await;
-    let noted = home.path().join("agent/lost");
-    until("nothing is owed any more", || {
-        std::fs::read_to_string(&noted).unwrap().trim() == "[]"
+    let lost_file = dir.path().join("agent/lost");
+    until("the list of lost copies is empty", || {
+        std::fs::read_to_string(&lost_file).unwrap().trim() == "[]"
     })
     .await;
-    let (_, found) = told(&metad);
+    let (_, found) = reported_damaged_and_found(&metad);
     assert_eq!(found.len(), copies.len() - 1);
     assert!(found.is_subset(&copies) && !found.contains(&listed.copy));
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_read_again_bring_devices_and_take_them_away() {
-    let home = TempDir::new().unwrap();
+async fn reloading_settings_adds_and_removes_devices() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(home.path(), &metad, 2, 3600).await;
+    let running = start(dir.path(), &metad, 2, 3600).await;
     let copies = fill(&running, 0..5).await;
     let device = |name: &str, class: &str| DeviceConfig {
-        path: home.path().join(name),
+        path: dir.path().join(name),
         capacity: CAPACITY,
         keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
         class: class.to_owned(),
@@ -232,27 +267,27 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
     );
     let settings = vec![first.clone(), third.clone()];
     running.agent.set_devices(settings).await.unwrap();
-    until_state(&metad, &running, 2, DeviceState::Healthy).await;
-    // What the settings name no more is nothing that is missing.
-    let named = metad.with(|state| {
+    wait_for_device_state(&metad, &running, 2, DeviceState::Healthy).await;
+    // A device that was removed from the settings is not reported as missing.
+    let reported_devices = metad.with(|state| {
         let last = state.heartbeats.last().unwrap();
         last.devices
             .iter()
             .map(|report| report.device.0)
             .collect::<Vec<u32>>()
     });
-    assert_eq!(named, [0, 2]);
+    assert_eq!(reported_devices, [0, 2]);
     let placed = put_ok(&running.agent, copy(2, 1), 200_000, 2).await;
     let devices: BTreeSet<u32> = placed.pieces.iter().map(|piece| piece.device.0).collect();
     assert_eq!(devices, BTreeSet::from([0, 2]));
-    // What is wrong is said, and what is right is done.
-    std::fs::create_dir(home.path().join("full-of-files")).unwrap();
-    std::fs::write(home.path().join("full-of-files/precious"), "x").unwrap();
+    // The invalid device is reported, and the valid ones are still applied.
+    std::fs::create_dir(dir.path().join("full-of-files")).unwrap();
+    std::fs::write(dir.path().join("full-of-files/precious"), "x").unwrap();
     let wrong = device("full-of-files", "ssd");
     let settings = vec![wrong, first.clone(), second.clone(), third.clone()];
     let error = running.agent.set_devices(settings).await.unwrap_err();
     assert!(matches!(error, AgentError::Foreign { .. }), "{error}");
-    until_state(&metad, &running, 1, DeviceState::Healthy).await;
+    wait_for_device_state(&metad, &running, 1, DeviceState::Healthy).await;
     for copy in copies {
         check_copy(&running.agent, copy, 200_000).await;
     }
@@ -262,7 +297,7 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
         .set_devices(vec![first.clone(), first.clone()])
         .await;
     assert!(matches!(twice, Err(AgentError::Config { .. })));
-    // Another class is another promise.
+    // A device whose class has changed no longer receives chunks for its old class.
     let archive = DeviceConfig {
         class: "archive".to_owned(),
         ..second
@@ -274,7 +309,7 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
         .unwrap();
     running.agent.trigger_heartbeat();
     metad
-        .until("another class", |state| {
+        .until("the new device class is reported", |state| {
             let last = state.heartbeats.last();
             last.is_some_and(|beat| beat.devices.iter().any(|report| report.class == "archive"))
         })
@@ -285,29 +320,34 @@ async fn settings_read_again_bring_devices_and_take_them_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_whose_devices_take_no_records_reads_on_and_confirms_no_close() {
-    let home = TempDir::new().unwrap();
+async fn agent_with_unwritable_devices_serves_reads_but_confirms_no_lease_close() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let device = Arc::new(MemoryDevice::new(DeviceId(0), 1 << 30, 8 << 20));
-    let running = start_on(home.path(), vec![Arc::clone(&device) as Arc<dyn Device>], &metad).await;
+    let running = start_on(dir.path(), vec![Arc::clone(&device) as Arc<dyn Device>], &metad).await;
     put_ok(&running.agent, copy(1, 1), 100_000, 1).await;
     running.stop().await;
-    let worn = Arc::new(device.restarted());
-    worn.set_faults(Faults {
+    let unwritable = Arc::new(device.restarted());
+    unwritable.set_faults(Faults {
         fail_write: true,
         ..Faults::default()
     });
     metad.with(|state| {
         state.closed.mark = LeaseId(2);
-        state.named.insert(copy(1, 1));
+        state.referenced.insert(copy(1, 1));
     });
     metad.order_close(LeaseId(1));
-    let running = start_on(home.path(), vec![Arc::clone(&worn) as Arc<dyn Device>], &metad).await;
+    let running = start_on(
+        dir.path(),
+        vec![Arc::clone(&unwritable) as Arc<dyn Device>],
+        &metad,
+    )
+    .await;
     check_copy(&running.agent, copy(1, 1), 100_000).await;
-    until_state(&metad, &running, 0, DeviceState::ReadOnly).await;
+    wait_for_device_state(&metad, &running, 0, DeviceState::ReadOnly).await;
     assert!(
         metad.with(|state| state.close.contains(&LeaseId(1))),
-        "not confirmed"
+        "the lease close must not be confirmed"
     );
     running.stop().await;
 }

@@ -1,4 +1,5 @@
-//! Chunks in, frames out: cutting, receipts, refusals, forwarding, ranges.
+//! Tests for storing and reading chunks: splitting into pieces, receipts, rejections, forwarding and range
+//! reads.
 
 use crate::support::cluster::until;
 use crate::support::*;
@@ -16,7 +17,7 @@ use ullage_protocol::chunk::{
 use ullage_vendor_agent::Agent;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn chunks_of_all_shapes_come_back_byte_for_byte_before_and_after_a_restart() {
+async fn chunks_of_all_sizes_round_trip_before_and_after_a_restart() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 3, &metad).await;
@@ -45,7 +46,7 @@ async fn chunks_of_all_shapes_come_back_byte_for_byte_before_and_after_a_restart
         assert_eq!(
             devices.len(),
             receipt.pieces.len().min(3),
-            "pieces go to different devices"
+            "pieces should be spread over different devices"
         );
         check_copy(&running.agent, name, plaintext).await;
     }
@@ -62,14 +63,14 @@ async fn chunks_of_all_shapes_come_back_byte_for_byte_before_and_after_a_restart
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ranges_give_exactly_the_frames_asked_for() {
+async fn range_reads_return_exactly_the_requested_frames() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 2, &metad).await;
     let plaintext = 40 * FRAME_BYTES + 5;
     let name = copy(1, 1);
     put_ok(&running.agent, name, plaintext, 4).await;
-    let whole = stored(plaintext, 1001);
+    let whole = generate_chunk(plaintext, 1001);
     let stride = (FRAME_BYTES + 16) as usize;
     for (first, frames) in [(0, 1), (0, 41), (9, 3), (10, 1), (39, 2), (40, 1), (1, 39)] {
         let got = read(&running.agent, name, first, frames).await.unwrap();
@@ -80,10 +81,10 @@ async fn ranges_give_exactly_the_frames_asked_for() {
         );
     }
     for (first, frames) in [(0, 0), (41, 1), (40, 2), (u32::MAX, 2)] {
-        let refused = read(&running.agent, name, first, frames).await;
+        let rejection = read(&running.agent, name, first, frames).await;
         assert!(
-            matches!(refused, Err(ChunkRejection::Header(_))),
-            "{first}+{frames}: {refused:?}"
+            matches!(rejection, Err(ChunkRejection::Header(_))),
+            "{first}+{frames}: {rejection:?}"
         );
     }
     let unknown = read(&running.agent, copy(1, 9), 0, 1).await;
@@ -91,17 +92,20 @@ async fn ranges_give_exactly_the_frames_asked_for() {
     running.stop().await;
 }
 
-async fn refusal(agent: &Arc<Agent>, header: ChunkHeader) -> ChunkRejection {
-    let bytes = stored(header.plaintext_bytes.min(1 << 20), 1);
+async fn put_rejection(agent: &Arc<Agent>, header: ChunkHeader) -> ChunkRejection {
+    let bytes = generate_chunk(header.plaintext_bytes.min(1 << 20), 1);
     let mut reports = agent.put_chunk(header, parts(&bytes, 4096)).await;
     match reports.next().await {
-        Some(HopReport::Failed { refusal, .. }) => refusal,
-        other => panic!("not refused: {other:?}"),
+        Some(HopReport::Failed {
+            refusal: put_rejection,
+            ..
+        }) => put_rejection,
+        other => panic!("expected a rejection, got {other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_grants_are_refused_and_leave_nothing() {
+async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     metad.with(|state| state.epoch = 2);
@@ -110,7 +114,7 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     let vendor = VendorId(1);
     let good = AccessTokenBody {
         epoch: Epoch(2),
-        ..write_body(vendor, LeaseId(1))
+        ..write_token_body(vendor, LeaseId(1))
     };
     let with = |grant| ChunkHeader {
         route: vec![Hop {
@@ -187,32 +191,35 @@ async fn bad_grants_are_refused_and_leave_nothing() {
         ),
     ];
     for (what, body) in bodies {
-        let refused = refusal(agent, with(grant_of(&body, &issuer()))).await;
-        assert!(matches!(refused, ChunkRejection::Grant(_)), "{what}: {refused:?}");
+        let rejection = put_rejection(agent, with(sign_token(&body, &issuer()))).await;
+        assert!(
+            matches!(rejection, ChunkRejection::Grant(_)),
+            "{what}: {rejection:?}"
+        );
     }
-    let stranger = ed25519_dalek::SigningKey::from_bytes(&[4; 32]);
+    let unknown_key = ed25519_dalek::SigningKey::from_bytes(&[4; 32]);
     assert!(matches!(
-        refusal(agent, with(grant_of(&good, &stranger))).await,
+        put_rejection(agent, with(sign_token(&good, &unknown_key))).await,
         ChunkRejection::Grant(_)
     ));
-    let mut forged = grant_of(&good, &stranger);
-    forged.issuer = grant_of(&good, &issuer()).issuer;
+    let mut forged = sign_token(&good, &unknown_key);
+    forged.issuer = sign_token(&good, &issuer()).issuer;
     assert!(matches!(
-        refusal(agent, with(forged)).await,
+        put_rejection(agent, with(forged)).await,
         ChunkRejection::Grant(_)
     ));
-    // A signature already seen does not vouch for another body.
-    let known = grant_of(&good, &issuer());
+    // A previously verified signature is not accepted for a different token body.
+    let valid_token = sign_token(&good, &issuer());
     assert!(matches!(
         agent
-            .put_chunk(with(known.clone()), parts(&stored(100, 1), 50))
+            .put_chunk(with(valid_token.clone()), parts(&generate_chunk(100, 1), 50))
             .await
             .next()
             .await,
         Some(HopReport::Stored { .. })
     ));
-    let mut changed = known.clone();
-    changed.body = grant_of(
+    let mut changed = valid_token.clone();
+    changed.body = sign_token(
         &AccessTokenBody {
             deadline: ClusterTime(u64::MAX),
             ..good.clone()
@@ -221,23 +228,26 @@ async fn bad_grants_are_refused_and_leave_nothing() {
     )
     .body;
     assert!(matches!(
-        refusal(agent, with(changed)).await,
+        put_rejection(agent, with(changed)).await,
         ChunkRejection::Grant(_)
     ));
-    // Time goes on: what was good is not good for ever.
+    // A token that was valid is rejected after it expires.
     metad.with(|state| state.time = 3_000_000);
     metad.exchange(agent).await;
     let late = ChunkHeader {
         chunk: copy(1, 2).chunk,
-        ..with(known)
+        ..with(valid_token)
     };
-    assert!(matches!(refusal(agent, late).await, ChunkRejection::Grant(_)));
+    assert!(matches!(
+        put_rejection(agent, late).await,
+        ChunkRejection::Grant(_)
+    ));
     assert_eq!(agent.list_copies(None, 10).await.unwrap().len(), 1);
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
+async fn invalid_headers_and_bodies_are_rejected_and_nothing_is_stored() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 1, &metad).await;
@@ -278,13 +288,13 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
         },
     ];
     for header in headers {
-        let refused = refusal(agent, header.clone()).await;
+        let rejection = put_rejection(agent, header.clone()).await;
         assert!(
-            matches!(refused, ChunkRejection::Header(_)),
-            "{header:?}: {refused:?}"
+            matches!(rejection, ChunkRejection::Header(_)),
+            "{header:?}: {rejection:?}"
         );
     }
-    let bytes = stored(50_000, 1);
+    let bytes = generate_chunk(50_000, 1);
     let wrong_digest = vec![
         Ok(ChunkPart::Data(bytes.clone())),
         Ok(ChunkPart::End(Digest::of(b"other"))),
@@ -297,13 +307,13 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
         Ok(ChunkPart::Data(bytes.clone())),
         Ok(ChunkPart::Data(bytes.clone())),
     ];
-    let cut = vec![Ok(ChunkPart::Data(bytes.slice(..100)))];
+    let truncated = vec![Ok(ChunkPart::Data(bytes.slice(..100)))];
     let failed = vec![Ok(ChunkPart::Data(bytes.slice(..100))), Err(ChunkRejection::Cut)];
     for (list, expected) in [
         (wrong_digest, ChunkRejection::Damaged),
         (short, ChunkRejection::Damaged),
         (long, ChunkRejection::Damaged),
-        (cut, ChunkRejection::Cut),
+        (truncated, ChunkRejection::Cut),
         (failed, ChunkRejection::Cut),
     ] {
         let reports: Vec<HopReport> = agent
@@ -321,38 +331,38 @@ async fn lying_headers_and_bytes_are_refused_and_leave_nothing() {
         );
     }
     assert!(agent.list_copies(None, 10).await.unwrap().is_empty());
-    // The same name with the same bytes is the same copy; with other bytes it is refused.
+    // Resending a copy with the same bytes is idempotent. Resending it with different bytes is rejected.
     let first = put(agent, copy(1, 1), &bytes, 50_000, 1).await.unwrap();
     assert_eq!(put(agent, copy(1, 1), &bytes, 50_000, 1).await.unwrap(), first);
-    let other = put(agent, copy(1, 1), &stored(50_000, 2), 50_000, 1).await;
+    let other = put(agent, copy(1, 1), &generate_chunk(50_000, 2), 50_000, 1).await;
     assert!(matches!(other, Err(ChunkRejection::Header(_))), "{other:?}");
     running.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
+async fn lease_limit_applies_to_disk_space_and_survives_a_restart() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 1, &metad).await;
     let vendor = VendorId(1);
-    let room = units::disk_space(8192, 1);
+    let chunk_space = units::disk_space(8192, 1);
     let body = AccessTokenBody {
         action: TokenAction::Write {
             lease: LeaseId(1),
             device_class: "ssd".into(),
-            bytes: room * 3 + 5,
+            bytes: chunk_space * 3 + 5,
         },
-        ..write_body(vendor, LeaseId(1))
+        ..write_token_body(vendor, LeaseId(1))
     };
     let capped = |counter| ChunkHeader {
         route: vec![Hop {
             vendor,
             lease: LeaseId(1),
-            grant: grant_of(&body, &issuer()),
+            grant: sign_token(&body, &issuer()),
         }],
         ..header(vendor, copy(1, counter), 8192, 1)
     };
-    let bytes = stored(8192, 1);
+    let bytes = generate_chunk(8192, 1);
     for counter in 0..2 {
         let report = running
             .agent
@@ -362,9 +372,9 @@ async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
             .await;
         assert!(matches!(report, Some(HopReport::Stored { .. })));
     }
-    // A cut upload gives its room back.
-    let cut = futures::stream::iter([Ok(ChunkPart::Data(bytes.slice(..10)))]).boxed();
-    let report = running.agent.put_chunk(capped(9), cut).await.next().await;
+    // A truncated upload releases the space that it had reserved.
+    let truncated = futures::stream::iter([Ok(ChunkPart::Data(bytes.slice(..10)))]).boxed();
+    let report = running.agent.put_chunk(capped(9), truncated).await.next().await;
     assert!(matches!(
         report,
         Some(HopReport::Failed {
@@ -382,7 +392,7 @@ async fn the_cap_of_a_lease_holds_in_room_and_over_a_restart() {
         .await;
     assert!(matches!(report, Some(HopReport::Stored { .. })));
     assert!(matches!(
-        refusal(&running.agent, capped(4)).await,
+        put_rejection(&running.agent, capped(4)).await,
         ChunkRejection::Grant(_)
     ));
     running.stop().await;
@@ -405,16 +415,19 @@ async fn memory_in_flight_is_bounded() {
     };
     let _first = hanging(1).await;
     let _second = hanging(2).await;
-    until("both are admitted", || running.agent.in_flight_bytes() > 2 << 20).await;
-    let refused = refusal(&running.agent, header(vendor, copy(1, 3), 1 << 20, 1)).await;
-    assert_eq!(refused, ChunkRejection::Overloaded);
+    until("both uploads are admitted", || {
+        running.agent.in_flight_bytes() > 2 << 20
+    })
+    .await;
+    let rejection = put_rejection(&running.agent, header(vendor, copy(1, 3), 1 << 20, 1)).await;
+    assert_eq!(rejection, ChunkRejection::Overloaded);
     assert!(
         running.agent.in_flight_bytes() < 3 << 20,
-        "a refused chunk gives its memory back"
+        "a rejected chunk must release its memory"
     );
 }
 
-async fn chain(peers: &Arc<Peers>, dir: &TempDir) -> Vec<Running> {
+async fn start_chain(peers: &Arc<Peers>, dir: &TempDir) -> Vec<RunningAgent> {
     let mut agents = Vec::new();
     for vendor in 1..=3 {
         let metad = FakeMetad::new(vendor);
@@ -425,7 +438,7 @@ async fn chain(peers: &Arc<Peers>, dir: &TempDir) -> Vec<Running> {
     agents
 }
 
-fn routed(name: ullage_model::ids::CopyId, plaintext: u64) -> ChunkHeader {
+fn three_hop_header(name: ullage_model::ids::CopyId, plaintext: u64) -> ChunkHeader {
     let route = (1..=3)
         .map(|vendor| header(VendorId(vendor), name, plaintext, 1).route.remove(0))
         .collect();
@@ -436,16 +449,16 @@ fn routed(name: ullage_model::ids::CopyId, plaintext: u64) -> ChunkHeader {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_is_passed_along_its_route_and_every_hop_reports() {
+async fn chunk_is_forwarded_along_its_route_and_every_hop_reports() {
     let dir = TempDir::new().unwrap();
     let peers = Arc::new(Peers::default());
-    let agents = chain(&peers, &dir).await;
+    let agents = start_chain(&peers, &dir).await;
     let name = copy(1, 7);
     let plaintext = 3 << 20;
-    let bytes = stored(plaintext, 1007);
+    let bytes = generate_chunk(plaintext, 1007);
     let reports: Vec<HopReport> = agents[0]
         .agent
-        .put_chunk(routed(name, plaintext), parts(&bytes, 50_000))
+        .put_chunk(three_hop_header(name, plaintext), parts(&bytes, 50_000))
         .await
         .collect()
         .await;
@@ -463,16 +476,16 @@ async fn a_chunk_is_passed_along_its_route_and_every_hop_reports() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn when_the_middle_hop_dies_the_first_still_stores_and_the_link_is_named() {
+async fn first_hop_stores_and_reports_the_failed_link_when_the_middle_hop_dies() {
     let dir = TempDir::new().unwrap();
     let peers = Arc::new(Peers::default());
-    let mut agents = chain(&peers, &dir).await;
+    let mut agents = start_chain(&peers, &dir).await;
     agents.remove(1).stop().await;
     let name = copy(1, 7);
-    let bytes = stored(100_000, 1007);
+    let bytes = generate_chunk(100_000, 1007);
     let reports: Vec<HopReport> = agents[0]
         .agent
-        .put_chunk(routed(name, 100_000), parts(&bytes, 50_000))
+        .put_chunk(three_hop_header(name, 100_000), parts(&bytes, 50_000))
         .await
         .collect()
         .await;
@@ -497,15 +510,15 @@ async fn when_the_middle_hop_dies_the_first_still_stores_and_the_link_is_named()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_cut_at_the_first_hop_is_stored_nowhere() {
+async fn chunk_truncated_at_the_first_hop_is_not_stored_anywhere() {
     let dir = TempDir::new().unwrap();
     let peers = Arc::new(Peers::default());
-    let agents = chain(&peers, &dir).await;
-    let bytes = stored(100_000, 1007);
-    let cut = futures::stream::iter([Ok(ChunkPart::Data(bytes.slice(..5000)))]).boxed();
+    let agents = start_chain(&peers, &dir).await;
+    let bytes = generate_chunk(100_000, 1007);
+    let truncated = futures::stream::iter([Ok(ChunkPart::Data(bytes.slice(..5000)))]).boxed();
     let reports: Vec<HopReport> = agents[0]
         .agent
-        .put_chunk(routed(copy(1, 7), 100_000), cut)
+        .put_chunk(three_hop_header(copy(1, 7), 100_000), truncated)
         .await
         .collect()
         .await;

@@ -1,7 +1,10 @@
-//! The vendor's key on its devices: who comes back when the data directory is lost, and whose devices are refused. And
-//! devices whose file system grows and shrinks.
+//! Tests for the copy of the vendor's key on its devices: recovering the vendor's identity after the data
+//! directory is lost, and rejecting other vendors' devices. Also tests devices whose file system grows or
+//! shrinks.
 
-use crate::support::{FakeMetad, Peers, Running, check_copy, config, copy, environment, put_ok, start_with};
+use crate::support::{
+    FakeMetad, Peers, RunningAgent, check_copy, config, copy, environment, put_ok, start_with,
+};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,46 +14,50 @@ use ullage_vendor_agent::{Agent, AgentError, Config, DataDir, Identity};
 
 const KEY: &str = "ullage-vendor-key";
 
-/// Starts an agent that would make a key from `seed` if it needed one.
-async fn start(config: Config, seed: u8, metad: &Arc<FakeMetad>) -> Running {
+/// Starts an agent that generates its key from `seed` if it needs a new one.
+async fn start(config: Config, seed: u8, metad: &Arc<FakeMetad>) -> RunningAgent {
     let peers = Arc::new(Peers::default());
     let mut environment = environment(Arc::clone(metad), Arc::clone(&peers));
     environment.key_seed = Box::new(move || [seed; 32]);
     start_with(config, environment, Arc::clone(metad), &peers).await
 }
 
-/// The folder that an agent names when it refuses to start, and why.
-fn refused(config: Config, seed: u8) -> (PathBuf, String) {
+/// Expects the agent to fail to start, and returns the directory and the reason from its error.
+fn startup_error(config: Config, seed: u8) -> (PathBuf, String) {
     let mut environment = environment(FakeMetad::new(1), Arc::default());
     environment.key_seed = Box::new(move || [seed; 32]);
     match Agent::open(config, environment) {
         Err(AgentError::Foreign { path, reason }) => (path, reason),
         Err(error) => panic!("{error}"),
-        Ok(_) => panic!("it starts"),
+        Ok(_) => panic!("the agent started, but should have failed"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_whose_data_directory_is_lost_comes_back_with_all_its_copies() {
-    let home = TempDir::new().unwrap();
+async fn vendor_recovers_its_identity_and_copies_after_losing_its_data_directory() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let running = start(config(home.path(), 2), 1, &metad).await;
+    let running = start(config(dir.path(), 2), 1, &metad).await;
     let key = running.agent.public_key();
     for counter in 0..5 {
         put_ok(&running.agent, copy(1, counter), 200_000, 2).await;
     }
     running.stop().await;
     for device in ["device-0", "device-1"] {
-        let found = std::fs::metadata(home.path().join(device).join(KEY)).unwrap();
+        let found = std::fs::metadata(dir.path().join(device).join(KEY)).unwrap();
         assert_eq!(found.permissions().mode() & 0o777, 0o600, "{device}");
     }
 
-    std::fs::remove_dir_all(home.path().join("agent")).unwrap();
-    // In the settings in another order: the markers say which is which.
-    let mut settings = config(home.path(), 2);
+    std::fs::remove_dir_all(dir.path().join("agent")).unwrap();
+    // The devices are configured in a different order. Their marker files identify them.
+    let mut settings = config(dir.path(), 2);
     settings.device.reverse();
     let running = start(settings, 2, &metad).await;
-    assert_eq!(running.agent.public_key(), key, "another vendor came");
+    assert_eq!(
+        running.agent.public_key(),
+        key,
+        "the agent started with a different vendor key"
+    );
     for counter in 0..5 {
         check_copy(&running.agent, copy(1, counter), 200_000).await;
     }
@@ -59,16 +66,16 @@ async fn a_vendor_whose_data_directory_is_lost_comes_back_with_all_its_copies() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_before_the_disks_are_mounted_does_not_keep_the_vendor_away() {
-    let home = TempDir::new().unwrap();
+async fn starting_before_the_disks_are_mounted_does_not_lose_the_vendor_identity() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let settings = config(home.path(), 2);
+    let settings = config(dir.path(), 2);
     let running = start(settings.clone(), 1, &metad).await;
     let key = running.agent.public_key();
     put_ok(&running.agent, copy(1, 1), 200_000, 2).await;
     running.stop().await;
     std::fs::remove_dir_all(&settings.data).unwrap();
-    let folders = ["device-0", "device-1"].map(|device| home.path().join(device));
+    let folders = ["device-0", "device-1"].map(|device| dir.path().join(device));
     let disk = |folder: &Path| folder.with_extension("disk");
     let mount = |folder: &Path| {
         std::fs::remove_dir_all(folder).unwrap();
@@ -80,17 +87,18 @@ async fn a_start_before_the_disks_are_mounted_does_not_keep_the_vendor_away() {
     };
     folders.iter().for_each(|folder| unmount(folder));
 
-    // The cluster refuses the new key, for the vendor's name is taken: no device was opened.
+    // The cluster rejects the new key because the vendor's name is taken, so no device was opened.
     let unknown = Identity::new(&[2; 32]);
     let unknown_key = unknown.key.clone();
     drop(DataDir::open(&settings.data, |_| Ok(unknown)).unwrap());
     mount(&folders[0]);
-    let (path, reason) = refused(settings.clone(), 3);
+    let (path, reason) = startup_error(settings.clone(), 3);
     assert_eq!(path, folders[1]);
     assert!(reason.contains("mount"), "{reason}");
     unmount(&folders[0]);
 
-    // Nor does it help to come again, or to have made devices where the disks belong.
+    // The new key does not replace the original one even after another start, which initializes devices in
+    // the empty mount points.
     let mut environment = environment(Arc::clone(&metad), Arc::default());
     environment.key_seed = Box::new(|| [3; 32]);
     let agent = Agent::open(settings.clone(), environment).unwrap();
@@ -100,52 +108,56 @@ async fn a_start_before_the_disks_are_mounted_does_not_keep_the_vendor_away() {
     folders.iter().for_each(|folder| mount(folder));
     for seed in [4, 5] {
         let running = start(settings.clone(), seed, &metad).await;
-        assert_eq!(running.agent.public_key(), key, "another vendor came");
+        assert_eq!(
+            running.agent.public_key(),
+            key,
+            "the agent started with a different vendor key"
+        );
         check_copy(&running.agent, copy(1, 1), 200_000).await;
         running.stop().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_of_earlier_releases_get_their_copy_of_the_key() {
-    let home = TempDir::new().unwrap();
+async fn devices_from_earlier_releases_get_a_copy_of_the_key() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    start(config(home.path(), 2), 1, &metad).await.stop().await;
-    let copies = ["device-0", "device-1"].map(|device| home.path().join(device).join(KEY));
+    start(config(dir.path(), 2), 1, &metad).await.stop().await;
+    let copies = ["device-0", "device-1"].map(|device| dir.path().join(device).join(KEY));
     let written = std::fs::read(&copies[0]).unwrap();
     copies.iter().for_each(|copy| std::fs::remove_file(copy).unwrap());
 
-    let kept = home.path().join("kept");
-    std::fs::rename(home.path().join("agent"), &kept).unwrap();
-    let (path, reason) = refused(config(home.path(), 2), 2);
-    assert_eq!(path, home.path().join("device-0"));
+    let backup_path = dir.path().join("kept");
+    std::fs::rename(dir.path().join("agent"), &backup_path).unwrap();
+    let (path, reason) = startup_error(config(dir.path(), 2), 2);
+    assert_eq!(path, dir.path().join("device-0"));
     assert!(reason.contains("no copy of that key"), "{reason}");
     assert!(
-        !home.path().join("agent/key").exists(),
-        "no other vendor was made"
+        !dir.path().join("agent/key").exists(),
+        "no new vendor key should have been created"
     );
 
-    std::fs::remove_dir_all(home.path().join("agent")).unwrap();
-    std::fs::rename(&kept, home.path().join("agent")).unwrap();
-    start(config(home.path(), 2), 2, &metad).await.stop().await;
+    std::fs::remove_dir_all(dir.path().join("agent")).unwrap();
+    std::fs::rename(&backup_path, dir.path().join("agent")).unwrap();
+    start(config(dir.path(), 2), 2, &metad).await.stop().await;
     for copy in copies {
         assert_eq!(std::fs::read(&copy).unwrap(), written, "{}", copy.display());
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn devices_of_others_make_nobody_their_vendor() {
-    let home = TempDir::new().unwrap();
+async fn devices_of_another_vendor_are_rejected() {
+    let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    let [one, two] = ["one", "two"].map(|name| home.path().join(name));
+    let [one, two] = ["one", "two"].map(|name| dir.path().join(name));
     start(config(&one, 2), 1, &metad).await.stop().await;
     start(config(&two, 1), 2, &metad).await.stop().await;
     let mut settings = config(&one, 2);
-    settings.data = home.path().join("new");
+    settings.data = dir.path().join("new");
 
     let mut both = settings.clone();
     both.device[1].path = two.join("device-0");
-    let (path, reason) = refused(both, 3);
+    let (path, reason) = startup_error(both, 3);
     assert_eq!(path, two.join("device-0"));
     assert!(reason.contains("another vendor than"), "{reason}");
     assert!(
@@ -153,32 +165,32 @@ async fn devices_of_others_make_nobody_their_vendor() {
         "{reason}"
     );
 
-    // A disk that was pulled from one server and put into another one.
+    // A disk that was moved from one server to another.
     let other = Config {
         name: "other".to_owned(),
         ..settings.clone()
     };
-    let (path, reason) = refused(other, 3);
+    let (path, reason) = startup_error(other, 3);
     assert_eq!(path, one.join("device-0"));
     assert!(
         reason.contains("\"test\"") && reason.contains("\"other\""),
         "{reason}"
     );
 
-    // What is not mounted must not be made anew.
-    let away = one.join("away");
-    std::fs::rename(one.join("device-1"), &away).unwrap();
+    // An empty mount point must not be initialized as a new device.
+    let moved_path = one.join("away");
+    std::fs::rename(one.join("device-1"), &moved_path).unwrap();
     std::fs::create_dir(one.join("device-1")).unwrap();
-    let (path, reason) = refused(settings.clone(), 3);
+    let (path, reason) = startup_error(settings.clone(), 3);
     assert_eq!(path, one.join("device-1"));
     assert!(reason.contains("mount"), "{reason}");
     std::fs::remove_dir(one.join("device-1")).unwrap();
-    std::fs::rename(&away, one.join("device-1")).unwrap();
+    std::fs::rename(&moved_path, one.join("device-1")).unwrap();
 
-    // A data directory that is somebody's takes no device of another.
+    // A data directory that already has an identity rejects another vendor's device.
     let mut mixed = config(&two, 1);
     mixed.device[0].path = one.join("device-0");
-    let (path, _) = refused(mixed, 3);
+    let (path, _) = startup_error(mixed, 3);
     assert_eq!(path, one.join("device-0"));
     start(settings, 3, &metad).await.stop().await;
 }
@@ -192,9 +204,9 @@ fn mount(options: &str, at: &Path) -> bool {
     mounted.is_ok_and(|status| status.success())
 }
 
-struct Mounted(PathBuf);
+struct MountGuard(PathBuf);
 
-impl Drop for Mounted {
+impl Drop for MountGuard {
     fn drop(&mut self) {
         let unmounted = Command::new("umount").arg("-l").arg(&self.0).status();
         assert!(unmounted.is_ok_and(|status| status.success()));
@@ -202,18 +214,18 @@ impl Drop for Mounted {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_system_that_grows_or_shrinks_is_used_as_it_is() {
-    let home = TempDir::new().unwrap();
-    let disk = home.path().join("disk");
+async fn reported_capacity_follows_a_file_system_that_grows_or_shrinks() {
+    let dir = TempDir::new().unwrap();
+    let disk = dir.path().join("disk");
     std::fs::create_dir(&disk).unwrap();
     if !mount("size=1g", &disk) {
         assert!(std::env::var_os("CI").is_none(), "CI must be able to mount");
-        eprintln!("SKIPPED: cannot mount (not root?); the test of a file system that grows did not run");
+        eprintln!("SKIPPED: cannot mount (not root?); the file system resize test did not run");
         return;
     }
-    let _mounted = Mounted(disk.clone());
+    let _mounted = MountGuard(disk.clone());
     let metad = FakeMetad::new(1);
-    let mut settings = config(home.path(), 2);
+    let mut settings = config(dir.path(), 2);
     for (device, name) in settings.device.iter_mut().zip(["a", "b"]) {
         device.path = disk.join(name);
         device.capacity = 0;
@@ -222,15 +234,15 @@ async fn a_file_system_that_grows_or_shrinks_is_used_as_it_is() {
     for (size, mib) in [("size=1g", 1024_u64), ("size=3g", 3072), ("size=2g", 2048)] {
         assert!(mount(&format!("remount,{size}"), &disk));
         running.agent.trigger_heartbeat();
-        // Two devices have it together; some of it is in hand for each.
-        let most = mib << 20;
-        let wanted = most * 7 / 10..=most;
+        // The two devices share the file system, and each reserves part of it for compaction.
+        let total_bytes = mib << 20;
+        let expected = total_bytes * 7 / 10..=total_bytes;
         metad
-            .until(&format!("{mib} MiB are offered"), |state| {
+            .until(&format!("about {mib} MiB of capacity is reported"), |state| {
                 let last = state.heartbeats.last();
                 last.is_some_and(|beat| {
-                    wanted.contains(&beat.devices.iter().map(|device| device.capacity).sum())
-                        && beat.devices.iter().map(|device| device.free).sum::<u64>() <= most
+                    expected.contains(&beat.devices.iter().map(|device| device.capacity).sum())
+                        && beat.devices.iter().map(|device| device.free).sum::<u64>() <= total_bytes
                 })
             })
             .await;

@@ -1,5 +1,5 @@
-//! The vendor agent's tests. They are one program, so that `support` is compiled and the agent is linked only once.
-//! Only `tests/tasks.rs` needs a process of its own.
+//! The vendor agent's tests. They form a single binary, so that `support` is compiled and the agent is linked
+//! only once. Only `tests/tasks.rs` needs its own process.
 
 #![allow(
     clippy::cast_possible_truncation,
@@ -11,12 +11,12 @@ mod compaction;
 mod crash;
 mod device_faults;
 mod devices;
-mod full;
+mod full_devices;
 mod intake;
 mod keys;
+mod maintenance;
 mod moves;
 mod network;
 mod quarantine;
 mod support;
 mod traffic;
-mod upkeep;

@@ -1,4 +1,5 @@
-//! Copies that go to other vendors by order, and the local FAT against the FAT: on real files.
+//! Tests, on real files, for sending copies to other vendors on the leader's orders, and for reconciling the
+//! local FAT with the FAT.
 
 use crate::support::*;
 use std::os::unix::fs::FileExt;
@@ -13,24 +14,24 @@ const BYTES: u64 = 300_000;
 /// The lease under which moved copies are placed.
 const MOVED: LeaseId = LeaseId(50);
 
-/// Two vendors that reach each other.
-struct Pair {
-    from: Running,
-    to: Running,
+/// Two vendors that can reach each other.
+struct VendorPair {
+    from: RunningAgent,
+    to: RunningAgent,
     directory: TempDir,
 }
 
-impl Pair {
+impl VendorPair {
     async fn new() -> Self {
         let directory = TempDir::new().unwrap();
         let peers = Arc::new(Peers::default());
         let mut running = Vec::new();
         for vendor in [1, 2] {
             let metad = FakeMetad::new(vendor);
-            let home = directory.path().join(vendor.to_string());
-            std::fs::create_dir(&home).unwrap();
+            let dir = directory.path().join(vendor.to_string());
+            std::fs::create_dir(&dir).unwrap();
             let environment = environment(Arc::clone(&metad), Arc::clone(&peers));
-            running.push(start_with(config(&home, 1), environment, metad, &peers).await);
+            running.push(start_with(config(&dir, 1), environment, metad, &peers).await);
         }
         let to = running.remove(1);
         let from = running.remove(0);
@@ -41,7 +42,7 @@ impl Pair {
         let hop = Hop {
             vendor: to,
             lease: MOVED,
-            grant: write_grant(to, MOVED),
+            grant: write_token(to, MOVED),
         };
         SendOrder {
             copy,
@@ -53,14 +54,14 @@ impl Pair {
         }
     }
 
-    /// Orders copies sent, and what is told of them.
+    /// Issues send orders and returns the reported results.
     async fn send(&self, orders: Vec<SendOrder>) -> Vec<SendResult> {
         let count = orders.len();
         self.from.metad.with(|state| state.send = orders);
         self.from.agent.trigger_heartbeat();
         self.from
             .metad
-            .until("copies are sent", |state| state.sent.len() >= count)
+            .until("all send orders have a result", |state| state.sent.len() >= count)
             .await;
         self.from.metad.with(|state| std::mem::take(&mut state.sent))
     }
@@ -71,36 +72,39 @@ fn moved(copy: CopyId) -> CopyId {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_goes_to_another_vendor_byte_for_byte_and_once() {
-    let pair = Pair::new().await;
+async fn copy_is_sent_to_another_vendor_intact_and_stored_once() {
+    let pair = VendorPair::new().await;
     let (name, other) = (copy(1, 7), VendorId(2));
     let receipt = put_ok(&pair.from.agent, name, BYTES, 1).await;
-    let told = pair.send(vec![pair.order(name, receipt.digest, other)]).await;
-    assert_eq!(told.len(), 1);
-    assert_eq!((told[0].copy, told[0].to, told[0].lease), (name, other, MOVED));
-    assert!(told[0].result.is_ok(), "{:?}", told[0].result);
-    let there = pair.to.agent.list_copies(None, 10).await.unwrap();
-    assert_eq!(there.len(), 1);
-    assert_eq!(there[0].copy, moved(name));
+    let results = pair.send(vec![pair.order(name, receipt.digest, other)]).await;
+    assert_eq!(results.len(), 1);
+    assert_eq!(
+        (results[0].copy, results[0].to, results[0].lease),
+        (name, other, MOVED)
+    );
+    assert!(results[0].result.is_ok(), "{:?}", results[0].result);
+    let at_target = pair.to.agent.list_copies(None, 10).await.unwrap();
+    assert_eq!(at_target.len(), 1);
+    assert_eq!(at_target[0].copy, moved(name));
     let frames = ullage_model::units::frames(BYTES) as u32;
     let sent = read(&pair.to.agent, moved(name), 0, frames).await.unwrap();
     assert!(
         sent == read(&pair.from.agent, name, 0, frames).await.unwrap(),
-        "other bytes have come"
+        "the received bytes differ from the source"
     );
-    // An order that comes again after it was carried out is answered again, and stores nothing twice.
+    // A repeated order is acknowledged again, but the copy is not stored twice.
     let again = pair.send(vec![pair.order(name, receipt.digest, other)]).await;
     assert!(again[0].result.is_ok(), "{:?}", again[0].result);
     assert_eq!(pair.to.agent.list_copies(None, 10).await.unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_verify_is_not_sent() {
-    let pair = Pair::new().await;
+async fn copy_that_fails_verification_is_not_sent() {
+    let pair = VendorPair::new().await;
     let (good, other) = (copy(1, 7), VendorId(2));
     let receipt = put_ok(&pair.from.agent, good, BYTES, 1).await;
     let flipped = copy(1, 8);
-    let its_digest = put_ok(&pair.from.agent, flipped, BYTES, 1).await.digest;
+    let flipped_digest = put_ok(&pair.from.agent, flipped, BYTES, 1).await.digest;
     let listed = pair.from.agent.list_copies(None, 10).await.unwrap();
     let piece = listed.iter().find(|local| local.copy == flipped).unwrap().pieces[0].clone();
     let segments = pair.directory.path().join("1/device-0/segments");
@@ -116,25 +120,25 @@ async fn what_does_not_verify_is_not_sent() {
     file.write_all_at(&[byte[0] ^ 1], at).unwrap();
 
     let orders = vec![
-        // The FAT says that other bytes should lie there.
+        // The FAT's digest does not match the stored bytes.
         pair.order(good, Digest::of(b"others"), other),
-        pair.order(flipped, its_digest, other),
+        pair.order(flipped, flipped_digest, other),
         pair.order(copy(1, 9), receipt.digest, other),
     ];
-    let mut told = pair.send(orders).await;
-    told.sort_by_key(|sent| sent.copy);
-    for (sent, name) in told.iter().zip([good, flipped]) {
+    let mut results = pair.send(orders).await;
+    results.sort_by_key(|sent| sent.copy);
+    for (sent, name) in results.iter().zip([good, flipped]) {
         assert_eq!(sent.result, Err(ChunkRejection::CopyDamaged(name)));
     }
-    assert_eq!(told[2].result, Err(ChunkRejection::NotFound(copy(1, 9))));
+    assert_eq!(results[2].result, Err(ChunkRejection::NotFound(copy(1, 9))));
     assert_eq!(pair.to.agent.list_copies(None, 10).await.unwrap(), []);
     let metad = &pair.from.metad;
     metad
-        .until("both are reported", |state| {
+        .until("both copies are reported as damaged", |state| {
             [good, flipped].iter().all(|copy| state.damaged.contains(copy))
         })
         .await;
-    // Where nobody is, nothing goes; the copy itself is well.
+    // Sending to an unreachable vendor fails, but does not mark the copy as damaged.
     let name = copy(1, 10);
     let digest = put_ok(&pair.from.agent, name, BYTES, 1).await.digest;
     let lost = pair.send(vec![pair.order(name, digest, VendorId(3))]).await;
@@ -147,7 +151,7 @@ async fn what_does_not_verify_is_not_sent() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_tables_are_brought_in_line_by_the_fats_word() {
+async fn local_fat_is_reconciled_with_the_fat() {
     let directory = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(directory.path(), 1, &metad).await;
@@ -157,7 +161,7 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
         put_ok(&running.agent, copy(1, counter), 5000, 1).await;
         names.push(copy(1, counter));
     }
-    metad.with(|state| state.named.extend(&names));
+    metad.with(|state| state.referenced.extend(&names));
     metad.close_and_wait(&running.agent, lease).await;
     metad.with(|state| {
         state.closed = ClosedLeases {
@@ -168,22 +172,22 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
     running.agent.trigger_heartbeat();
     let same = running.agent.compare_once().await.unwrap().unwrap();
     assert_eq!((same.copies, same.missing, same.deleted), (40, 0, 0));
-    // One that nothing refers to any more, one that is undecided, and one that was never here.
+    // One copy that is no longer referenced, one that is undecided, and one that this vendor never stored.
     let (gone, undecided, missing) = (names[3], names[17], copy(2, 5));
     metad.with(|state| {
-        state.named.remove(&gone);
-        state.named.remove(&undecided);
+        state.referenced.remove(&gone);
+        state.referenced.remove(&undecided);
         state.undecided.insert(undecided);
-        state.named.insert(missing);
+        state.referenced.insert(missing);
     });
     let differs = running.agent.compare_once().await.unwrap().unwrap();
     assert_eq!((differs.copies, differs.missing, differs.deleted), (38, 1, 1));
     metad
-        .until("the missing one is reported", |state| {
+        .until("the missing copy is reported", |state| {
             state.damaged.contains(&missing)
         })
         .await;
-    let held: Vec<CopyId> = running
+    let stored_ids: Vec<CopyId> = running
         .agent
         .list_copies(None, 100)
         .await
@@ -192,27 +196,29 @@ async fn both_tables_are_brought_in_line_by_the_fats_word() {
         .filter(|local| !local.erased)
         .map(|local| local.copy)
         .collect();
-    assert!(!held.contains(&gone) && held.contains(&undecided));
+    assert!(!stored_ids.contains(&gone) && stored_ids.contains(&undecided));
     assert_eq!(
-        metad.with(|state| state.judged.iter().filter(|copy| **copy == names[5]).count()),
+        metad.with(|state| state.evaluated.iter().filter(|copy| **copy == names[5]).count()),
         1,
-        "only at the close"
+        "a matching copy should be evaluated only once, when its lease closes"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_missing_is_reported_while_its_lease_is_open_too() {
+async fn missing_copy_is_reported_even_while_its_lease_is_open() {
     let directory = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(directory.path(), 1, &metad).await;
-    let (here, missing) = (copy(1, 1), copy(1, 2));
-    put_ok(&running.agent, here, 5000, 1).await;
-    metad.with(|state| state.named_open.extend([here, missing]));
+    let (present_copy, missing) = (copy(1, 1), copy(1, 2));
+    put_ok(&running.agent, present_copy, 5000, 1).await;
+    metad.with(|state| state.referenced_open.extend([present_copy, missing]));
     let compared = running.agent.compare_once().await.unwrap().unwrap();
     assert_eq!((compared.missing, compared.deleted), (1, 0));
     metad
-        .until("it is reported", |state| state.damaged.contains(&missing))
+        .until("the missing copy is reported", |state| {
+            state.damaged.contains(&missing)
+        })
         .await;
-    assert!(metad.with(|state| !state.damaged.contains(&here)));
+    assert!(metad.with(|state| !state.damaged.contains(&present_copy)));
     running.stop().await;
 }

@@ -1,10 +1,11 @@
-//! Agents as services over real sockets with real certificates: chunks along a chain and back, who may send them,
-//! links that fail, hops that lie, and the way into the cluster.
+//! Tests for agents running as services, over real sockets and with real certificates: chained writes and
+//! reads, who may send chunks, failed links, hops that tamper with data, and enrolment.
 
 use crate::support::cluster::{
-    self, Cluster, Put, Running, credentials_of, put, put_with, read, routed, status, until,
+    self, Cluster, PutOutcome, RunningService, header_with_route, issue_credentials, put, put_with, read,
+    status, until,
 };
-use crate::support::{check_receipts, copy, stored};
+use crate::support::{check_receipts, copy, generate_chunk};
 use futures::{FutureExt, StreamExt};
 use http::HeaderMap;
 use http_body::Frame;
@@ -34,18 +35,18 @@ use ullage_vendor_agent::{AgentError, Config, RunEnvironment, Service, show};
 const PLAINTEXT: u64 = 3 << 20;
 const DEADLINE: Duration = Duration::from_secs(5);
 
-fn ids(agents: &[Running]) -> Vec<VendorId> {
-    agents.iter().map(Running::vendor).collect()
+fn ids(agents: &[RunningService]) -> Vec<VendorId> {
+    agents.iter().map(RunningService::vendor).collect()
 }
 
 /// Sends a chunk slowly as a caller of format `level`. Returns the vendors that reported progress and those that stored it.
 async fn put_slowly(
     cluster: &Cluster,
-    agents: &[Running],
+    agents: &[RunningService],
     level: u32,
 ) -> (BTreeSet<VendorId>, BTreeSet<VendorId>) {
-    let header = routed(copy(1, level), 1 << 20, &ids(agents));
-    let bytes = stored(1 << 20, 1);
+    let header = header_with_route(copy(1, level), 1 << 20, &ids(agents));
+    let bytes = generate_chunk(1 << 20, 1);
     let mut parts = vec![framed(&codec::encode(&header))];
     parts.extend(bytes.chunks(32 * 1024).map(bytes::Bytes::copy_from_slice));
     parts.push(bytes::Bytes::copy_from_slice(&Digest::of(&bytes).0));
@@ -77,8 +78,8 @@ async fn put_slowly(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_hop_reports_progress_but_only_to_callers_that_can_decode_it() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(2).await;
     let all: BTreeSet<VendorId> = ids(&agents).into_iter().collect();
     let (new, old) = tokio::join!(put_slowly(&cluster, &agents, 7), put_slowly(&cluster, &agents, 6));
@@ -87,12 +88,12 @@ async fn every_hop_reports_progress_but_only_to_callers_that_can_decode_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_goes_along_the_chain_and_every_hop_signs_for_it() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn chunk_is_forwarded_along_the_chain_and_every_hop_signs_a_receipt() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(3).await;
-    let (name, bytes) = (copy(1, 7), stored(PLAINTEXT, 1007));
-    let header = routed(name, PLAINTEXT, &ids(&agents));
+    let (name, bytes) = (copy(1, 7), generate_chunk(PLAINTEXT, 1007));
+    let header = header_with_route(name, PLAINTEXT, &ids(&agents));
     let reports = put(&cluster.client, &agents[0].target(), &header, &bytes)
         .await
         .reports();
@@ -106,7 +107,7 @@ async fn a_chunk_goes_along_the_chain_and_every_hop_signs_for_it() {
         assert_eq!(receipt.digest, Digest::of(&bytes));
         let frames = units::frames(PLAINTEXT) as u32;
         let back = read(&cluster.client, running, name, frames).await.unwrap();
-        assert!(back == bytes, "the bytes of {}", running.vendor());
+        assert!(back == bytes, "the bytes read from {} differ", running.vendor());
         let request = ListCopiesRequest {
             after: None,
             limit: 10,
@@ -123,53 +124,61 @@ async fn a_chunk_goes_along_the_chain_and_every_hop_signs_for_it() {
     let missing = read(&cluster.client, &agents[0], copy(1, 8), 1).await;
     assert_eq!(missing, Err(ChunkRejection::NotFound(copy(1, 8))));
     for running in agents {
-        running.end().await;
+        running.shutdown().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_is_taken_only_from_gateways_and_vendors_of_this_cluster() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn chunks_are_accepted_only_from_gateways_and_vendors_of_this_cluster() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(1).await;
-    let (name, bytes) = (copy(1, 1), stored(1000, 1));
-    let header = routed(name, 1000, &ids(&agents));
+    let (name, bytes) = (copy(1, 1), generate_chunk(1000, 1));
+    let header = header_with_route(name, 1000, &ids(&agents));
     let to = agents[0].target();
     let sent = |client: Client| {
         let (to, header, bytes) = (to.clone(), header.clone(), bytes.clone());
         async move { put(&client, &to, &header, &bytes).await }
     };
-    let nobody = sent(cluster.anonymous()).await;
+    let anonymous = sent(cluster.anonymous()).await;
     assert!(
-        matches!(nobody, Put::Status(status) if status == 401),
-        "{nobody:?}"
+        matches!(anonymous, PutOutcome::Status(status) if status == 401),
+        "{anonymous:?}"
     );
     let metad = sent(cluster.client_as(Identity::Metad(1))).await;
-    assert!(matches!(metad, Put::Status(status) if status == 403), "{metad:?}");
-    let (strange, _) = credentials_of(2, Identity::Gateway(1));
-    let strange = Client::new(Arc::new(TokioNetwork), strange, ClientLimits::default());
-    let refused = strange
+    assert!(
+        matches!(metad, PutOutcome::Status(status) if status == 403),
+        "{metad:?}"
+    );
+    let (foreign, _) = issue_credentials(2, Identity::Gateway(1));
+    let foreign = Client::new(Arc::new(TokioNetwork), foreign, ClientLimits::default());
+    let rejection = foreign
         .call::<EmptyMessage, ProbeCookie, ChunkRejection>(&to, routes::PROBE_COOKIE, &EmptyMessage, DEADLINE)
         .await;
-    assert!(refused.is_err(), "another cluster's certificate");
+    assert!(
+        rejection.is_err(),
+        "another cluster's certificate must be rejected"
+    );
     for path in [routes::PROBE_COOKIE, routes::COPIES, routes::CHUNK_READ] {
         let vendor = cluster.client_as(Identity::Vendor(VendorId(1)));
-        let refused = vendor
+        let rejection = vendor
             .call::<EmptyMessage, EmptyMessage, ChunkRejection>(&to, path, &EmptyMessage, DEADLINE)
             .await;
-        assert_eq!(status(&refused.unwrap_err()), 403, "{path}");
+        assert_eq!(status(&rejection.unwrap_err()), 403, "{path}");
     }
     let revoked = VendorId(9);
-    let metad = cluster.books.metad(agents[0].vendor());
+    let metad = cluster.registry.metad(agents[0].vendor());
     metad.with(|state| state.revoked = vec![revoked]);
-    let heard = metad.with(|state| state.answered);
+    let responses_before = metad.with(|state| state.heartbeat_responses);
     metad
-        .until("the revocation is told", |state| state.answered > heard + 1)
+        .until("the agent has received the revocation", |state| {
+            state.heartbeat_responses > responses_before + 1
+        })
         .await;
-    let shut_out = sent(cluster.client_as(Identity::Vendor(revoked))).await;
+    let from_revoked = sent(cluster.client_as(Identity::Vendor(revoked))).await;
     assert!(
-        matches!(shut_out, Put::Refused(ChunkRejection::Grant(_))),
-        "{shut_out:?}"
+        matches!(from_revoked, PutOutcome::Refused(ChunkRejection::Grant(_))),
+        "{from_revoked:?}"
     );
     assert!(
         agents[0]
@@ -190,19 +199,23 @@ async fn a_chunk_is_taken_only_from_gateways_and_vendors_of_this_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_next_hop_that_is_dead_or_silent_is_named_and_costs_the_first_copy_nothing() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn dead_or_unresponsive_next_hop_is_reported_and_the_first_copy_is_stored() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let mut agents = cluster.vendors(2).await;
     let vendors = ids(&agents);
     let dead = agents.remove(1);
-    dead.end().await;
+    dead.shutdown().await;
     let send = |counter| {
-        let header = routed(copy(1, counter), 100_000, &vendors);
+        let header = header_with_route(copy(1, counter), 100_000, &vendors);
         let (client, to) = (cluster.client.clone(), agents[0].target());
-        async move { put(&client, &to, &header, &stored(100_000, 1)).await.reports() }
+        async move {
+            put(&client, &to, &header, &generate_chunk(100_000, 1))
+                .await
+                .reports()
+        }
     };
-    let begun = Instant::now();
+    let started = Instant::now();
     let check = |reports: &std::collections::BTreeMap<VendorId, HopReport>| {
         assert!(
             matches!(reports[&vendors[0]], HopReport::Stored { .. }),
@@ -211,32 +224,32 @@ async fn a_next_hop_that_is_dead_or_silent_is_named_and_costs_the_first_copy_not
         let HopReport::Failed { from, refusal, .. } = &reports[&vendors[1]] else {
             panic!("{reports:?}")
         };
-        assert_eq!(*from, Some(vendors[0]), "who says so");
+        assert_eq!(*from, Some(vendors[0]), "the first hop should report the failure");
         assert!(matches!(refusal, ChunkRejection::Link(_)), "{refusal}");
     };
     check(&send(1).await);
-    assert!(begun.elapsed() < DEADLINE);
-    // One that accepts connections and says nothing.
-    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = silent.local_addr().unwrap().to_string();
-    cluster.books.move_vendor(vendors[1], address);
-    cluster.settle(&agents).await;
-    let begun = Instant::now();
+    assert!(started.elapsed() < DEADLINE);
+    // A next hop that accepts connections but never responds.
+    let unresponsive = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = unresponsive.local_addr().unwrap().to_string();
+    cluster.registry.move_vendor(vendors[1], address);
+    cluster.wait_for_directory(&agents).await;
+    let started = Instant::now();
     check(&send(2).await);
-    assert!(begun.elapsed() < 2 * DEADLINE, "{:?}", begun.elapsed());
+    assert!(started.elapsed() < 2 * DEADLINE, "{:?}", started.elapsed());
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_or_digests_that_are_altered_are_noticed() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn altered_bytes_or_digests_are_detected() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(2).await;
-    let bytes = stored(100_000, 1);
+    let bytes = generate_chunk(100_000, 1);
     let mut altered = bytes.to_vec();
     altered[50_000] ^= 1;
     let altered = bytes::Bytes::from(altered);
-    // The first hop got other bytes than were digested: neither keeps them.
-    let header = routed(copy(1, 1), 100_000, &ids(&agents));
+    // The bytes that the first hop receives do not match the digest, so neither hop stores them.
+    let header = header_with_route(copy(1, 1), 100_000, &ids(&agents));
     let to = agents[0].target();
     let reports = put_with(&cluster.client, &to, &header, &altered, Digest::of(&bytes)).await;
     for report in reports.reports().values() {
@@ -253,9 +266,9 @@ async fn bytes_or_digests_that_are_altered_are_noticed() {
                 .is_empty()
         );
     }
-    // A hop that alters bytes and digests them anew: what the next one signs tells.
+    // If a hop alters the bytes and recomputes the digest, the next hop's receipt reveals it.
     let vendor = cluster.client_as(Identity::Vendor(agents[0].vendor()));
-    let header = routed(copy(1, 2), 100_000, &ids(&agents)[1..]);
+    let header = header_with_route(copy(1, 2), 100_000, &ids(&agents)[1..]);
     let reports = put(&vendor, &agents[1].target(), &header, &altered)
         .await
         .reports();
@@ -268,31 +281,34 @@ async fn bytes_or_digests_that_are_altered_are_noticed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_hop_learns_nothing_of_those_before_it() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn forwarded_header_reveals_nothing_about_earlier_hops() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(1).await;
-    // The second hop is this test: it keeps the header and refuses.
-    let me = Identity::Vendor(VendorId(2));
-    let credentials = Credentials::issued_by(&cluster.books.authority, me, SystemTime::now()).unwrap();
+    // The test acts as the second hop: it records the header and rejects the chunk.
+    let identity = Identity::Vendor(VendorId(2));
+    let credentials =
+        Credentials::issued_by(&cluster.registry.authority, identity, SystemTime::now()).unwrap();
     let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
     let address = listener.local_address().unwrap().to_string();
-    let seen: Arc<Mutex<Vec<u8>>> = Arc::default();
+    let recorded_header: Arc<Mutex<Vec<u8>>> = Arc::default();
     let route = Route {
         path: routes::CHUNK_PUT,
         callers: Callers::VENDOR,
         body_bytes: 0,
     };
-    let keep = |seen: Arc<Mutex<Vec<u8>>>, _: Peer, request: StreamRequest| {
+    let record_header = |recorded_header: Arc<Mutex<Vec<u8>>>, _: Peer, request: StreamRequest| {
         async move {
             let mut reader = FrameReader::new(request.into_body());
             let header = reader.message(1 << 20).await.unwrap().unwrap();
-            *seen.lock().unwrap() = header.to_vec();
+            *recorded_header.lock().unwrap() = header.to_vec();
             error_response(&ChunkRejection::Full { needed: 1 }, codec::FORMAT_LEVEL)
         }
         .boxed()
     };
-    let router = Api::new(Arc::clone(&seen)).stream(route, keep).into_router();
+    let router = Api::new(Arc::clone(&recorded_header))
+        .stream(route, record_header)
+        .into_router();
     let stop = CancellationToken::new();
     tokio::spawn(serve(
         listener,
@@ -301,11 +317,17 @@ async fn a_hop_learns_nothing_of_those_before_it() {
         ServerLimits::default(),
         stop.clone(),
     ));
-    cluster.books.add_vendor(2, address);
-    cluster.settle(&agents).await;
+    cluster.registry.add_vendor(2, address);
+    cluster.wait_for_directory(&agents).await;
     let first = agents[0].vendor();
-    let header = routed(copy(1, 1), 1000, &[first, VendorId(2), VendorId(3)]);
-    let reports = put(&cluster.client, &agents[0].target(), &header, &stored(1000, 1)).await;
+    let header = header_with_route(copy(1, 1), 1000, &[first, VendorId(2), VendorId(3)]);
+    let reports = put(
+        &cluster.client,
+        &agents[0].target(),
+        &header,
+        &generate_chunk(1000, 1),
+    )
+    .await;
     let reports = reports.reports();
     assert!(matches!(reports[&first], HopReport::Stored { .. }));
     assert!(matches!(
@@ -316,14 +338,14 @@ async fn a_hop_learns_nothing_of_those_before_it() {
             ..
         }
     ));
-    let bytes = seen.lock().unwrap().clone();
+    let bytes = recorded_header.lock().unwrap().clone();
     let forwarded: ChunkHeader = codec::decode(&bytes).unwrap();
     let hops: Vec<VendorId> = forwarded.route.iter().map(|hop| hop.vendor).collect();
     assert_eq!(hops, [VendorId(2), VendorId(3)]);
     let grant = &header.route[0].grant.body;
     assert!(
         !bytes.windows(grant.len()).any(|window| window == grant),
-        "the first hop's grant"
+        "the first hop's access token was forwarded"
     );
     assert_eq!(
         (forwarded.owner, forwarded.chunk, forwarded.plaintext_bytes),
@@ -333,84 +355,96 @@ async fn a_hop_learns_nothing_of_those_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_local_fat_is_shown_by_the_running_agent_and_by_its_files_alike() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
-    let config = cluster.invited("v1");
+async fn local_fat_listing_is_the_same_for_a_running_and_a_stopped_agent() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let config = cluster.config_with_token("v1");
     let running = cluster.start(config.clone()).await;
-    let shown = |config: Config| async move {
+    let listing = |config: Config| async move {
         let mut copies = Vec::new();
         show(config, |copy| copies.push(copy)).await.unwrap();
         copies
     };
     for counter in 0..5 {
-        let header = routed(copy(1, counter), 100_000, &[running.vendor()]);
-        let bytes = stored(100_000, 1);
+        let header = header_with_route(copy(1, counter), 100_000, &[running.vendor()]);
+        let bytes = generate_chunk(100_000, 1);
         put(&cluster.client, &running.target(), &header, &bytes)
             .await
             .reports();
     }
-    let alive = shown(config.clone()).await;
-    let names: Vec<_> = alive.iter().map(|shown| shown.copy).collect();
+    let alive = listing(config.clone()).await;
+    let names: Vec<_> = alive.iter().map(|listing| listing.copy).collect();
     assert_eq!(names, (0..5).map(|counter| copy(1, counter)).collect::<Vec<_>>());
     assert!(
         alive
             .iter()
-            .all(|shown| shown.complete && shown.plaintext_bytes == 100_000)
+            .all(|listing| listing.complete && listing.plaintext_bytes == 100_000)
     );
-    running.end().await;
-    assert_eq!(shown(config.clone()).await, alive);
+    running.shutdown().await;
+    assert_eq!(listing(config.clone()).await, alive);
     let mut nothing = config;
-    nothing.data = home.path().join("nothing");
+    nothing.data = dir.path().join("nothing");
     let error = show(nothing, |_| {}).await.unwrap_err();
     assert!(error.to_string().contains("not a vendor agent's"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_past_half_of_its_life_is_renewed_by_the_registered_key() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
-    let config = cluster.invited("v1");
-    cluster.start(config.clone()).await.end().await;
-    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 1);
+async fn certificate_past_half_its_lifetime_is_renewed_with_the_registered_key() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let config = cluster.config_with_token("v1");
+    cluster.start(config.clone()).await.shutdown().await;
+    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 1);
     let credentials = config.data.join("credentials");
     let before = std::fs::read(&credentials).unwrap();
     std::fs::remove_file(config.join_token_file.as_ref().unwrap()).unwrap();
     let stop = CancellationToken::new();
-    // The issuer's clock is right. By one that stayed ahead, the new certificate would be due at once too.
-    let books = Arc::clone(&cluster.books);
+    // The issuer's clock is correct. If the agent's clock stayed ahead, the new certificate would also be due
+    // for renewal immediately.
+    let registry = Arc::clone(&cluster.registry);
     let later = RunEnvironment {
-        wall: Arc::new(move || match *books.enrolled.lock().unwrap() {
+        wall: Arc::new(move || match *registry.enrolled.lock().unwrap() {
             1 => SystemTime::now() + CERTIFICATE_LIFETIME / 2 + Duration::from_secs(3600),
             _ => SystemTime::now(),
         }),
         ..cluster::environment()
     };
     let service = Service::start(config, later, stop.clone()).await.unwrap();
-    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 2);
-    assert_ne!(std::fs::read(&credentials).unwrap(), before, "it is kept");
-    until("ready", || service.agent().is_ready()).await;
+    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 2);
+    assert_ne!(
+        std::fs::read(&credentials).unwrap(),
+        before,
+        "the renewed certificate should be saved"
+    );
+    until("the agent is ready", || service.agent().is_ready()).await;
     stop.cancel();
     service.wait().await.unwrap();
-    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 2, "once is enough");
+    assert_eq!(
+        *cluster.registry.enrolled.lock().unwrap(),
+        2,
+        "the certificate should be renewed only once"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refusal_comes_before_the_bytes() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn chunk_is_rejected_before_its_body_is_read() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(2).await;
-    let (name, bytes) = (copy(1, 1), stored(1000, 1));
-    // Made out to the other vendor.
-    let mut header = routed(name, 1000, &ids(&agents)[..1]);
-    header.route[0].grant = routed(name, 1000, &ids(&agents)[1..]).route.remove(0).grant;
-    let refused = put(&cluster.client, &agents[0].target(), &header, &bytes).await;
+    let (name, bytes) = (copy(1, 1), generate_chunk(1000, 1));
+    // The access token was issued for the other vendor.
+    let mut header = header_with_route(name, 1000, &ids(&agents)[..1]);
+    header.route[0].grant = header_with_route(name, 1000, &ids(&agents)[1..])
+        .route
+        .remove(0)
+        .grant;
+    let rejection = put(&cluster.client, &agents[0].target(), &header, &bytes).await;
     assert!(
-        matches!(refused, Put::Refused(ChunkRejection::Grant(_))),
-        "{refused:?}"
+        matches!(rejection, PutOutcome::Refused(ChunkRejection::Grant(_))),
+        "{rejection:?}"
     );
-    // What the next hop refuses is its own word.
-    let mut header = routed(name, 1000, &ids(&agents));
+    // A rejection by the next hop is attributed to that hop, not to the link.
+    let mut header = header_with_route(name, 1000, &ids(&agents));
     header.route[1].grant = header.route[0].grant.clone();
     let reports = put(&cluster.client, &agents[0].target(), &header, &bytes)
         .await
@@ -419,137 +453,142 @@ async fn a_refusal_comes_before_the_bytes() {
         matches!(reports[&agents[0].vendor()], HopReport::Stored { .. }),
         "{reports:?}"
     );
-    let refused = &reports[&agents[1].vendor()];
+    let rejection = &reports[&agents[1].vendor()];
     assert!(
         matches!(
-            refused,
+            rejection,
             HopReport::Failed {
                 from: None,
                 refusal: ChunkRejection::Grant(_),
                 ..
             }
         ),
-        "{refused:?}"
+        "{rejection:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_memory_a_chunk_is_refused_before_its_bytes_are_taken() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
-    let mut config = cluster.invited("v1");
+async fn chunk_is_rejected_before_its_body_is_read_when_memory_is_exhausted() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let mut config = cluster.config_with_token("v1");
     config.intake_memory = 2 << 20;
     let running = cluster.start(config).await;
     let plaintext = 1 << 20;
-    let bytes = stored(plaintext, 1);
-    // One sender that has begun and says no more.
-    let header = routed(copy(1, 1), plaintext, &[running.vendor()]);
-    let begun = futures::stream::iter([Ok(Frame::data(framed(&codec::encode(&header))))]);
-    let stalled = StreamBody::new(begun.chain(futures::stream::pending())).boxed_unsync();
+    let bytes = generate_chunk(plaintext, 1);
+    // One sender starts an upload and then stalls.
+    let header = header_with_route(copy(1, 1), plaintext, &[running.vendor()]);
+    let started = futures::stream::iter([Ok(Frame::data(framed(&codec::encode(&header))))]);
+    let stalled = StreamBody::new(started.chain(futures::stream::pending())).boxed_unsync();
     let to = running.target();
     let slow = cluster
         .client
         .open(&to, routes::CHUNK_PUT, HeaderMap::new(), stalled)
         .await
         .unwrap();
-    assert_eq!(slow.status(), 200, "it is taken");
+    assert_eq!(slow.status(), 200, "the first upload should be accepted");
     let in_flight = running.service.agent().in_flight_bytes();
     assert_eq!(in_flight, bytes.len() as u64);
-    let header = routed(copy(1, 2), plaintext, &[running.vendor()]);
-    let refused = put(&cluster.client, &to, &header, &bytes).await;
+    let header = header_with_route(copy(1, 2), plaintext, &[running.vendor()]);
+    let rejection = put(&cluster.client, &to, &header, &bytes).await;
     assert!(
-        matches!(refused, Put::Refused(ChunkRejection::Overloaded)),
-        "{refused:?}"
+        matches!(rejection, PutOutcome::Refused(ChunkRejection::Overloaded)),
+        "{rejection:?}"
     );
     assert_eq!(running.service.agent().in_flight_bytes(), in_flight);
-    // When the slow one goes, there is memory again.
+    // When the stalled sender disconnects, its memory is released.
     drop(slow);
-    until("its memory is free", || {
+    until("the stalled upload's memory is released", || {
         running.service.agent().in_flight_bytes() == 0
     })
     .await;
-    let header = routed(copy(1, 3), plaintext, &[running.vendor()]);
+    let header = header_with_route(copy(1, 3), plaintext, &[running.vendor()]);
     let reports = put(&cluster.client, &to, &header, &bytes).await.reports();
     assert!(matches!(reports[&running.vendor()], HopReport::Stored { .. }));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_lets_in_once_and_the_registered_key_from_then_on() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
-    let config = cluster.invited("v1");
+async fn join_token_works_once_and_the_registered_key_is_used_afterwards() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let config = cluster.config_with_token("v1");
     let token = config.join_token_file.clone().unwrap();
     let first = cluster.start(config.clone()).await;
     let vendor = first.vendor();
-    first.end().await;
+    first.shutdown().await;
     let mode = |name: &str| {
         use std::os::unix::fs::PermissionsExt;
         let path = config.data.join(name);
         std::fs::metadata(path).unwrap().permissions().mode() & 0o777
     };
     assert_eq!(mode("credentials"), 0o600);
-    // The token is used up, and gone: what was given is kept.
+    // The token has been used and deleted. The agent restarts with its saved credentials.
     std::fs::remove_file(&token).unwrap();
     let again = cluster.start(config.clone()).await;
     assert_eq!(again.vendor(), vendor);
-    // The metadata nodes move: where to is kept.
+    // When the metadata nodes' addresses change, the new ones are saved.
     let moved = "metad.example:9310".to_owned();
-    cluster.books.add_metad(moved.clone());
+    cluster.registry.add_metad(moved.clone());
     let stored = || std::fs::read_to_string(config.data.join("credentials")).unwrap();
-    until("the new address is kept", || stored().contains(&moved)).await;
-    again.end().await;
-    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 1);
-    // What was given is lost: the key is registered, whatever the token is worth.
+    until("the new address is saved", || stored().contains(&moved)).await;
+    again.shutdown().await;
+    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 1);
+    // If the credentials are lost, the agent enrols again with its registered key, whether or not the token
+    // is valid.
     std::fs::write(&token, cluster.invite()).unwrap();
     std::fs::remove_file(config.data.join("credentials")).unwrap();
-    let anew = cluster.start(config.clone()).await;
-    assert_eq!(anew.vendor(), vendor);
-    anew.end().await;
-    assert_eq!(*cluster.books.enrolled.lock().unwrap(), 2);
+    let reenrolled = cluster.start(config.clone()).await;
+    assert_eq!(reenrolled.vendor(), vendor);
+    reenrolled.shutdown().await;
+    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_invited_or_belongs_elsewhere_is_told_why() {
-    let home = TempDir::new().unwrap();
-    let (here, there) = (home.path().join("here"), home.path().join("there"));
-    std::fs::create_dir_all(&here).unwrap();
-    std::fs::create_dir_all(&there).unwrap();
-    let (ours, theirs) = (Cluster::new(&here, 1).await, Cluster::new(&there, 2).await);
-    let said = |error: AgentError| error.to_string();
+async fn enrolment_errors_explain_their_cause() {
+    let dir = TempDir::new().unwrap();
+    let (our_dir, their_dir) = (dir.path().join("here"), dir.path().join("there"));
+    std::fs::create_dir_all(&our_dir).unwrap();
+    std::fs::create_dir_all(&their_dir).unwrap();
+    let (ours, theirs) = (Cluster::new(&our_dir, 1).await, Cluster::new(&their_dir, 2).await);
+    let to_message = |error: AgentError| error.to_string();
     let uninvited = Cluster::try_start(ours.config("v0"))
         .await
         .err()
-        .map(said)
+        .map(to_message)
         .unwrap();
     assert!(uninvited.contains("join_token_file"), "{uninvited}");
-    let config = ours.invited("v1");
-    ours.start(config.clone()).await.end().await;
-    // A used token in other hands.
+    let config = ours.config_with_token("v1");
+    ours.start(config.clone()).await.shutdown().await;
+    // Another vendor tries a token that was already used.
     let mut second = ours.config("v2");
     second.join_token_file.clone_from(&config.join_token_file);
-    let used = Cluster::try_start(second).await.err().map(said).unwrap();
+    let used = Cluster::try_start(second).await.err().map(to_message).unwrap();
     assert!(used.contains("used"), "{used}");
-    // A data directory with the token of another cluster.
+    // An existing data directory with a token from another cluster.
     let mut moved = config.clone();
-    moved.join_token_file = theirs.invited("v1").join_token_file;
-    let foreign = Cluster::try_start(moved).await.err().map(said).unwrap();
+    moved.join_token_file = theirs.config_with_token("v1").join_token_file;
+    let foreign = Cluster::try_start(moved).await.err().map(to_message).unwrap();
     assert!(foreign.contains("another cluster"), "{foreign}");
     let mut nonsense = ours.config("v3");
-    let path = here.join("nonsense");
+    let path = our_dir.join("nonsense");
     std::fs::write(&path, "ullage-join-00").unwrap();
     nonsense.join_token_file = Some(path);
-    let nonsense = Cluster::try_start(nonsense).await.err().map(said).unwrap();
+    let nonsense = Cluster::try_start(nonsense).await.err().map(to_message).unwrap();
     assert!(nonsense.contains("not a join token"), "{nonsense}");
-    let mut nowhere = ours.invited("v4");
-    nowhere.listen = "0.0.0.0:0".to_owned();
-    let nowhere = Cluster::try_start(nowhere).await.err().map(said).unwrap();
-    assert!(nowhere.contains("advertise"), "{nowhere}");
+    let mut unadvertised = ours.config_with_token("v4");
+    unadvertised.listen = "0.0.0.0:0".to_owned();
+    let unadvertised = Cluster::try_start(unadvertised)
+        .await
+        .err()
+        .map(to_message)
+        .unwrap();
+    assert!(unadvertised.contains("advertise"), "{unadvertised}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_probe_with_a_cookie_is_answered_with_what_is_left_of_its_life() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
+async fn probe_with_valid_cookie_gets_a_reply_with_its_remaining_ttl() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
     let agents = cluster.vendors(1).await;
     let to = agents[0].target();
     let cookie: ProbeCookie = cluster
@@ -568,7 +607,8 @@ async fn a_probe_with_a_cookie_is_answered_with_what_is_left_of_its_life() {
         };
         probe.encode()
     };
-    // Wrong ones first: had they been answered, their nonces would come before the right one's.
+    // The invalid probes go first. If the agent replied to them, their nonces would arrive before that of the
+    // valid probe.
     socket
         .send(&probe(1, ProbeCookie([0; 16])), address)
         .await
@@ -583,31 +623,34 @@ async fn a_probe_with_a_cookie_is_answered_with_what_is_left_of_its_life() {
         .await
         .unwrap()
         .unwrap();
-    assert_eq!(received.bytes, PROBE_BYTES, "no larger than the probe");
+    assert_eq!(
+        received.bytes, PROBE_BYTES,
+        "the reply must not be larger than the probe"
+    );
     let reply = Probe::decode(&buffer[..received.bytes]).unwrap();
     assert!(reply.reply);
     assert_eq!(reply.nonce, 3);
-    assert_eq!(reply.ttl_left, DATAGRAM_TTL, "no router on the way");
+    assert_eq!(reply.ttl_left, DATAGRAM_TTL, "loopback has no routers");
 }
 
 async fn get(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await.unwrap();
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_and_metrics_are_there_before_and_after_the_cluster_is() {
-    let home = TempDir::new().unwrap();
-    let cluster = Cluster::new(home.path(), 1).await;
-    let config = cluster.invited("v1");
+async fn health_and_metrics_endpoints_work_before_and_after_the_agent_is_ready() {
+    let dir = TempDir::new().unwrap();
+    let cluster = Cluster::new(dir.path(), 1).await;
+    let config = cluster.config_with_token("v1");
     let running = Cluster::try_start(config).await.unwrap();
     let address = running.service.admin_address();
     assert!(get(address, "/health/live").await.starts_with("HTTP/1.1 200"));
-    until("ready", || running.service.agent().is_ready()).await;
+    until("the agent is ready", || running.service.agent().is_ready()).await;
     assert!(get(address, "/health/ready").await.starts_with("HTTP/1.1 200"));
     assert!(
         get(address, "/metrics")
@@ -616,5 +659,5 @@ async fn health_and_metrics_are_there_before_and_after_the_cluster_is() {
     );
     running.service.agent().stop_accepting();
     assert!(get(address, "/health/ready").await.starts_with("HTTP/1.1 503"));
-    running.end().await;
+    running.shutdown().await;
 }

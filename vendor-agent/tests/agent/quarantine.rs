@@ -1,5 +1,6 @@
-//! After a restore of the metadata: what they do not know is kept until they say that it may go, and nobody of the time
-//! before is obeyed, not after a restart either.
+//! Tests for the agent's behaviour after a metadata restore. Copies that the restored metadata does not know
+//! are quarantined until the metadata service allows their deletion. Orders from the cluster's earlier
+//! incarnation are ignored, even after a restart.
 
 use crate::support::*;
 use futures::StreamExt as _;
@@ -13,39 +14,39 @@ use ullage_model::ids::{BlobId, ClusterIncarnation, CopyId, Epoch, LeaseId};
 use ullage_protocol::chunk::{AccessTokenBody, HopReport};
 use ullage_vendor_agent::Agent;
 
-/// Whether a copy is here, all of it.
-async fn has(agent: &Arc<Agent>, copy: CopyId) -> bool {
+/// Whether the agent stores the complete copy.
+async fn has_copy(agent: &Arc<Agent>, copy: CopyId) -> bool {
     let copies = agent.list_copies(None, 100).await.unwrap();
     copies
         .iter()
-        .any(|here| here.copy == copy && here.complete && !here.erased)
+        .any(|local| local.copy == copy && local.complete && !local.erased)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_of_the_past_are_kept_aside_and_so_is_its_word() {
+async fn unknown_copies_are_quarantined_and_orders_from_before_the_restore_are_ignored() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(dir.path(), 2, &metad).await;
-    let (known, later, erased) = (copy(1, 1), copy(1, 2), copy(1, 3));
+    let (known, later, deleted) = (copy(1, 1), copy(1, 2), copy(1, 3));
     let mut digests = vec![];
-    for copy in [known, later, erased] {
+    for copy in [known, later, deleted] {
         digests.push(put_ok(&running.agent, copy, 100_000, 1).await.digest);
     }
-    metad.with(|state| state.named.extend([known, later, erased]));
+    metad.with(|state| state.referenced.extend([known, later, deleted]));
     metad.close_and_wait(&running.agent, LeaseId(1)).await;
-    metad.with(|state| state.named.remove(&erased));
-    metad.erase_and_wait(&running.agent, &[erased]).await;
+    metad.with(|state| state.referenced.remove(&deleted));
+    metad.delete_and_wait(&running.agent, &[deleted]).await;
 
-    // A backup of the time before `later` came and `erased` went.
+    // Restore a backup taken before `later` was stored and before `deleted` was deleted.
     metad.with(|state| {
         (state.founded, state.epoch) = (1000, 1);
         state.closed = ClosedLeases {
             mark: LeaseId(Epoch(1).id(1)),
             open: vec![],
         };
-        state.named = [known, erased].into();
+        state.referenced = [known, deleted].into();
         state.undecided = [later].into();
-        // `known` is not offered: it counts.
+        // `known` is not offered, because the FAT already references it.
         let lacking = |copy: CopyId| UnderReplicatedChunk {
             place: ChunkLocation {
                 blob: BlobId::default(),
@@ -53,10 +54,12 @@ async fn copies_of_the_past_are_kept_aside_and_so_is_its_word() {
             },
             chunk: copy.chunk,
         };
-        state.lacking = [known, later, erased].map(lacking).into();
+        state.under_replicated = [known, later, deleted].map(lacking).into();
     });
     metad
-        .until("it is offered", |state| !state.offered.is_empty())
+        .until("the quarantined copy is offered", |state| {
+            !state.offered.is_empty()
+        })
         .await;
     metad.with(|state| {
         let offered: Vec<CopyId> = state.offered.iter().map(|offer| offer.copy).collect();
@@ -65,90 +68,101 @@ async fn copies_of_the_past_are_kept_aside_and_so_is_its_word() {
         assert_eq!(state.offered[0].digest, digests[1]);
     });
     metad
-        .until("one copy is kept aside", |state| {
+        .until("one copy is quarantined", |state| {
             let last = state.heartbeats.last();
             last.is_some_and(|it| it.quarantined.copies == 1 && it.quarantined.bytes >= 100_000)
         })
         .await;
     metad
-        .until("the erased one is reported lost", |state| {
-            state.damaged.contains(&erased)
+        .until("the deleted copy is reported as lost", |state| {
+            state.damaged.contains(&deleted)
         })
         .await;
-    assert!(has(&running.agent, later).await);
+    assert!(has_copy(&running.agent, later).await);
     running.stop().await;
 
-    // Metadata nodes of the past have woken up: the agent tells whom it obeys, and does nothing they say.
+    // Metadata nodes of the earlier incarnation come back. The agent reports which incarnation it follows,
+    // and ignores their orders.
     metad.with(|state| {
         (state.founded, state.epoch, state.term) = (0, 0, 99);
-        state.erase.insert(known);
+        state.deletion_orders.insert(known);
         state.undecided.clear();
         state.heartbeats.clear();
     });
-    let (data, answering) = (dir.path().to_path_buf(), Arc::clone(&metad));
-    let starting = tokio::spawn(async move { start(&data, 2, &answering).await });
-    let life = ClusterIncarnation {
+    let (data, shared_metad) = (dir.path().to_path_buf(), Arc::clone(&metad));
+    let starting = tokio::spawn(async move { start(&data, 2, &shared_metad).await });
+    let incarnation = ClusterIncarnation {
         founded: 1000,
         epoch: Epoch(1),
     };
     metad
-        .until("some reports", |state| {
-            state.heartbeats.len() > 5 && state.heartbeats.iter().all(|it| it.life == Some(life))
+        .until("several heartbeats report the new incarnation", |state| {
+            state.heartbeats.len() > 5 && state.heartbeats.iter().all(|it| it.life == Some(incarnation))
         })
         .await;
     metad.with(|state| {
-        assert!(state.erase.contains(&known), "an order of the past was obeyed");
-        state.erase.clear();
-        // The same backup restored again: it has to take an epoch that the agent has not heard of.
+        assert!(
+            state.deletion_orders.contains(&known),
+            "the agent executed an order from the earlier incarnation"
+        );
+        state.deletion_orders.clear();
+        // The same backup is restored again. The new incarnation must use an epoch that the agent has not
+        // seen.
         (state.founded, state.epoch, state.term) = (2000, 1, 1);
         state.undecided = [later].into();
     });
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert!(!starting.is_finished(), "two lives of one epoch are told apart");
+    assert!(
+        !starting.is_finished(),
+        "the agent must not accept a second incarnation with the same epoch"
+    );
     metad.with(|state| state.epoch = 2);
     let running = starting.await.unwrap();
-    assert!(has(&running.agent, known).await);
-    assert!(has(&running.agent, later).await);
+    assert!(has_copy(&running.agent, known).await);
+    assert!(has_copy(&running.agent, later).await);
 
     metad.with(|state| {
         state.undecided.clear();
         state.quarantine_ends = 2;
     });
     for _ in 0..2000 {
-        if !has(&running.agent, later).await {
+        if !has_copy(&running.agent, later).await {
             break;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    assert!(!has(&running.agent, later).await, "it may go now");
-    assert!(has(&running.agent, known).await);
+    assert!(
+        !has_copy(&running.agent, later).await,
+        "the copy should be deleted after the quarantine ends"
+    );
+    assert!(has_copy(&running.agent, known).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn after_a_restore_from_long_ago_grants_are_good_in_its_own_time() {
+async fn access_tokens_use_the_restored_cluster_time_after_restoring_an_old_backup() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
-    // Grants of these tests are good until 2,000,000.
+    // Access tokens in these tests expire at cluster time 2,000,000.
     metad.with(|state| state.time = 90_000_000);
     let running = start(dir.path(), 1, &metad).await;
     metad.with(|state| (state.founded, state.epoch, state.time) = (1000, 1, 1_000_000));
     metad
-        .until("the new life is obeyed", |state| {
+        .until("the agent follows the new incarnation", |state| {
             let last = state.heartbeats.last();
             last.and_then(|it| it.life)
-                .is_some_and(|life| life.epoch == Epoch(1))
+                .is_some_and(|incarnation| incarnation.epoch == Epoch(1))
         })
         .await;
     let (vendor, copy) = (running.agent.vendor().unwrap(), copy(Epoch(1).id(5), 1));
     let mut header = header(vendor, copy, 100_000, 1);
     let body = AccessTokenBody {
         epoch: Epoch(1),
-        ..write_body(vendor, copy.lease)
+        ..write_token_body(vendor, copy.lease)
     };
-    header.route[0].grant = grant_of(&body, &issuer());
+    header.route[0].grant = sign_token(&body, &issuer());
     let reports = running
         .agent
-        .put_chunk(header, parts(&stored(100_000, 1), 100_000));
+        .put_chunk(header, parts(&generate_chunk(100_000, 1), 100_000));
     let reports: Vec<HopReport> = reports.await.collect().await;
     assert!(matches!(&reports[..], [HopReport::Stored { .. }]), "{reports:?}");
     running.stop().await;

@@ -1,8 +1,8 @@
-//! The owner's traffic limits, as the agent enforces them whatever gateways and the leader know.
+//! Tests that the agent enforces its owner's traffic limits, regardless of what gateways and the leader know.
 
 use crate::support::{
-    self, FakeMetad, Peers, Running, check_copy, config, copy, environment, header, parts, put_ok,
-    start_with, stored,
+    self, FakeMetad, Peers, RunningAgent, check_copy, config, copy, environment, generate_chunk, header,
+    parts, put_ok, start_with,
 };
 use futures::StreamExt as _;
 use std::path::Path;
@@ -15,16 +15,16 @@ use ullage_vendor_agent::Config;
 
 const BYTES: u64 = 100_000;
 
-async fn start(vendor: u64, config: Config, peers: &Arc<Peers>) -> Running {
+async fn start(vendor: u64, config: Config, peers: &Arc<Peers>) -> RunningAgent {
     let metad = FakeMetad::new(vendor);
     start_with(config, environment(metad.clone(), peers.clone()), metad, peers).await
 }
 
 /// Starts an agent that has used `percent` of its monthly limit.
-async fn start_at(percent: u64, home: &Path) -> Running {
+async fn start_at(percent: u64, dir: &Path) -> RunningAgent {
     let config = Config {
         monthly_traffic: 10_000_000_000,
-        ..config(home, 1)
+        ..config(dir, 1)
     };
     let sent = percent * 100_000_000;
     let usage = format!(r#"{{"year": 2026, "month": 1, "sent_bytes": {sent}, "received_bytes": 0}}"#);
@@ -32,13 +32,13 @@ async fn start_at(percent: u64, home: &Path) -> Running {
     start(1, config, &Arc::default()).await
 }
 
-async fn send(to: &Running, header: ChunkHeader) -> Vec<HopReport> {
-    let parts = parts(&stored(BYTES, 1), 50_000);
+async fn send(to: &RunningAgent, header: ChunkHeader) -> Vec<HopReport> {
+    let parts = parts(&generate_chunk(BYTES, 1), 50_000);
     to.agent.put_chunk(header, parts).await.collect().await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn forwarding_keeps_to_the_upload_rate() {
+async fn forwarding_respects_the_upload_rate() {
     let (dir, peers) = (TempDir::new().unwrap(), Arc::default());
     let limited = Config {
         upload_rate: BYTES,
@@ -48,9 +48,9 @@ async fn forwarding_keeps_to_the_upload_rate() {
     let _second = start(2, config(&dir.path().join("2"), 1), &peers).await;
     let [mut chain, last] = [1, 2].map(|vendor| header(VendorId(vendor), copy(1, 7), BYTES, 1));
     chain.route.extend(last.route);
-    let began = Instant::now();
+    let started = Instant::now();
     let reports = send(&first, chain).await;
-    assert!(began.elapsed() >= Duration::from_millis(900));
+    assert!(started.elapsed() >= Duration::from_millis(900));
     assert!(
         matches!(reports[..], [HopReport::Stored { .. }, HopReport::Stored { .. }]),
         "{reports:?}"
@@ -58,12 +58,12 @@ async fn forwarding_keeps_to_the_upload_rate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn refuses_client_writes_then_reads_then_moves_as_the_month_is_used_up() {
+async fn rejects_client_writes_then_reads_then_moves_as_the_monthly_limit_is_used_up() {
     let dir = TempDir::new().unwrap();
     let running = start(1, config(dir.path(), 1), &Arc::default()).await;
     put_ok(&running.agent, copy(1, 0), BYTES, 1).await;
     running.stop().await;
-    for (percent, serves_reads, takes_moves) in [(85, true, true), (96, false, true), (100, false, false)] {
+    for (percent, serves_reads, accepts_moves) in [(85, true, true), (96, false, true), (100, false, false)] {
         let running = start_at(percent, dir.path()).await;
         let is_stored = async |request_id| {
             let header = ChunkHeader {
@@ -82,7 +82,7 @@ async fn refuses_client_writes_then_reads_then_moves_as_the_month_is_used_up() {
             }
         };
         assert!(!is_stored(7).await, "{percent} %");
-        assert_eq!(is_stored(0).await, takes_moves, "{percent} %");
+        assert_eq!(is_stored(0).await, accepts_moves, "{percent} %");
         if serves_reads {
             check_copy(&running.agent, copy(1, 0), BYTES).await;
         } else {

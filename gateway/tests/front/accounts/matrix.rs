@@ -1,15 +1,16 @@
-//! Every operation, by every kind of caller, under every way of granting and denying it.
+//! Tests every operation with every kind of caller and every way of granting or denying access.
 
 use super::Accounts;
-use crate::front::client::Answer;
+use crate::front::client::TestResponse;
 use crate::front::forms::{FOREVER, Form};
 use serde_json::json;
 use std::collections::BTreeSet;
 use ullage_gateway::api::s3::{Support, operations};
 
-/// Operation, method, target (`{b}`: a bucket with the object `k`; `{u}`: an upload), whose access control list can grant it, and the
-/// actions that it needs (Amazon S3 user guide, "Required permissions for Amazon S3 API operations").
-const IN_BUCKETS: &str = "\
+/// The columns are the operation, the method, the target (`{b}` is a bucket with the object `k`, and `{u}` is
+/// an upload), the resource whose ACL can grant the operation, and the required actions (Amazon S3 user
+/// guide, "Required permissions for Amazon S3 API operations").
+const BUCKET_OPERATIONS: &str = "\
 HeadBucket                                   HEAD   {b}                              bucket ListBucket
 ListObjects                                  GET    {b}                              bucket ListBucket
 ListObjectsV2                                GET    {b}?list-type=2                  bucket ListBucket
@@ -109,8 +110,8 @@ UpdateObjectEncryption                       PUT    {b}/k?encryption            
 RestoreObject                                POST   {b}/k?restore                    -      RestoreObject
 ";
 
-/// Operations in the caller's own account, and their requests.
-const IN_ACCOUNTS: [(&str, &str); 10] = [
+/// Operations on the caller's own account, and their requests.
+const ACCOUNT_OPERATIONS: [(&str, &str); 10] = [
     ("ListBuckets", "GET /"),
     ("CreateBucket", "PUT /new"),
     ("CreateReservation", "POST /?ullage-reservation&size=1MiB&for=1h"),
@@ -132,8 +133,9 @@ const IN_ACCOUNTS: [(&str, &str); 10] = [
     ),
 ];
 
-/// A release needs an offer to the same caller first, and is tested in `releases.rs`. A preflight has no caller.
-const APART: [&str; 4] = [
+/// Operations without a row. A release requires a prior offer to the same caller, and is tested in
+/// `releases.rs`. A preflight request has no caller.
+const EXCLUDED_OPERATIONS: [&str; 4] = [
     "ReleaseObject",
     "GetReleaseReceipts",
     "PreflightBucket",
@@ -154,111 +156,112 @@ const CALLERS: [&str; 8] = [
 struct Row {
     operation: &'static str,
     request: String,
-    list: &'static str,
+    acl_resource: &'static str,
     actions: Vec<String>,
 }
 
 fn rows() -> impl Iterator<Item = Row> {
-    IN_BUCKETS.lines().map(|line| {
+    BUCKET_OPERATIONS.lines().map(|line| {
         let cells: Vec<&str> = line.split_whitespace().collect();
         Row {
             operation: cells[0],
             request: format!("{} /{}", cells[1], cells[2]),
-            list: cells[3],
+            acl_resource: cells[3],
             actions: cells[4].split(',').map(|it| format!("s3:{it}")).collect(),
         }
     })
 }
 
 #[test]
-fn every_operation_that_is_offered_has_its_row() {
-    let known: BTreeSet<&str> = rows()
+fn every_supported_operation_has_a_row() {
+    let covered: BTreeSet<&str> = rows()
         .map(|row| row.operation)
-        .chain(IN_ACCOUNTS.map(|it| it.0))
-        .chain(APART)
+        .chain(ACCOUNT_OPERATIONS.map(|it| it.0))
+        .chain(EXCLUDED_OPERATIONS)
         .collect();
-    let offered: BTreeSet<&str> = operations()
+    let supported: BTreeSet<&str> = operations()
         .filter(|it| it.support != Support::No)
         .map(|it| it.name)
         .collect();
-    let wrong: Vec<_> = offered.symmetric_difference(&known).collect();
+    let mismatches: Vec<_> = supported.symmetric_difference(&covered).collect();
     assert!(
-        wrong.is_empty(),
-        "offered and without a row, or the reverse: {wrong:?}"
+        mismatches.is_empty(),
+        "operations that are supported but have no row, or the reverse: {mismatches:?}"
     );
 }
 
 /// How the owner's bucket is set up for one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Resource {
-    /// Everybody is granted all actions but the row's first.
+    /// Everyone is granted all actions except the row's first.
     OtherActions,
     /// Both accounts are granted the row's actions.
     Shared,
-    /// Everybody is.
+    /// Everyone is granted the row's actions.
     Public,
-    /// Everybody is denied the row's first action.
+    /// Everyone is denied the row's first action.
     Denied,
-    /// No policy; the guest has full control by the lists of bucket and object.
-    Listed,
-    /// As `Public`, but the object is the guest's.
+    /// There is no policy. The bucket and object ACLs give the guest full control.
+    GrantedByAcl,
+    /// Like `Public`, but the guest owns the object.
     GuestsObject,
 }
 
 impl Resource {
-    /// For each of [`CALLERS`]: `+` gets past authorization, `-` does not.
+    /// Returns one character for each of [`CALLERS`]: `+` passes authorization, `-` does not.
     fn expected(self, row: &Row) -> &'static str {
-        let is_of_policy = row.operation.ends_with("BucketPolicy");
+        let is_policy_operation = row.operation.ends_with("BucketPolicy");
         match self {
-            Self::Denied if is_of_policy => "++------",
+            Self::Denied if is_policy_operation => "++------",
             Self::Denied => "+-------",
-            Self::Public | Self::GuestsObject if is_of_policy => "++++----",
-            Self::GuestsObject if row.list == "object" => "+---++--",
+            Self::Public | Self::GuestsObject if is_policy_operation => "++++----",
+            Self::GuestsObject if row.acl_resource == "object" => "+---++--",
             Self::Public | Self::GuestsObject => "++++++-+",
-            Self::Shared if !is_of_policy => "+++-++--",
-            Self::Listed if row.list != "-" => "+++-++--",
-            Self::OtherActions | Self::Shared | Self::Listed => "+++-----",
+            Self::Shared if !is_policy_operation => "+++-++--",
+            Self::GrantedByAcl if row.acl_resource != "-" => "+++-++--",
+            Self::OtherActions | Self::Shared | Self::GrantedByAcl => "+++-----",
         }
     }
 
-    /// Makes the bucket, and answers the row's request there.
-    async fn make(self, accounts: &Accounts, row: &Row, bucket: &str) -> String {
+    /// Creates the bucket, and returns the row's request for it.
+    async fn create(self, accounts: &Accounts, row: &Row, bucket: &str) -> String {
         let guest = format!("id={}", accounts.guest.canonical_id());
         let grant = [("x-amz-grant-full-control", guest.as_str())];
-        let (of_bucket, writer, of_object) = match self {
-            Self::Listed => (&grant[..], "owner", &grant[..]),
+        let (bucket_acl, writer, object_acl) = match self {
+            Self::GrantedByAcl => (&grant[..], "owner", &grant[..]),
             Self::GuestsObject => (&grant[..], "guest", &[][..]),
             _ => (&[][..], "owner", &[][..]),
         };
         accounts
-            .check("owner", &format!("PUT /{bucket}"), of_bucket, 200)
+            .check("owner", &format!("PUT /{bucket}"), bucket_acl, 200)
             .await;
         accounts
-            .send(writer, &format!("PUT /{bucket}/k"), of_object, "a\n")
+            .send(writer, &format!("PUT /{bucket}/k"), object_acl, "a\n")
             .await
             .expect(200);
         let mut request = row.request.replace("{b}", bucket);
         if request.contains("{u}") {
-            let begun = accounts
+            let initiated = accounts
                 .check("owner", &format!("POST /{bucket}/k?uploads"), &[], 200)
                 .await;
-            request = request.replace("{u}", &begun.element("UploadId").expect("an upload"));
+            request = request.replace("{u}", &initiated.element("UploadId").expect("missing UploadId"));
         }
         let both = json!({"AWS": [accounts.owner.to_string(), accounts.guest.to_string()]});
-        let (effect, whom, element, actions) = match self {
-            Self::Listed => return request,
+        let (effect, principal, element, actions) = match self {
+            Self::GrantedByAcl => return request,
             Self::OtherActions => ("Allow", json!("*"), "NotAction", &row.actions[..1]),
             Self::Shared => ("Allow", both, "Action", &row.actions[..]),
             Self::Public | Self::GuestsObject => ("Allow", json!("*"), "Action", &row.actions[..]),
             Self::Denied => ("Deny", json!("*"), "Action", &row.actions[..1]),
         };
-        let statement = json!({"Effect": effect, "Principal": whom, element: actions, "Resource": "*"});
+        let statement = json!({"Effect": effect, "Principal": principal, element: actions, "Resource": "*"});
         accounts.put_policy(bucket, statement).await.expect(204);
         request
     }
 }
 
-/// What an operation needs in order to be judged at all. Other documents are refused after that, which is enough here.
+/// Returns the body that an operation needs in order to reach authorization. Other operations validate their
+/// body after authorization, so an empty one is enough here.
 fn document(operation: &str) -> &'static str {
     match operation {
         "DeleteObjects" => "<Delete><Object><Key>k</Key></Object></Delete>",
@@ -278,13 +281,13 @@ fn document(operation: &str) -> &'static str {
     }
 }
 
-async fn send(accounts: &Accounts, who: &str, row: &Row, (bucket, request): (&str, &str)) -> Answer {
+async fn send(accounts: &Accounts, caller: &str, row: &Row, (bucket, request): (&str, &str)) -> TestResponse {
     if row.operation == "PostObject" {
         let conditions = format!(r#"{{"bucket": "{bucket}"}}, {{"key": "k"}}"#);
-        let form = match who {
+        let form = match caller {
             "anonymous" => Form::unsigned(),
             "root" => Form::signed(crate::front::SECRET_KEY, FOREVER, &conditions),
-            _ => Form::signed_by((who, "long enough"), FOREVER, &conditions),
+            _ => Form::signed_by((caller, "long enough"), FOREVER, &conditions),
         };
         return form
             .with("key", "k")
@@ -302,15 +305,15 @@ async fn send(accounts: &Accounts, who: &str, row: &Row, (bucket, request): (&st
         _ => None,
     };
     accounts
-        .send(who, request, header.as_slice(), document(row.operation))
+        .send(caller, request, header.as_slice(), document(row.operation))
         .await
 }
 
-fn outcome(answer: &Answer) -> char {
-    match answer.status {
-        403 if answer.text().contains("<Code>InvalidObjectState") => '+',
+fn outcome(response: &TestResponse) -> char {
+    match response.status {
+        403 if response.text().contains("<Code>InvalidObjectState") => '+',
         403 | 405 => '-',
-        200 if answer.text().contains("<Code>AccessDenied") => '-',
+        200 if response.text().contains("<Code>AccessDenied") => '-',
         500.. => '!',
         _ => '+',
     }
@@ -318,80 +321,80 @@ fn outcome(answer: &Answer) -> char {
 
 async fn check(resource: Resource) {
     let accounts = Accounts::start().await;
-    let mut wrong = Vec::new();
+    let mut mismatches = Vec::new();
     for (number, row) in rows().enumerate() {
         let (mut bucket, mut request, mut is_changed) = (String::new(), String::new(), true);
-        for (who, expected) in CALLERS.into_iter().zip(resource.expected(&row).chars()) {
+        for (caller, expected) in CALLERS.into_iter().zip(resource.expected(&row).chars()) {
             if is_changed {
-                bucket = format!("{who}-{number}");
-                request = resource.make(&accounts, &row, &bucket).await;
+                bucket = format!("{caller}-{number}");
+                request = resource.create(&accounts, &row, &bucket).await;
             }
-            let answer = send(&accounts, who, &row, (&bucket, &request)).await;
-            is_changed = answer.status < 300 && !request.starts_with("GET");
-            if outcome(&answer) != expected {
-                wrong.push(format!(
-                    "{} by {who}: {} {:?}",
+            let response = send(&accounts, caller, &row, (&bucket, &request)).await;
+            is_changed = response.status < 300 && !request.starts_with("GET");
+            if outcome(&response) != expected {
+                mismatches.push(format!(
+                    "{} by {caller}: {} {:?}",
                     row.operation,
-                    answer.status,
-                    answer.element("Message")
+                    response.status,
+                    response.element("Message")
                 ));
             }
         }
     }
-    assert!(wrong.is_empty(), "{resource:?}:\n{}", wrong.join("\n"));
+    assert!(mismatches.is_empty(), "{resource:?}:\n{}", mismatches.join("\n"));
     accounts.gateway.metad.check_invariants();
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_other_action_opens_an_operation() {
+async fn other_actions_do_not_allow_operation() {
     check(Resource::OtherActions).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_grant_to_an_account_needs_the_callers_own_policy_too() {
+async fn grant_to_account_also_requires_callers_own_policy() {
     check(Resource::Shared).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_public_policy_opens_all_but_the_policy_itself() {
+async fn public_policy_allows_everything_except_policy_operations() {
     check(Resource::Public).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deny_binds_all_but_the_clusters_root() {
+async fn deny_applies_to_everyone_except_cluster_root() {
     check(Resource::Denied).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_open_only_what_their_permissions_stand_for() {
-    check(Resource::Listed).await;
+async fn acls_allow_only_operations_covered_by_their_permissions() {
+    check(Resource::GrantedByAcl).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_cannot_grant_another_accounts_object() {
+async fn bucket_policy_cannot_grant_access_to_another_accounts_object() {
     check(Resource::GuestsObject).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn in_its_own_account_a_caller_needs_a_policy() {
+async fn caller_needs_policy_for_operations_on_own_account() {
     let accounts = Accounts::start().await;
     let number = accounts.owner.to_string();
-    for (operation, request) in IN_ACCOUNTS {
+    for (operation, request) in ACCOUNT_OPERATIONS {
         let header = operation
             .contains("Account")
             .then_some(("x-amz-account-id", number.as_str()));
-        for (who, expected) in [
+        for (caller, expected) in [
             ("owner", '+'),
             ("owner-admin", '+'),
             ("owner-plain", '-'),
             ("anonymous", '-'),
         ] {
-            let answer = accounts.send(who, request, header.as_slice(), "").await;
+            let response = accounts.send(caller, request, header.as_slice(), "").await;
             assert_eq!(
-                outcome(&answer),
+                outcome(&response),
                 expected,
-                "{operation} by {who}: {}",
-                answer.text()
+                "{operation} by {caller}: {}",
+                response.text()
             );
         }
     }

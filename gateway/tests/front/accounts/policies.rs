@@ -1,4 +1,4 @@
-//! Principals and condition keys of bucket policies.
+//! Tests of principals and condition keys in bucket policies.
 
 use super::{Accounts, allow};
 use crate::front::Gateway;
@@ -12,11 +12,11 @@ fn allow_if(condition: Value) -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_name_means_somebody_in_one_account() {
-    let it = Accounts::start().await;
-    user(&it.gateway, "plain", json!("none")).await;
-    it.check("root", "PUT /first", &[], 200).await;
-    for (bucket, arn, meant, not_meant) in [
+async fn principal_name_matches_user_in_one_account_only() {
+    let accounts = Accounts::start().await;
+    user(&accounts.gateway, "plain", json!("none")).await;
+    accounts.check("root", "PUT /first", &[], 200).await;
+    for (bucket, arn, allowed, denied) in [
         (
             "shared",
             "arn:aws:iam:::user/plain".to_owned(),
@@ -25,19 +25,19 @@ async fn a_name_means_somebody_in_one_account() {
         ),
         (
             "shared",
-            format!("arn:aws:iam::{}:user/admin", it.guest),
+            format!("arn:aws:iam::{}:user/admin", accounts.guest),
             "guest-admin",
             "guest",
         ),
         (
             "first",
-            format!("arn:aws:iam::{}:user/admin", it.guest),
+            format!("arn:aws:iam::{}:user/admin", accounts.guest),
             "guest-admin",
             "owner-admin",
         ),
         (
             "first",
-            format!("arn:aws:iam::{}:user/plain", it.guest),
+            format!("arn:aws:iam::{}:user/plain", accounts.guest),
             "root",
             "plain",
         ),
@@ -48,36 +48,38 @@ async fn a_name_means_somebody_in_one_account() {
             "guest-plain",
         ),
     ] {
-        it.put_policy(bucket, allow(&arn)).await.expect(204);
-        it.check(meant, &format!("GET /{bucket}"), &[], 200).await;
-        it.check(not_meant, &format!("GET /{bucket}"), &[], 403).await;
+        accounts.put_policy(bucket, allow(&arn)).await.expect(204);
+        accounts.check(allowed, &format!("GET /{bucket}"), &[], 200).await;
+        accounts.check(denied, &format!("GET /{bucket}"), &[], 403).await;
     }
-    for nobody in [
+    for unknown_principal in [
         "123456789012",
         "arn:aws:iam:::role/plain",
         "arn:aws:iam:::user/team/plain",
     ] {
-        it.put_policy("shared", allow(nobody))
+        accounts
+            .put_policy("shared", allow(unknown_principal))
             .await
             .expect_error(400, "MalformedPolicy");
     }
     let mut statement = allow("*");
-    statement["Principal"] = json!({"CanonicalUser": it.guest.canonical_id()});
-    it.put_policy("first", statement).await.expect(204);
-    it.check("guest-admin", "GET /first", &[], 200).await;
+    statement["Principal"] = json!({"CanonicalUser": accounts.guest.canonical_id()});
+    accounts.put_policy("first", statement).await.expect(204);
+    accounts.check("guest-admin", "GET /first", &[], 200).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conditions_see_what_a_write_asks_for() {
-    let it = Accounts::start().await;
-    it.check(
-        "owner",
-        "PUT /vault",
-        &[("x-amz-bucket-object-lock-enabled", "true")],
-        200,
-    )
-    .await;
-    let owner = format!("id={}", it.owner.canonical_id());
+async fn conditions_can_match_write_request_headers() {
+    let accounts = Accounts::start().await;
+    accounts
+        .check(
+            "owner",
+            "PUT /vault",
+            &[("x-amz-bucket-object-lock-enabled", "true")],
+            200,
+        )
+        .await;
+    let owner = format!("id={}", accounts.owner.canonical_id());
     let lock = [
         ("x-amz-object-lock-mode", "GOVERNANCE"),
         ("x-amz-object-lock-retain-until-date", "2099-01-01T00:00:00Z"),
@@ -139,20 +141,21 @@ async fn conditions_see_what_a_write_asks_for() {
             &kms,
         ),
     ] {
-        it.put_policy("vault", allow_if(json!({operator: {key: value}})))
+        accounts
+            .put_policy("vault", allow_if(json!({operator: {key: value}})))
             .await
             .expect(204);
-        it.check("guest", "PUT /vault/k", &[], 403).await;
-        it.check("guest", "PUT /vault/k", headers, 200).await;
-        // Where it is ignored, it opens nothing.
-        it.check("guest", "GET /vault", headers, 403).await;
+        accounts.check("guest", "PUT /vault/k", &[], 403).await;
+        accounts.check("guest", "PUT /vault/k", headers, 200).await;
+        // A header that the operation ignores grants no access.
+        accounts.check("guest", "GET /vault", headers, 403).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn conditions_see_who_asks_and_where() {
-    let it = Accounts::start().await;
-    let (owner, guest) = (it.owner.to_string(), it.guest.to_string());
+async fn conditions_can_match_caller_and_request_context() {
+    let accounts = Accounts::start().await;
+    let (owner, guest) = (accounts.owner.to_string(), accounts.guest.to_string());
     for (operator, key, right, wrong) in [
         (
             "StringEquals",
@@ -170,66 +173,80 @@ async fn conditions_see_who_asks_and_where() {
         ("Null", "aws:SourceArn", "true", "false"),
     ] {
         for (value, status) in [(right, 200), (wrong, 403)] {
-            it.put_policy("shared", allow_if(json!({operator: {key: value}})))
+            accounts
+                .put_policy("shared", allow_if(json!({operator: {key: value}})))
                 .await
                 .expect(204);
-            it.check(
-                "guest-admin",
-                &format!("PUT /shared/{operator}-{value}"),
-                &[],
-                status,
-            )
-            .await;
+            accounts
+                .check(
+                    "guest-admin",
+                    &format!("PUT /shared/{operator}-{value}"),
+                    &[],
+                    status,
+                )
+                .await;
         }
     }
-    it.put_policy("shared", allow_if(json!({"StringLike": {"s3:prefix": "open/*"}})))
+    accounts
+        .put_policy("shared", allow_if(json!({"StringLike": {"s3:prefix": "open/*"}})))
         .await
         .expect(204);
-    it.check("guest", "GET /shared/open/absent", &[], 404).await;
-    it.check("guest", "GET /shared/absent", &[], 403).await;
+    accounts.check("guest", "GET /shared/open/absent", &[], 404).await;
+    accounts.check("guest", "GET /shared/absent", &[], 403).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_policy_demands_an_upload_says_once() {
-    let it = Accounts::start().await;
+async fn headers_required_by_policy_are_needed_only_when_upload_is_created() {
+    let accounts = Accounts::start().await;
     let mut deny = allow_if(json!({"Null": {"s3:x-amz-server-side-encryption": "true"}}));
     (deny["Effect"], deny["Action"]) = (json!("Deny"), json!("s3:PutObject"));
-    let demands = json!([
+    let requirements = json!([
         allow_if(json!({"StringEquals": {"s3:x-amz-acl": "bucket-owner-read"}})),
         deny
     ]);
-    it.put_policy("shared", demands.clone()).await.expect(204);
+    accounts
+        .put_policy("shared", requirements.clone())
+        .await
+        .expect(204);
     let headers = [
         ("x-amz-server-side-encryption", "AES256"),
         ("x-amz-acl", "bucket-owner-read"),
     ];
     for one in headers {
-        it.check("guest", "POST /shared/k?uploads", &[one], 403).await;
+        accounts
+            .check("guest", "POST /shared/k?uploads", &[one], 403)
+            .await;
     }
-    let begun = it.check("guest", "POST /shared/k?uploads", &headers, 200).await;
+    let initiated = accounts
+        .check("guest", "POST /shared/k?uploads", &headers, 200)
+        .await;
     let upload = format!(
         "/shared/k?uploadId={}",
-        begun.element("UploadId").expect("an upload")
+        initiated.element("UploadId").expect("missing UploadId")
     );
     let part = format!("PUT {upload}&partNumber=1");
-    it.check("guest-admin", &part, &[], 403).await;
-    it.put_policy("shared", deny).await.expect(204);
-    it.check("guest", &part, &[], 403).await;
-    it.put_policy("shared", demands).await.expect(204);
-    let stored = it.send("guest", &part, &[], "bytes").await.expect(200);
-    let etag = stored.header("etag").expect("an ETag");
+    accounts.check("guest-admin", &part, &[], 403).await;
+    accounts.put_policy("shared", deny).await.expect(204);
+    accounts.check("guest", &part, &[], 403).await;
+    accounts.put_policy("shared", requirements).await.expect(204);
+    let stored = accounts.send("guest", &part, &[], "bytes").await.expect(200);
+    let etag = stored.header("etag").expect("missing ETag");
     let parts = format!(
         "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{etag}</ETag></Part></CompleteMultipartUpload>"
     );
-    it.send("guest", &format!("POST {upload}"), &[], &parts)
+    accounts
+        .send("guest", &format!("POST {upload}"), &[], &parts)
         .await
         .expect(200);
-    assert_eq!(it.check("owner", "GET /shared/k", &[], 200).await.text(), "bytes");
-    it.check("owner", "GET /shared/k?acl", &[], 403).await;
+    assert_eq!(
+        accounts.check("owner", "GET /shared/k", &[], 200).await.text(),
+        "bytes"
+    );
+    accounts.check("owner", "GET /shared/k?acl", &[], 403).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_older_gateways_cannot_read_waits_for_the_upgrade() {
+async fn policy_elements_unknown_to_older_gateways_require_finalized_upgrade() {
     let gateway = Gateway::start().await;
     root(&gateway, "PUT", "/first", &[], "").await.expect(200);
     for status in [501, 204] {
@@ -252,26 +269,26 @@ async fn what_older_gateways_cannot_read_waits_for_the_upgrade() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_name_in_a_statement_about_everybody_lets_in_no_namesake_of_another_account() {
+async fn username_in_wildcard_statement_does_not_match_user_of_another_account() {
     let accounts = Accounts::start().await;
-    let by_name = |whom: &str, effect: &str, operator: &str| {
-        let mut statement = allow(whom);
+    let by_name = |principal: &str, effect: &str, operator: &str| {
+        let mut statement = allow(principal);
         statement["Effect"] = effect.into();
         statement["Condition"] = json!({operator: {"aws:username": "admin"}});
         statement
     };
-    let mut homes = allow("*");
-    homes["Resource"] = "arn:aws:s3:::shared/${aws:username}/*".into();
-    for (statements, of_guest) in [
-        (homes, 403),
+    let mut home_directories = allow("*");
+    home_directories["Resource"] = "arn:aws:s3:::shared/${aws:username}/*".into();
+    for (statements, guest_status) in [
+        (home_directories, 403),
         (by_name("*", "Allow", "StringEquals"), 403),
         (by_name("*", "Allow", "StringNotEquals"), 403),
         (json!([allow("*"), by_name("*", "Deny", "StringNotEquals")]), 403),
         (by_name(&accounts.guest.to_string(), "Allow", "StringEquals"), 200),
     ] {
         accounts.put_policy("shared", statements).await.expect(204);
-        for (who, status) in [("owner-admin", 200), ("guest-admin", of_guest)] {
-            accounts.check(who, "PUT /shared/admin/key", &[], status).await;
+        for (caller, status) in [("owner-admin", 200), ("guest-admin", guest_status)] {
+            accounts.check(caller, "PUT /shared/admin/key", &[], status).await;
         }
     }
 }

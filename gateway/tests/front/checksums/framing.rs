@@ -1,18 +1,22 @@
-//! Bodies whose framing or digests are odd: what Amazon takes is taken, and nothing is stored that was not meant.
+//! Tests of bodies with unusual framing or digests. The gateway accepts what Amazon S3 accepts, and never
+//! stores bytes that the client did not intend as data.
 
 use super::{Gateway, bucket, checksum_of};
 
 const SHA256: &str = "x-amz-content-sha256";
-const OF_HELLO: &str = "2CF24DBA5FB0A30E26E83B2AC5B9E29E1B161E5C1FA7425E73043362938B9824";
+const HELLO_SHA256: &str = "2CF24DBA5FB0A30E26E83B2AC5B9E29E1B161E5C1FA7425E73043362938B9824";
 const CHUNKS: (&str, &str) = (SHA256, "STREAMING-UNSIGNED-PAYLOAD-TRAILER");
 const LENGTH: (&str, &str) = ("x-amz-decoded-content-length", "5");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_reads_are_not_held_to_digests_of_a_body_that_they_lack() {
+async fn only_reads_ignore_digest_of_absent_body() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     client.send("PUT", "/first/key", &[], b"hello").await.expect(200);
-    for digest in [(SHA256, OF_HELLO), ("content-md5", "XUFAKrxLKna5cZ2REBfFkg==")] {
+    for digest in [
+        (SHA256, HELLO_SHA256),
+        ("content-md5", "XUFAKrxLKna5cZ2REBfFkg=="),
+    ] {
         for (method, status) in [("PUT", 400), ("DELETE", 400), ("GET", 200), ("HEAD", 200)] {
             client
                 .send(method, "/first/key", &[digest], b"")
@@ -23,10 +27,10 @@ async fn only_reads_are_not_held_to_digests_of_a_body_that_they_lack() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_plain_body_called_aws_chunked_is_stored_only_under_its_digest() {
+async fn plain_body_labelled_aws_chunked_is_stored_only_if_digest_matches() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
-    let headers = [("content-encoding", "aws-chunked"), (SHA256, OF_HELLO)];
+    let headers = [("content-encoding", "aws-chunked"), (SHA256, HELLO_SHA256)];
     let put = async |headers: &[(&str, &str)], body: &str| {
         client.send("PUT", "/first/key", headers, body.as_bytes()).await
     };
@@ -47,7 +51,7 @@ async fn a_plain_body_called_aws_chunked_is_stored_only_under_its_digest() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_little_may_follow_the_last_chunk_if_it_cannot_be_data() {
+async fn few_bytes_may_follow_last_chunk_if_they_cannot_be_data() {
     let gateway = Gateway::start().await;
     let client = bucket(&gateway).await;
     let put = async |headers: &[(&str, &str)], body: &str| {
@@ -64,13 +68,15 @@ async fn a_little_may_follow_the_last_chunk_if_it_cannot_be_data() {
         .expect_error(400, "IncompleteBody");
 
     let ends_early = "2\r\nhe\r\n0\r\n\r\n3\r\nllo\r\n0\r\n\r\n";
-    let refused = put(&[CHUNKS, LENGTH], ends_early).await.expect(400);
-    assert_eq!(refused.element("NumberBytesProvided").as_deref(), Some("2"));
+    let rejected = put(&[CHUNKS, LENGTH], ends_early).await.expect(400);
+    assert_eq!(rejected.element("NumberBytesProvided").as_deref(), Some("2"));
     let head = client
         .head("PUT", "/first/key", &[CHUNKS], 0)
         .replace("content-length: 0", "transfer-encoding: chunked");
     let without_length = format!("{head}{:x}\r\n{ends_early}\r\n0\r\n\r\n", ends_early.len());
-    let refused = client.raw(without_length.as_bytes(), false).await;
-    refused.expect("an answer").expect_error(400, "IncompleteBody");
+    let rejected = client.raw(without_length.as_bytes(), false).await;
+    rejected
+        .expect("expected a response")
+        .expect_error(400, "IncompleteBody");
     assert_eq!(client.send("GET", "/first/key", &[], b"").await.text(), "hello");
 }

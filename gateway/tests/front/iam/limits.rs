@@ -1,6 +1,6 @@
-//! Account quotas and reservation limits, and a tenant's attempts to get around them.
+//! Tests of account quotas and reservation limits, including a tenant's attempts to circumvent them.
 
-use super::{Answer, Gateway, Keys, SECRET, account, allow, start};
+use super::{Gateway, Keys, SECRET, TestResponse, account, allow, start};
 use crate::front::client::Client;
 use crate::front::notifications::admin;
 use serde_json::{Value, json};
@@ -19,24 +19,25 @@ async fn set_limit(gateway: &Gateway, body: Value) -> Value {
     admin(gateway, "PUT", LIMITS, &body).await.expect(200).json()
 }
 
-async fn reserve(who: &Keys, size: &str) -> Answer {
-    who.send(
-        "s3",
-        "POST",
-        &format!("/?ullage-reservation&size={size}&for=1h"),
-        "",
-    )
-    .await
+async fn reserve(caller: &Keys, size: &str) -> TestResponse {
+    caller
+        .send(
+            "s3",
+            "POST",
+            &format!("/?ullage-reservation&size={size}&for=1h"),
+            "",
+        )
+        .await
 }
 
-async fn is_limited(who: &Keys, size: &str) -> String {
-    let answer = reserve(who, size).await;
-    answer.expect_error(403, "ReservationLimitExceeded");
-    answer.text()
+async fn expect_limit_exceeded(caller: &Keys, size: &str) -> String {
+    let response = reserve(caller, size).await;
+    response.expect_error(403, "ReservationLimitExceeded");
+    response.text()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quota_covers_all_buckets_and_users_of_an_account() {
+async fn quota_covers_all_buckets_and_users_of_account() {
     let (gateway, root) = start().await;
     let (_, client) = account(&gateway, "acme").await;
     let ann = Keys::new(&gateway, "acme", SECRET)
@@ -66,17 +67,17 @@ async fn a_quota_covers_all_buckets_and_users_of_an_account() {
         ("/first/a", ("x-amz-write-offset-bytes", "6"), "1"),
         ("/first/c", ("x-amz-copy-source", "/second/b"), ""),
     ] {
-        let answer = client.send("PUT", target, &[header], body.as_bytes()).await;
-        answer.expect_error(403, "QuotaExceeded");
+        let response = client.send("PUT", target, &[header], body.as_bytes()).await;
+        response.expect_error(403, "QuotaExceeded");
     }
     let head = client.head("PUT", "/first/large", &[("expect", "100-continue")], 1 << 30);
     let early = client
         .raw(head.as_bytes(), false)
         .await
-        .expect("a response before the body");
+        .expect("expected a response before the body was sent");
     early.expect_error(403, "QuotaExceeded");
 
-    // Above a lowered quota, what adds no bytes still works.
+    // When usage exceeds a lowered quota, operations that add no bytes still succeed.
     set_quota(&gateway, json!(5)).await;
     client.send("PUT", "/first/a", &[], b"654321").await.expect(200);
     client
@@ -105,7 +106,7 @@ async fn a_quota_covers_all_buckets_and_users_of_an_account() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn creating_users_does_not_raise_a_reservation_limit() {
+async fn creating_users_does_not_raise_reservation_limit() {
     let (gateway, root) = start().await;
     account(&gateway, "acme").await;
     let acme = Keys::new(&gateway, "acme", SECRET);
@@ -126,25 +127,25 @@ async fn creating_users_does_not_raise_a_reservation_limit() {
             creator.user("bob", &everything).await,
         );
         reserve(&ann, "8MiB").await.expect(200);
-        let message = is_limited(&bob, "3MiB").await;
+        let message = expect_limit_exceeded(&bob, "3MiB").await;
         assert!(
             message.contains("11 MiB") && message.contains("10 MiB"),
             "{message}"
         );
     }
 
-    // A user whom the operator created has a limit of its own, and the operator has none.
+    // A user that the operator created has its own limit, and the operator has no limit.
     let user = json!({"name": "cy", "access_key": "cyril", "secret_key": SECRET, "policy": "readwrite"});
     admin(&gateway, "POST", "/v1/users", &user).await.expect(200);
     let cy = Keys::new(&gateway, "cyril", SECRET);
     reserve(&cy, "10MiB").await.expect(200);
-    is_limited(&cy, "1").await;
+    expect_limit_exceeded(&cy, "1").await;
     let for_cy = json!({"bytes": "20MiB", "seconds": 60, "user": "cy"});
     admin(&gateway, "POST", "/v1/reservations", &for_cy)
         .await
         .expect(200);
     reserve(&root, "20MiB").await.expect(200);
-    is_limited(&root.gets("GetSessionToken").await, "20MiB").await;
+    expect_limit_exceeded(&root.get_credentials("GetSessionToken").await, "20MiB").await;
 
     set_limit(&gateway, json!({"user": "cy", "limit": "none"})).await;
     reserve(&cy, "1").await.expect(200);
@@ -156,12 +157,12 @@ async fn creating_users_does_not_raise_a_reservation_limit() {
     reserve(&acme, "3MiB").await.expect(200);
     set_quota(&gateway, json!("12MiB")).await;
     assert!(
-        is_limited(&acme, "2MiB")
+        expect_limit_exceeded(&acme, "2MiB")
             .await
             .contains("storage quota of 12 MiB")
     );
     set_limit(&gateway, json!({"user": "cy", "limit": "inherit"})).await;
-    is_limited(&cy, "1").await;
+    expect_limit_exceeded(&cy, "1").await;
 
     // An account's limits are deleted with it.
     set_limit(&gateway, json!({"user": "000000000001/ann", "limit": "5%"})).await;
@@ -174,7 +175,7 @@ async fn creating_users_does_not_raise_a_reservation_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn limits_are_set_by_the_operator_alone_and_validated() {
+async fn limits_are_validated_and_only_operator_can_set_them() {
     let gateway = Gateway::start().await;
     gateway.metad.raise_to(6).await;
     account(&gateway, "acme").await;

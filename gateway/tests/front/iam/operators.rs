@@ -1,6 +1,6 @@
-//! Accounts and users of the admin API, and how IAM sees them.
+//! Tests of accounts and users created through the admin API, and of how they appear in IAM.
 
-use super::{Answer, FIRST, Gateway, Keys, SECRET, account, allow, policy, start};
+use super::{FIRST_ACCOUNT_ARN, Gateway, Keys, SECRET, TestResponse, account, allow, policy, start};
 use futures::{StreamExt as _, stream};
 use serde_json::{Value, json};
 use std::ops::ControlFlow;
@@ -10,13 +10,13 @@ use ullage_model::query;
 use ullage_model::query::{Query, QueryResponse as Told};
 use ullage_model::store::{Column, Direction, KeyRange, Read as _};
 
-/// A request of the admin API whose document has a key pair.
+/// Sends an admin API request, with a key pair added to its body.
 async fn with_key(
     gateway: &Gateway,
     (method, path): (&str, &str),
     access_key: &str,
     mut body: Value,
-) -> Answer {
+) -> TestResponse {
     body["access_key"] = access_key.into();
     body["secret_key"] = SECRET.into();
     gateway
@@ -29,16 +29,16 @@ const ACCOUNTS: (&str, &str) = ("POST", "/v1/accounts");
 const USERS: (&str, &str) = ("POST", "/v1/users");
 
 #[tokio::test(flavor = "multi_thread")]
-async fn accounts_have_names_keys_and_users_of_their_own() {
+async fn accounts_have_their_own_names_keys_and_users() {
     let (gateway, root) = start().await;
-    let made = with_key(
+    let created = with_key(
         &gateway,
         ACCOUNTS,
         "acme",
         json!({"name": "acme", "email": "a@example.com"}),
     )
     .await;
-    assert_eq!(made.expect(200).json()["account"], "000000000001");
+    assert_eq!(created.expect(200).json()["account"], "000000000001");
     for (key, body, status) in [
         ("new", json!({"name": "ACME"}), 409),
         ("new", json!({"name": "root"}), 409),
@@ -51,7 +51,7 @@ async fn accounts_have_names_keys_and_users_of_their_own() {
         with_key(&gateway, ACCOUNTS, key, body).await.expect(status);
     }
     let acme = Keys::new(&gateway, "acme", SECRET);
-    root.does("CreateUser UserName=ann").await;
+    root.expect_ok("CreateUser UserName=ann").await;
     with_key(
         &gateway,
         USERS,
@@ -61,24 +61,28 @@ async fn accounts_have_names_keys_and_users_of_their_own() {
     .await
     .expect(200);
     assert_eq!(
-        acme.does("ListUsers").await.elements("Arn"),
+        acme.expect_ok("ListUsers").await.elements("Arn"),
         ["arn:aws:iam::000000000001:user/ann"]
     );
     assert_eq!(
-        root.does("ListUsers").await.elements("Arn"),
-        [format!("{FIRST}:user/ann")]
+        root.expect_ok("ListUsers").await.elements("Arn"),
+        [format!("{FIRST_ACCOUNT_ARN}:user/ann")]
     );
-    root.fails("CreateAccessKey UserName=000000000001/ann", "NoSuchEntity")
+    root.expect_error("CreateAccessKey UserName=000000000001/ann", "NoSuchEntity")
         .await;
-    acme.fails("CreateAccessKey UserName=root", "NoSuchEntity").await;
-    root.does(&format!(
+    acme.expect_error("CreateAccessKey UserName=root", "NoSuchEntity")
+        .await;
+    root.expect_ok(&format!(
         "CreatePolicy PolicyName=p PolicyDocument={}",
         policy(&[allow("*", "*")])
     ))
     .await;
     for action in ["GetPolicy", "DeletePolicy", "AttachUserPolicy UserName=ann"] {
-        acme.fails(&format!("{action} PolicyArn={FIRST}:policy/p"), "NoSuchEntity")
-            .await;
+        acme.expect_error(
+            &format!("{action} PolicyArn={FIRST_ACCOUNT_ARN}:policy/p"),
+            "NoSuchEntity",
+        )
+        .await;
     }
     let ann = Keys::new(&gateway, "ann", SECRET);
     assert_eq!(
@@ -91,8 +95,8 @@ async fn accounts_have_names_keys_and_users_of_their_own() {
         .expect(403);
 
     let (second, session) = (
-        acme.gets("CreateAccessKey").await,
-        acme.gets("GetSessionToken").await,
+        acme.get_credentials("CreateAccessKey").await,
+        acme.get_credentials("GetSessionToken").await,
     );
     with_key(
         &gateway,
@@ -102,24 +106,24 @@ async fn accounts_have_names_keys_and_users_of_their_own() {
     )
     .await
     .expect(200);
-    for lost in [acme, second, session] {
-        assert_eq!(lost.put("/attic/key").await, 403);
+    for revoked in [acme, second, session] {
+        assert_eq!(revoked.put("/attic/key").await, 403);
     }
     assert_eq!(Keys::new(&gateway, "fresh", SECRET).put("/attic/key").await, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_without_buckets_goes_with_all_that_is_in_it() {
+async fn deleting_account_without_buckets_deletes_everything_in_it() {
     let (gateway, _) = start().await;
     let (number, s3) = account(&gateway, "acme").await;
     let acme = Keys::new(&gateway, "acme", SECRET);
     let ann = acme.user("ann", &[allow("s3:*", "*")]).await;
-    // More than one command deletes.
+    // Create more entities than a single command deletes.
     for group in 0..130 {
-        acme.does(&format!("CreateGroup GroupName=g{group}")).await;
+        acme.expect_ok(&format!("CreateGroup GroupName=g{group}")).await;
     }
-    acme.does("AddUserToGroup GroupName=g99 UserName=ann").await;
-    acme.does("UpdateUser UserName=ann NewUserName=anna").await;
+    acme.expect_ok("AddUserToGroup GroupName=g99 UserName=ann").await;
+    acme.expect_ok("UpdateUser UserName=ann NewUserName=anna").await;
     acme.role(
         "r",
         json!({"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": "*"}}),
@@ -137,30 +141,30 @@ async fn an_account_without_buckets_goes_with_all_that_is_in_it() {
     delete().await.expect(200);
     delete().await.expect(404);
     assert_eq!(ann.put("/attic").await, 403);
-    let mut left = Vec::new();
+    let mut remaining = Vec::new();
     let scanned = gateway.metad.read(|rows| {
         rows.scan(
             Column::Users,
             &KeyRange::all(),
             Direction::Forward,
             &mut |key, _| {
-                left.push(key.to_vec());
+                remaining.push(key.to_vec());
                 ControlFlow::Continue(())
             },
         )
     });
     scanned.expect("rows");
-    left.retain(|key| *key != format!("Iu{}", crate::front::ACCESS_KEY).as_bytes());
+    remaining.retain(|key| *key != format!("Iu{}", crate::front::ACCESS_KEY).as_bytes());
     assert_eq!(
-        left,
+        remaining,
         [b"Ic", b"Is", b"Qr"],
-        "only the last numbers and the default reservation limit"
+        "only the ID counters and the default reservation limit should remain"
     );
     assert_ne!(account(&gateway, "acme").await.0, number);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
+async fn user_created_before_upgrade_keeps_its_permissions_and_gains_none() {
     let gateway = Gateway::start().await;
     let everything = json!({"Version": "2012-10-17", "Statement": [allow("*", "*")]});
     with_key(
@@ -173,36 +177,36 @@ async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
     .expect(200);
     let (root, old) = (Keys::root(&gateway), Keys::new(&gateway, "old", SECRET));
     assert_eq!(
-        old.does("GetCallerIdentity").await.elements("Arn"),
-        [format!("{FIRST}:user/Jo Doe")]
+        old.expect_ok("GetCallerIdentity").await.elements("Arn"),
+        [format!("{FIRST_ACCOUNT_ARN}:user/Jo Doe")]
     );
-    root.fails("ListUsers", "NotImplemented").await;
-    root.fails("GetSessionToken", "NotImplemented").await;
+    root.expect_error("ListUsers", "NotImplemented").await;
+    root.expect_error("GetSessionToken", "NotImplemented").await;
     with_key(&gateway, ACCOUNTS, "acme", json!({"name": "acme"}))
         .await
         .expect(409);
 
     gateway.metad.finalize_upgrade().await;
-    old.fails("CreateUser UserName=eve", "AccessDenied").await;
-    assert_eq!(root.does("ListUsers").await.elements("UserName"), ["Jo Doe"]);
+    old.expect_error("CreateUser UserName=eve", "AccessDenied").await;
+    assert_eq!(root.expect_ok("ListUsers").await.elements("UserName"), ["Jo Doe"]);
     assert_eq!(
-        root.does("ListUserPolicies UserName=Jo+Doe")
+        root.expect_ok("ListUserPolicies UserName=Jo+Doe")
             .await
             .elements("member"),
         ["ullage-user-policy"]
     );
     let earlier_release_gets_secret = || {
-        let told = gateway
+        let reply = gateway
             .metad
             .read(|rows| query::evaluate(rows, &Query::AccessKey("old".to_owned())));
-        matches!(told, Ok(Told::AccessKey(Some((key, _)))) if !key.sealed_secret.bytes.is_empty())
+        matches!(reply, Ok(Told::AccessKey(Some((key, _)))) if !key.sealed_secret.bytes.is_empty())
     };
     assert!(earlier_release_gets_secret());
-    let new = root.gets("CreateAccessKey UserName=Jo+Doe").await;
+    let new = root.get_credentials("CreateAccessKey UserName=Jo+Doe").await;
     assert!(!earlier_release_gets_secret());
     assert_eq!((old.put("/attic").await, new.put("/attic/key").await), (200, 200));
     let keys = async || {
-        root.does("ListAccessKeys UserName=Jo+Doe")
+        root.expect_ok("ListAccessKeys UserName=Jo+Doe")
             .await
             .elements("AccessKeyId")
     };
@@ -213,13 +217,13 @@ async fn a_user_of_before_the_upgrade_keeps_its_rights_and_gains_none() {
         .await
         .expect(200);
     assert_eq!(keys().await, [new.access.as_str()]);
-    root.does("DeleteUserPolicy UserName=Jo+Doe PolicyName=ullage-user-policy")
+    root.expect_ok("DeleteUserPolicy UserName=Jo+Doe PolicyName=ullage-user-policy")
         .await;
     assert_eq!(new.put("/attic/key").await, 403);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_account_gets_no_more_buckets_or_reservations_by_making_users() {
+async fn creating_users_does_not_raise_account_bucket_or_reservation_count_limits() {
     let (gateway, root) = start().await;
     account(&gateway, "acme").await;
     let acme = Keys::new(&gateway, "acme", SECRET);
@@ -234,8 +238,9 @@ async fn an_account_gets_no_more_buckets_or_reservations_by_making_users() {
         .for_each_concurrent(256, create)
         .await;
     assert_eq!(acme.put("/last").await, 200);
-    let reserve = async |who: &Keys| {
-        who.send("s3", "POST", "/?ullage-reservation&size=1&for=1h", "")
+    let reserve = async |caller: &Keys| {
+        caller
+            .send("s3", "POST", "/?ullage-reservation&size=1&for=1h", "")
             .await
             .status
     };

@@ -1,8 +1,8 @@
-//! ID tokens of an issuer on loopback.
+//! Tests of OpenID Connect ID tokens, with an issuer on the loopback interface.
 
 mod claims;
 
-use super::{Answer, FIRST, Gateway, Keys, form, provided};
+use super::{FIRST_ACCOUNT_ARN, Gateway, Keys, TestResponse, form, with_string_equals};
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header, encode, get_current_timestamp};
@@ -18,21 +18,29 @@ struct Issuer {
 }
 
 impl Issuer {
-    /// Below `/moved` it redirects to `other`, and below `/split` it says that its keys are there.
+    /// Starts an issuer. Under `/moved` it redirects to `other`, and under `/split` it advertises `other` as
+    /// the location of its keys.
     async fn start(other: &str) -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
             .await
-            .expect("a socket");
-        let url = format!("http://{}", listener.local_addr().expect("an address"));
-        let pair = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("a key");
-        let key = EncodingKey::from_ec_der(pair.to_pkcs8v1().expect("its bytes").as_ref());
-        let mut public = Jwk::from_encoding_key(&key, Algorithm::ES256).expect("a public key");
+            .expect("failed to bind the listener");
+        let url = format!(
+            "http://{}",
+            listener
+                .local_addr()
+                .expect("the listener should have an address")
+        );
+        let pair =
+            EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).expect("failed to generate a key");
+        let key = EncodingKey::from_ec_der(pair.to_pkcs8v1().expect("failed to encode the key").as_ref());
+        let mut public =
+            Jwk::from_encoding_key(&key, Algorithm::ES256).expect("failed to derive the public key");
         public.common.key_id = Some("one".to_owned());
         let symmetric = json!({"kty": "oct", "kid": "one", "k": "A".repeat(64)});
         let requests = Arc::new(AtomicUsize::new(0));
-        let (own, other, counted) = (url.clone(), other.to_owned(), Arc::clone(&requests));
-        let answer = move |path: &str| {
-            counted.fetch_add(1, Ordering::Relaxed);
+        let (own, other, counter) = (url.clone(), other.to_owned(), Arc::clone(&requests));
+        let respond = move |path: &str| {
+            counter.fetch_add(1, Ordering::Relaxed);
             let document = match path.strip_suffix("/.well-known/openid-configuration") {
                 Some("/moved") => return format!("HTTP/1.0 307 Elsewhere\r\nlocation: {other}\r\n\r\n"),
                 Some("/split") => json!({"issuer": format!("{own}/split"), "jwks_uri": other}),
@@ -47,16 +55,19 @@ impl Issuer {
                 let first = lines
                     .next_line()
                     .await
-                    .expect("a request")
-                    .expect("its first line");
+                    .expect("failed to read the request")
+                    .expect("missing request line");
                 while lines
                     .next_line()
                     .await
-                    .expect("a head")
+                    .expect("failed to read the request headers")
                     .is_some_and(|line| !line.is_empty())
                 {}
-                let text = answer(first.split(' ').nth(1).expect("a path"));
-                stream.write_all(text.as_bytes()).await.expect("an answer");
+                let text = respond(first.split(' ').nth(1).expect("missing request path"));
+                stream
+                    .write_all(text.as_bytes())
+                    .await
+                    .expect("failed to write the response");
             }
         });
         Self { url, key, requests }
@@ -76,12 +87,12 @@ impl Issuer {
 fn sign(algorithm: Algorithm, key: &EncodingKey, claims: &Value) -> String {
     let mut header = Header::new(algorithm);
     header.kid = Some("one".to_owned());
-    encode(&header, claims, key).expect("a token")
+    encode(&header, claims, key).expect("failed to sign the token")
 }
 
-async fn present(gateway: &Gateway, token: &str) -> Answer {
+async fn assume_with_token(gateway: &Gateway, token: &str) -> TestResponse {
     let request = format!(
-        "AssumeRoleWithWebIdentity RoleArn={FIRST}:role/r RoleSessionName=ci WebIdentityToken={token}"
+        "AssumeRoleWithWebIdentity RoleArn={FIRST_ACCOUNT_ARN}:role/r RoleSessionName=ci WebIdentityToken={token}"
     );
     gateway
         .client()
@@ -90,43 +101,49 @@ async fn present(gateway: &Gateway, token: &str) -> Answer {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_id_token_counts_if_operator_account_and_role_all_agree() {
+async fn id_token_is_accepted_only_if_operator_account_and_role_all_trust_it() {
     let unlisted = Issuer::start("").await;
     let issuer = Issuer::start(&unlisted.url).await;
     let listed = ["/", "/moved", "/split"].map(|path| format!("{}{path}", issuer.url));
-    let gateway = Gateway::start_set(|settings| settings.config.oidc_issuers = listed.to_vec()).await;
+    let gateway =
+        Gateway::start_with_settings(|settings| settings.config.oidc_issuers = listed.to_vec()).await;
     gateway.metad.finalize_upgrade().await;
     let root = Keys::root(&gateway);
     let name = issuer.url.trim_start_matches("http://");
     let trust = json!({
         "Effect": "Allow", "Action": "sts:AssumeRoleWithWebIdentity",
-        "Principal": {"Federated": format!("{FIRST}:oidc-provider/{name}")},
+        "Principal": {"Federated": format!("{FIRST_ACCOUNT_ARN}:oidc-provider/{name}")},
     });
     root.role(
         "r",
-        provided(
+        with_string_equals(
             trust,
             json!({format!("{name}:sub"): "job", format!("{name}:aud"): "store"}),
         ),
     )
     .await;
     let good = issuer.token_with("email", json!("job@example.com"));
-    present(&gateway, &good)
+    assume_with_token(&gateway, &good)
         .await
         .expect_error(400, "InvalidIdentityToken");
     for url in [&issuer.url, &unlisted.url] {
-        root.does(&format!(
+        root.expect_ok(&format!(
             "CreateOpenIDConnectProvider Url={url} ClientIDList.member.1=store"
         ))
         .await;
     }
-    let answer = present(&gateway, &format!("{good}%0A")).await.expect(200);
-    assert_eq!(answer.elements("SubjectFromWebIdentityToken"), ["job"]);
-    assert_eq!(Keys::answered(gateway.s3, &answer).put("/cellar").await, 200);
+    let response = assume_with_token(&gateway, &format!("{good}%0A"))
+        .await
+        .expect(200);
+    assert_eq!(response.elements("SubjectFromWebIdentityToken"), ["job"]);
+    assert_eq!(
+        Keys::from_response(gateway.s3, &response).put("/cellar").await,
+        200
+    );
     assert_eq!(
         issuer.requests.load(Ordering::Relaxed),
         2,
-        "keys are fetched once"
+        "the keys should be fetched only once"
     );
 
     let (now, invalid) = (get_current_timestamp(), "InvalidIdentityToken");
@@ -163,7 +180,9 @@ async fn an_id_token_counts_if_operator_account_and_role_all_agree() {
         (good.trim_end_matches(|it| it != '.').to_owned(), 400, invalid),
         ("no-token".to_owned(), 400, invalid),
     ] {
-        present(&gateway, &token).await.expect_error(status, code);
+        assume_with_token(&gateway, &token)
+            .await
+            .expect_error(status, code);
     }
     assert_eq!(unlisted.requests.load(Ordering::Relaxed), 0);
 }

@@ -1,23 +1,23 @@
 //! A caller learns whether an object exists only if it could list that object.
 
 use super::Vault;
-use crate::front::access::{TEAM, user};
-use crate::front::encryption::begin;
+use crate::front::access::{TEAM_POLICY, user};
+use crate::front::encryption::initiate_upload;
 use serde_json::json;
 
-/// With the user `team`, who may use and list `team/*` only.
+/// Starts a vault with the user `team`, who may access and list only `team/*`.
 async fn start() -> Vault {
     let vault = Vault::start().await;
-    let policy = serde_json::from_str(&TEAM.replace("private", "vault")).unwrap();
+    let policy = serde_json::from_str(&TEAM_POLICY.replace("private", "vault")).unwrap();
     user(&vault.0, "team", policy).await;
     vault.check("root", "PUT /vault/bob/secret", &[], 200).await;
     vault
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_missing_object_is_404_inside_the_listable_prefix_and_403_outside() {
+async fn missing_object_is_404_inside_the_listable_prefix_and_403_outside() {
     let vault = start().await;
-    let upload = begin(&vault.ann(), "/vault/team/to", &[]).await;
+    let upload = initiate_upload(&vault.ann(), "/vault/team/to", &[]).await;
     for (key, status) in [("bob/secret", 403), ("bob/nothing", 403), ("team/nothing", 404)] {
         let source = format!("vault/{key}");
         for (request, header) in [
@@ -53,7 +53,7 @@ async fn a_missing_object_is_404_inside_the_listable_prefix_and_403_outside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_right_to_list_is_checked_for_the_object_that_is_missing() {
+async fn list_permission_is_checked_for_the_missing_object() {
     let vault = start().await;
     vault.check("root", "PUT /vault/team/a", &[], 200).await;
     let resources = ["arn:aws:s3:::vault/inbox/*"];
@@ -79,7 +79,7 @@ async fn the_right_to_list_is_checked_for_the_object_that_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_copy_does_not_reveal_a_delete_marker() {
+async fn copy_does_not_reveal_a_delete_marker() {
     let vault = start().await;
     let suspended = "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
     vault

@@ -1,4 +1,4 @@
-//! Which condition keys a policy may name, and the case of tag keys.
+//! Tests for the condition keys that a policy may use, and for the case sensitivity of tag keys.
 
 use super::{Vault, statement};
 use crate::front::Gateway;
@@ -6,7 +6,7 @@ use crate::front::access::root;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn tag_keys_ignore_case_and_conflicting_tags_never_help_the_caller() {
+async fn tag_keys_are_case_insensitive_and_conflicting_tags_never_grant_access() {
     let vault = Vault::start().await;
     let is_prod = |key: &str| json!({"StringEquals": {key: "prod"}});
     vault
@@ -63,7 +63,7 @@ async fn tag_keys_ignore_case_and_conflicting_tags_never_help_the_caller() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bucket_policies_accept_global_keys_and_the_keys_of_roles() {
+async fn bucket_policies_accept_global_and_role_condition_keys() {
     let vault = Vault::start().await;
     for key in [
         "aws:ResourceOrgID",
@@ -98,15 +98,15 @@ async fn bucket_policies_accept_global_keys_and_the_keys_of_roles() {
         "https://id.example.com:sub",
         "aws:sub",
     ] {
-        let refused = vault
+        let rejected = vault
             .try_policy(statement("Deny", "s3:*", json!({"Null": {key: true}})))
             .await;
-        refused.expect_error(400, "MalformedPolicy");
+        rejected.expect_error(400, "MalformedPolicy");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_that_gateways_of_level_6_reject_need_a_finalized_upgrade() {
+async fn condition_keys_unknown_at_level_6_require_a_finalized_upgrade() {
     let vault = Vault(Gateway::start().await);
     vault.0.metad.raise_to(6).await;
     root(&vault.0, "PUT", "/vault", &[], "").await.expect(200);

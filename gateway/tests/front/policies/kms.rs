@@ -1,7 +1,7 @@
-//! Conditions see the KMS key that the data is stored with.
+//! Policy conditions are evaluated against the KMS key that actually encrypts the data.
 
 use super::{Headers, Vault, statement};
-use crate::front::encryption::{begin, complete, part};
+use crate::front::encryption::{complete, initiate_upload, part};
 use crate::front::forms::{FOREVER, Form};
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ async fn set_default(vault: &Vault, key: &str) {
         .expect(200);
 }
 
-/// Tries every way to create an object.
+/// Checks that every method of creating an object returns `status`.
 async fn check_writes(vault: &Vault, headers: Headers<'_>, status: u16) {
     vault.check("ann", "PUT /vault/k", headers, status).await;
     vault.check("ann", "POST /vault/k?uploads", headers, status).await;
@@ -72,33 +72,38 @@ async fn check_writes(vault: &Vault, headers: Headers<'_>, status: u16) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_is_recognized_however_the_request_names_it() {
+async fn kms_key_is_recognized_by_arn_id_or_alias() {
     let (vault, arn) = start().await;
     let (prefix, id) = arn.split_once("key/").unwrap();
     let (alias_arn, forged) = (
         format!("{prefix}alias/old"),
         format!("arn:aws:kms:mars:000000000009:key/{id}"),
     );
-    for (policy, of_old, of_others) in [
+    for (policy, old_key_status, other_key_status) in [
         (deny("StringEquals", &arn), 403, 200),
         (deny("ArnNotEquals", &arn), 200, 403),
-        // Earlier releases compared the header's text, so stored policies may name an alias.
+        // Earlier releases compared the header's text, so stored policies may refer to an alias.
         (deny("StringEquals", "alias/old"), 403, 200),
         (deny("ArnNotLike", "arn:aws:kms:*:000000000009:key/*"), 403, 403),
     ] {
         vault.set_policy(policy).await;
         for name in [arn.as_str(), id, "old", "alias/old", &alias_arn, &forged] {
-            check_writes(&vault, &with_key(name), of_old).await;
+            check_writes(&vault, &with_key(name), old_key_status).await;
         }
-        check_writes(&vault, &with_key("new"), of_others).await;
+        check_writes(&vault, &with_key("new"), other_key_status).await;
         set_default(&vault, "old").await;
-        check_writes(&vault, &[], of_old).await;
-        check_writes(&vault, &[("x-amz-server-side-encryption", "AES256")], of_others).await;
+        check_writes(&vault, &[], old_key_status).await;
+        check_writes(
+            &vault,
+            &[("x-amz-server-side-encryption", "AES256")],
+            other_key_status,
+        )
+        .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_key_can_be_used_as_a_policy_variable() {
+async fn kms_key_can_be_used_as_a_policy_variable() {
     let (vault, arn) = start().await;
     let condition = json!({"StringEquals": {"aws:Referer": format!("${{{CONDITION_KEY}}}")}});
     vault
@@ -111,19 +116,19 @@ async fn the_key_can_be_used_as_a_policy_variable() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn parts_appends_and_renames_are_checked_with_the_key_that_they_inherit() {
+async fn parts_appends_and_renames_are_checked_against_the_inherited_key() {
     let (vault, arn) = start().await;
     let ann = vault.ann();
     let mut uploads = Vec::new();
     for (key, status) in [("old", 403), ("new", 200)] {
-        let begun = vault
+        let created = vault
             .check("ann", "POST /vault/k?uploads", &with_key(key), 200)
             .await;
-        let upload = format!("/vault/k?uploadId={}", begun.element("UploadId").unwrap());
+        let upload = format!("/vault/k?uploadId={}", created.element("UploadId").unwrap());
         let stored = part(&ann, &upload, &[], b"x").await.expect(200);
         uploads.push((key, status, upload, stored));
     }
-    // The default applies to none of these requests.
+    // The bucket's default key applies to none of these requests.
     set_default(&vault, "old").await;
     for policy in [deny("StringEquals", &arn), deny("StringNotEquals", "alias/new")] {
         vault.set_policy(policy).await;
@@ -155,7 +160,7 @@ async fn parts_appends_and_renames_are_checked_with_the_key_that_they_inherit() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_may_satisfy_another_statement_than_the_one_about_the_key() {
+async fn multipart_upload_can_satisfy_the_policy_without_a_kms_key() {
     let (vault, arn) = start().await;
     let condition =
         json!({"StringNotEquals": {CONDITION_KEY: arn, "s3:x-amz-server-side-encryption": "AES256"}});
@@ -163,7 +168,7 @@ async fn an_upload_may_satisfy_another_statement_than_the_one_about_the_key() {
         .set_policy(statement("Deny", "s3:PutObject", condition))
         .await;
     let ann = vault.ann();
-    let upload = begin(&ann, "/vault/k", &[("x-amz-server-side-encryption", "AES256")]).await;
+    let upload = initiate_upload(&ann, "/vault/k", &[("x-amz-server-side-encryption", "AES256")]).await;
     let stored = part(&ann, &upload, &[], b"x").await.expect(200);
     complete(&ann, &upload, &[], &stored).await.expect(200);
 }
@@ -184,7 +189,7 @@ async fn update_object_encryption_is_checked_with_the_new_key() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn configuring_access_logs_needs_the_right_to_use_the_targets_key() {
+async fn configuring_access_logs_requires_permission_to_use_the_target_bucket_key() {
     let (vault, arn) = start().await;
     vault.check("root", "PUT /logged", &[], 200).await;
     vault.set_policy(deny("StringEquals", &arn)).await;

@@ -8,7 +8,7 @@ fn keys(count: usize, prefix: &str) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expensive_pattern_is_denied_and_a_cheap_one_is_evaluated() {
+async fn expensive_pattern_is_denied_and_cheap_pattern_is_evaluated() {
     let vault = Vault::start().await;
     let referer = "a".repeat(10_000);
     for (run, deleted) in [("?".repeat(5000), 30), ("a?".repeat(2500), 0)] {
@@ -18,11 +18,11 @@ async fn an_expensive_pattern_is_denied_and_a_cheap_one_is_evaluated() {
             statement("Deny", "s3:*", condition),
         );
         vault.set_policy(json!([allow, deny])).await;
-        let answer = vault
+        let response = vault
             .delete("anonymous", &[("referer", &referer)], &keys(30, "k"))
             .await;
-        assert_eq!(answer.elements("Deleted").len(), deleted);
-        let explained = answer.text().matches("policy evaluation limit").count();
+        assert_eq!(response.elements("Deleted").len(), deleted);
+        let explained = response.text().matches("policy evaluation limit").count();
         assert_eq!(explained, 30 - deleted);
         let matching = format!("{referer}b");
         vault
@@ -35,7 +35,7 @@ async fn an_expensive_pattern_is_denied_and_a_cheap_one_is_evaluated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_of_the_maximum_size_allows_deleting_a_thousand_keys() {
+async fn maximum_size_policy_allows_deleting_1000_keys() {
     let vault = Vault::start().await;
     let sites: Vec<_> = (0..200)
         .map(|n| format!("https://*.site-{n}.example/*"))
@@ -58,7 +58,7 @@ async fn a_policy_of_the_maximum_size_allows_deleting_a_thousand_keys() {
     let mut objects = keys(999, &"long/path/".repeat(100));
     objects.push("<Key>any/hold-89/k</Key>".to_owned());
     let referer = format!("https://www.other.example/{}", "page/".repeat(400));
-    let answer = vault.delete("ann", &[("referer", &referer)], &objects).await;
-    assert_eq!(answer.elements("Deleted").len(), 999);
-    assert_eq!(answer.elements("Message"), ["Access Denied"]);
+    let response = vault.delete("ann", &[("referer", &referer)], &objects).await;
+    assert_eq!(response.elements("Deleted").len(), 999);
+    assert_eq!(response.elements("Message"), ["Access Denied"]);
 }

@@ -1,12 +1,12 @@
-//! `s3:if-none-match` and `s3:if-match`.
+//! Tests for the `s3:if-none-match` and `s3:if-match` condition keys.
 
 use super::{Vault, statement};
-use crate::front::encryption::{begin, complete, part};
+use crate::front::encryption::{complete, initiate_upload, part};
 use crate::front::forms::{FOREVER, Form};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_star_satisfies_a_write_once_policy() {
+async fn only_if_none_match_star_satisfies_a_write_once_policy() {
     let vault = Vault::start().await;
     for key in ["kept", "source"] {
         vault
@@ -20,7 +20,7 @@ async fn only_a_star_satisfies_a_write_once_policy() {
         .set_policy(statement("Deny", "s3:PutObject", condition))
         .await;
     let ann = vault.ann();
-    let upload = begin(&ann, "/vault/kept", &[]).await;
+    let upload = initiate_upload(&ann, "/vault/kept", &[]).await;
     let stored = part(&ann, &upload, &[], b"new").await.expect(200);
     for (value, status) in [
         ("\"0\"", 403),
@@ -42,7 +42,7 @@ async fn only_a_star_satisfies_a_write_once_policy() {
             .await
             .expect(status);
     }
-    // A form has no conditions, so such a field must not count.
+    // Form uploads do not support preconditions, so this field must not satisfy the policy.
     let fields = r#"{"bucket": "vault"}, {"key": "kept"}, {"if-none-match": "*"}"#;
     let form = Form::signed_by(("ann", "long enough"), FOREVER, fields).with("key", "kept");
     form.with("if-none-match", "*")
@@ -59,7 +59,7 @@ async fn only_a_star_satisfies_a_write_once_policy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn if_match_counts_only_for_the_object_that_it_protects() {
+async fn if_match_applies_only_to_the_object_that_it_protects() {
     let vault = Vault::start().await;
     for key in ["a", "b", "c", "d"] {
         vault.check("ann", &format!("PUT /vault/{key}"), &[], 200).await;

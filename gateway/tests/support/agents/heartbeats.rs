@@ -21,8 +21,8 @@ const SHORT_INTERVAL_MS: u64 = 10;
 impl Agents {
     /// Registers the vendors, in two zones. Their ids start at 1.
     pub async fn register(&self, service: &Service) {
-        let fresh = std::mem::take(&mut *self.fresh.lock().unwrap());
-        for (at, agent) in fresh.into_iter().enumerate() {
+        let unregistered = std::mem::take(&mut *self.unregistered.lock().unwrap());
+        for (at, agent) in unregistered.into_iter().enumerate() {
             let request = RegisterRequest {
                 public_key: PublicKey(agent.key.verifying_key().to_bytes()),
                 name: format!("vendor {at}"),
@@ -60,7 +60,7 @@ impl Agents {
                         outcomes.push(CommandOutcome::LeaseClosed { lease });
                     }
                     let copies = reply.erase;
-                    if let Some(signature) = self.erase_and_sign(vendor, &copies) {
+                    if let Some(signature) = self.delete_and_sign(vendor, &copies) {
                         outcomes.push(CommandOutcome::Erased { copies, signature });
                     }
                     if outcomes.is_empty() {
@@ -74,7 +74,7 @@ impl Agents {
         }
     }
 
-    /// Refuses further copies under `lease`, and deletes those that were not committed.
+    /// Rejects further copies under `lease`, and deletes those that were not committed.
     async fn close(&self, service: &Service, vendor: VendorId, lease: LeaseId) {
         let copies: Vec<CopyId> = self.with(vendor, |agent| {
             agent.closed.insert(lease);
@@ -87,9 +87,9 @@ impl Agents {
                 copies: copies.to_vec(),
             };
             let reply = Box::pin(service.evaluate_copies(request)).await.unwrap();
-            for (copy, judgement) in copies.iter().zip(reply.judgements) {
-                assert_ne!(judgement, CopyVerdict::Undecided);
-                if judgement == CopyVerdict::Erase {
+            for (copy, verdict) in copies.iter().zip(reply.judgements) {
+                assert_ne!(verdict, CopyVerdict::Undecided);
+                if verdict == CopyVerdict::Erase {
                     self.with(vendor, |agent| agent.copies.remove(copy));
                 }
             }

@@ -1,10 +1,10 @@
-//! Vendor agents in memory that really store bytes, forward along the route and sign receipts, and that fail in
-//! every way the gateway must cope with.
+//! In-memory vendor agents. They store bytes, forward chunks along the route and sign receipts like real
+//! agents, and can simulate every failure that the gateway must tolerate.
 
 mod heartbeats;
 mod signing;
 
-pub use signing::{Erasing, Proving};
+pub use signing::{DeletionBehaviour, ProofBehaviour};
 
 use super::random::Random;
 use bytes::{Bytes, BytesMut};
@@ -33,40 +33,40 @@ use ullage_protocol::proof::{ProveReply, ProveRequest};
 
 pub const CLUSTER: ClusterId = ClusterId(77);
 
-/// What goes wrong at a vendor next.
+/// A fault that a vendor can simulate when it receives a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The receipt names another digest.
-    LyingDigest,
-    /// The signature is not its own.
+    /// The receipt contains the wrong digest.
+    WrongDigest,
+    /// The receipt is signed with the wrong key.
     WrongSignature,
-    /// It takes the chunk and is never heard of again.
-    Silent,
-    /// Reports end in the middle.
-    Cut,
-    /// It refuses before a byte.
+    /// The vendor accepts the chunk and never responds.
+    Unresponsive,
+    /// The report stream ends prematurely.
+    TruncatedReports,
+    /// The vendor rejects the chunk as overloaded, without storing anything.
     Overloaded,
-    /// It says that it has no room.
+    /// The vendor reports that it is out of space.
     Full,
-    /// It stores, slowly.
+    /// The vendor stores the chunk after a delay.
     Slow,
-    /// It stores, and cannot reach the next hop.
+    /// The vendor stores the chunk, but cannot reach the next hop.
     BrokenLink,
-    /// It stores, and passes on other bytes under the right digest.
+    /// The vendor stores the chunk, but forwards corrupted bytes with the original digest.
     AltersBytes,
-    /// It stores, and passes on other bytes with their own digest.
+    /// The vendor stores the chunk, but forwards corrupted bytes with a matching digest.
     AltersBytesAndDigest,
-    /// It stores, and passes the chunk on under another name.
+    /// The vendor stores the chunk, but forwards it under a different chunk ID.
     AltersHeader,
-    /// It stores, and changes what the next hop reports.
+    /// The vendor stores the chunk, but tampers with the reports of the next hop.
     AltersReports,
 }
 
 pub const WRITE_FAULTS: [Fault; 12] = [
-    Fault::LyingDigest,
+    Fault::WrongDigest,
     Fault::WrongSignature,
-    Fault::Silent,
-    Fault::Cut,
+    Fault::Unresponsive,
+    Fault::TruncatedReports,
     Fault::Overloaded,
     Fault::Full,
     Fault::Slow,
@@ -86,30 +86,30 @@ struct Agent {
     used: BTreeMap<LeaseId, u64>,
     down: bool,
     traffic: TrafficReport,
-    erasing: Erasing,
-    proving: Proving,
-    /// Its first storage receipt.
-    proved: Option<ProveReply>,
+    deletion_behaviour: DeletionBehaviour,
+    proof_behaviour: ProofBehaviour,
+    /// The first storage receipt that this vendor signed.
+    first_proof: Option<ProveReply>,
 }
 
 #[derive(Debug)]
 pub struct Agents {
     agents: Mutex<BTreeMap<VendorId, Agent>>,
-    fresh: Mutex<Vec<Agent>>,
+    unregistered: Mutex<Vec<Agent>>,
     random: Random,
-    /// Of 100 chunks, so many meet a fault.
+    /// The percentage of chunk writes that get a fault, and the faults to choose from.
     write_faults: Mutex<(u64, Vec<Fault>)>,
-    /// Of 100 reads, so many go wrong.
+    /// The percentage of reads that get a fault.
     read_faults: Mutex<u64>,
-    /// Only this vendor's chunks meet faults, if one is named.
+    /// If set, write faults affect only this vendor.
     faulty: Mutex<Option<VendorId>>,
-    /// Who was sent a chunk, with the hops its header still named.
+    /// The receiver of each chunk, with the remaining hops of its route.
     sent: Mutex<Vec<(VendorId, ChunkId, Vec<Hop>)>>,
-    /// Vendors that take nothing and say nothing, as if they were stopped.
+    /// Vendors that neither accept data nor respond, like a suspended process.
     stopped: Mutex<BTreeSet<VendorId>>,
-    /// How often chunks were read.
+    /// The number of chunk reads.
     reads: AtomicU64,
-    /// Probes that came, by vendor, with their times.
+    /// The vendor and time of each probe received.
     probes: Mutex<Vec<(VendorId, tokio::time::Instant)>>,
 }
 
@@ -123,13 +123,13 @@ impl Agents {
             used: BTreeMap::new(),
             down: false,
             traffic: TrafficReport::default(),
-            erasing: Erasing::default(),
-            proving: Proving::default(),
-            proved: None,
+            deletion_behaviour: DeletionBehaviour::default(),
+            proof_behaviour: ProofBehaviour::default(),
+            first_proof: None,
         };
         Arc::new(Self {
             agents: Mutex::default(),
-            fresh: Mutex::new((0..vendors).map(agent).collect()),
+            unregistered: Mutex::new((0..vendors).map(agent).collect()),
             random: Random::new(seed ^ 0x6167_656e),
             write_faults: Mutex::default(),
             read_faults: Mutex::default(),
@@ -177,13 +177,13 @@ impl Agents {
         change(self.agents.lock().unwrap().get_mut(&vendor).unwrap())
     }
 
-    /// Every chunk that `vendor` gets meets `fault`; other vendors are sound.
+    /// Injects `fault` into every chunk that `vendor` receives. Other vendors work normally.
     pub fn set_faulty(&self, vendor: VendorId, fault: Fault) {
         *self.faulty.lock().unwrap() = Some(vendor);
         self.set_write_faults(100, &[fault]);
     }
 
-    /// Every chunk that a vendor stored or refused, with the hops its header still named.
+    /// Returns every chunk that a vendor stored or rejected, with the remaining hops of its route.
     pub fn sent(&self) -> Vec<(VendorId, ChunkId, Vec<VendorId>)> {
         let sent = self.sent.lock().unwrap();
         let hops = |route: &[Hop]| route.iter().map(|hop| hop.vendor).collect();
@@ -192,12 +192,12 @@ impl Agents {
             .collect()
     }
 
-    /// How often chunks were read so far.
+    /// Returns the number of chunk reads so far.
     pub fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
 
-    /// From now on `vendor` takes nothing and says nothing.
+    /// Suspends or resumes `vendor`. While suspended, it neither accepts data nor responds.
     pub fn set_stopped(&self, vendor: VendorId, stopped: bool) {
         let mut all = self.stopped.lock().unwrap();
         if stopped {
@@ -207,15 +207,14 @@ impl Agents {
         }
     }
 
-    /// Times at which `vendor` was probed.
+    /// Returns the times at which `vendor` was probed.
     pub fn probes(&self, vendor: VendorId) -> Vec<tokio::time::Instant> {
         let probes = self.probes.lock().unwrap();
-        let of = probes.iter().filter(|(probed, _)| *probed == vendor);
-        of.map(|(_, at)| *at).collect()
+        let of_vendor = probes.iter().filter(|(probed, _)| *probed == vendor);
+        of_vendor.map(|(_, at)| *at).collect()
     }
 
-    /// Stands still as long as `vendor` is stopped.
-    pub async fn stand_still(&self, vendor: VendorId) {
+    pub async fn wait_while_stopped(&self, vendor: VendorId) {
         while self.stopped.lock().unwrap().contains(&vendor) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -234,8 +233,8 @@ impl Agents {
         faults.1.get(at).copied()
     }
 
-    /// Takes a whole chunk at `vendor`, then at the hops behind it.
-    fn take(
+    /// Stores a complete chunk at `vendor`, then forwards it to the remaining hops.
+    fn store_and_forward(
         self: Arc<Self>,
         vendor: VendorId,
         mut header: ChunkHeader,
@@ -243,14 +242,17 @@ impl Agents {
         reports: mpsc::UnboundedSender<HopReport>,
     ) -> BoxFuture<'static, ()> {
         async move {
-            self.stand_still(vendor).await;
+            self.wait_while_stopped(vendor).await;
             let fault = self.write_fault(vendor);
             let own = header.route.remove(0);
-            assert_eq!(own.vendor, vendor, "the first hop of a route is its receiver");
+            assert_eq!(
+                own.vendor, vendor,
+                "the first hop of a route must be its receiver"
+            );
             tokio::time::sleep(Duration::from_millis(1 + self.random.below(4))).await;
             match fault {
-                Some(Fault::Silent) => std::future::pending().await,
-                Some(Fault::Cut) => return,
+                Some(Fault::Unresponsive) => std::future::pending().await,
+                Some(Fault::TruncatedReports) => return,
                 Some(Fault::Slow) => tokio::time::sleep(Duration::from_secs(3)).await,
                 _ => {}
             }
@@ -272,7 +274,9 @@ impl Agents {
                 return;
             }
             let (parts, reports) = alter(fault, &mut header, parts, reports);
-            Arc::clone(&self).take(next, header, parts, reports).await;
+            Arc::clone(&self)
+                .store_and_forward(next, header, parts, reports)
+                .await;
         }
         .boxed()
     }
@@ -299,14 +303,14 @@ impl Agents {
         let grant: AccessTokenBody = codec::decode(grant).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, header.owner));
         let TokenAction::Write {
-            lease: granted,
+            lease: token_lease,
             bytes: cap,
             ..
         } = grant.action
         else {
-            panic!("no write grant")
+            panic!("expected an access token for writing")
         };
-        assert_eq!(granted, lease);
+        assert_eq!(token_lease, lease);
         let mut stored = BytesMut::new();
         for part in parts {
             match part {
@@ -332,18 +336,25 @@ impl Agents {
             return Err(ChunkRejection::LeaseClosed(lease));
         }
         match agent.copies.get(&copy) {
-            // The same again gets the same answer.
+            // An identical retry gets the same response.
             Some(before) if *before == stored => {}
-            Some(_) => return Err(ChunkRejection::Header("was here before".to_owned())),
+            Some(_) => {
+                return Err(ChunkRejection::Header(
+                    "a copy with this ID already exists".to_owned(),
+                ));
+            }
             None => {
                 let used = agent.used.entry(lease).or_default();
                 *used += needed;
-                assert!(*used <= cap, "the gateway kept to its grant: {used} of {cap}");
+                assert!(
+                    *used <= cap,
+                    "the gateway exceeded its access token's limit: {used} of {cap} bytes"
+                );
                 agent.copies.insert(copy, stored.clone());
             }
         }
         let mut receipt = receipt(copy, &stored, header);
-        if fault == Some(Fault::LyingDigest) {
+        if fault == Some(Fault::WrongDigest) {
             receipt.digest.0[0] ^= 1;
         }
         let forger = SigningKey::from_bytes(&[99; 32]);
@@ -355,7 +366,7 @@ impl Agents {
         Ok(sign(key, vendor, header.owner, receipt))
     }
 
-    fn read_now(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRejection> {
+    fn read_frames(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRejection> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let grant: AccessTokenBody = codec::decode(&request.grant.body).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, request.session));
@@ -377,7 +388,7 @@ impl Agents {
     }
 }
 
-/// What a hop that is not to be trusted makes of a chunk and its reports on their ways.
+/// Applies the tampering faults to a chunk that is being forwarded, and to the reports that come back.
 fn alter(
     fault: Option<Fault>,
     header: &mut ChunkHeader,
@@ -463,17 +474,17 @@ fn signed(key: &SigningKey, context: &[u8], body: &[u8]) -> Signature {
     Signature(Bytes::copy_from_slice(&signature.to_bytes()))
 }
 
-/// The agents as a gateway reaches them.
+/// The gateway's client for the in-memory agents.
 #[derive(Debug)]
-pub struct Reached(pub Arc<Agents>);
+pub struct MockAgentClient(pub Arc<Agents>);
 
-impl AgentClient for Reached {
+impl AgentClient for MockAgentClient {
     fn prove(
         &self,
         to: VendorId,
         request: ProveRequest,
     ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
-        std::future::ready(self.0.prove_now(to, &request)).boxed()
+        std::future::ready(self.0.sign_storage_receipt(to, &request)).boxed()
     }
 
     fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
@@ -509,15 +520,15 @@ impl AgentClient for Reached {
             if agents.with(to, |agent| agent.down) {
                 return Err(ChunkRejection::Link("down".to_owned()));
             }
-            let mut taken = Vec::new();
-            agents.stand_still(to).await;
+            let mut received = Vec::new();
+            agents.wait_while_stopped(to).await;
             while let Some(part) = parts.next().await {
-                agents.stand_still(to).await;
-                taken.push(part?);
+                agents.wait_while_stopped(to).await;
+                received.push(part?);
             }
             let (sender, receiver) = mpsc::unbounded_channel();
-            // Goes on when the gateway has given up, as a real agent may.
-            tokio::spawn(agents.take(to, header, taken, sender));
+            // Continues even if the gateway has aborted the request, as a real agent may.
+            tokio::spawn(agents.store_and_forward(to, header, received, sender));
             let reports = stream::unfold(receiver, |mut receiver| async move {
                 receiver.recv().await.map(|report| (report, receiver))
             });
@@ -533,9 +544,9 @@ impl AgentClient for Reached {
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let agents = Arc::clone(&self.0);
         async move {
-            agents.stand_still(to).await;
+            agents.wait_while_stopped(to).await;
             tokio::time::sleep(Duration::from_millis(agents.random.below(3))).await;
-            let mut bytes = agents.read_now(to, &request)?;
+            let mut bytes = agents.read_frames(to, &request)?;
             let faults = *agents.read_faults.lock().unwrap();
             if agents.random.percent(faults) {
                 match agents.random.below(5) {

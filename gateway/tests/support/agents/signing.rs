@@ -1,4 +1,5 @@
-//! What vendors in memory sign on demand: that copies are erased, and that they hold them; or what they say instead.
+//! The deletion receipts and storage receipts that the in-memory vendors sign, either honestly or with an
+//! injected fault.
 
 use super::{Agents, CLUSTER, signed};
 use ed25519_dalek::SigningKey;
@@ -10,46 +11,47 @@ use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
 use ullage_protocol::chunk::{AccessTokenBody, ChunkRejection};
 use ullage_protocol::proof::{ProveReply, ProveRequest, ProvenCopy, STORAGE_CONTEXT, StorageList};
 
-/// What a vendor does with copies that it is to erase.
+/// How a vendor handles deletion orders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Erasing {
-    /// It erases them, and signs.
+pub enum DeletionBehaviour {
+    /// Deletes the copies and signs a receipt.
     #[default]
     Honest,
-    /// It is away, and does neither.
-    Away,
-    /// It signs, and has them still.
-    Lies,
+    /// Neither deletes nor signs.
+    Offline,
+    /// Signs a receipt but keeps the copies.
+    SignsWithoutDeleting,
 }
 
-/// What a vendor signs when it is asked for a storage receipt.
+/// What a vendor signs when it receives a request for a storage receipt.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Proving {
-    /// What it has read.
+pub enum ProofBehaviour {
+    /// Signs the digests of the copies that it stores.
     #[default]
     Honest,
-    /// What it signed the first time that it was asked.
+    /// Replays its first receipt.
     Replayed,
-    /// The number of another proof.
+    /// Signs the wrong nonce.
     OtherNonce,
-    /// That it is the vendor of another cluster.
+    /// Signs with the wrong cluster ID.
     OtherCluster,
-    /// That it is another vendor.
+    /// Signs with the wrong vendor ID.
     OtherVendor,
-    /// What it has read, with a key that is not its own.
+    /// Signs the correct digests with the wrong key.
     OtherKey,
-    /// Digests of bytes that were never stored.
+    /// Signs digests that do not match the stored bytes.
     WrongDigest,
 }
 
 impl Agents {
-    /// Has `vendor` erase copies as it does that, and sign; nothing if there are none, or it is away.
-    pub(super) fn erase_and_sign(&self, vendor: VendorId, copies: &[CopyId]) -> Option<Signature> {
+    /// Handles a deletion order according to the vendor's `DeletionBehaviour`, and returns the signature.
+    /// Returns `None` if `copies` is empty or the vendor is offline.
+    pub(super) fn delete_and_sign(&self, vendor: VendorId, copies: &[CopyId]) -> Option<Signature> {
         self.with(vendor, |agent| {
-            if copies.is_empty() || agent.erasing == Erasing::Away {
+            if copies.is_empty() || agent.deletion_behaviour == DeletionBehaviour::Offline {
                 return None;
             }
-            if agent.erasing == Erasing::Honest {
+            if agent.deletion_behaviour == DeletionBehaviour::Honest {
                 agent.copies.retain(|copy, _| !copies.contains(copy));
             }
             let list = DeletedCopies {
@@ -61,15 +63,15 @@ impl Agents {
         })
     }
 
-    pub fn set_erasing(&self, vendor: VendorId, erasing: Erasing) {
-        self.with(vendor, |agent| agent.erasing = erasing);
+    pub fn set_deletion_behaviour(&self, vendor: VendorId, deletion_behaviour: DeletionBehaviour) {
+        self.with(vendor, |agent| agent.deletion_behaviour = deletion_behaviour);
     }
 
-    pub fn set_proving(&self, vendor: VendorId, proving: Proving) {
-        self.with(vendor, |agent| agent.proving = proving);
+    pub fn set_proof_behaviour(&self, vendor: VendorId, proof_behaviour: ProofBehaviour) {
+        self.with(vendor, |agent| agent.proof_behaviour = proof_behaviour);
     }
 
-    pub(super) fn prove_now(
+    pub(super) fn sign_storage_receipt(
         &self,
         vendor: VendorId,
         request: &ProveRequest,
@@ -80,7 +82,7 @@ impl Agents {
             if agent.down {
                 return Err(ChunkRejection::Link("down".to_owned()));
             }
-            if let (Proving::Replayed, Some(first)) = (agent.proving, &agent.proved) {
+            if let (ProofBehaviour::Replayed, Some(first)) = (agent.proof_behaviour, &agent.first_proof) {
                 return Ok(first.clone());
             }
             let mut list = StorageList {
@@ -103,13 +105,13 @@ impl Agents {
             }
             let mut key = &agent.key;
             let forger = SigningKey::from_bytes(&[99; 32]);
-            match agent.proving {
-                Proving::Honest | Proving::Replayed => {}
-                Proving::OtherNonce => list.nonce[0] ^= 1,
-                Proving::OtherCluster => list.cluster.0 ^= 1,
-                Proving::OtherVendor => list.vendor.0 ^= 1,
-                Proving::OtherKey => key = &forger,
-                Proving::WrongDigest => list.copies.iter_mut().for_each(|copy| copy.digest.0[0] ^= 1),
+            match agent.proof_behaviour {
+                ProofBehaviour::Honest | ProofBehaviour::Replayed => {}
+                ProofBehaviour::OtherNonce => list.nonce[0] ^= 1,
+                ProofBehaviour::OtherCluster => list.cluster.0 ^= 1,
+                ProofBehaviour::OtherVendor => list.vendor.0 ^= 1,
+                ProofBehaviour::OtherKey => key = &forger,
+                ProofBehaviour::WrongDigest => list.copies.iter_mut().for_each(|copy| copy.digest.0[0] ^= 1),
             }
             let body = codec::encode(&list);
             let reply = ProveReply {
@@ -117,7 +119,7 @@ impl Agents {
                 body,
                 missing,
             };
-            agent.proved.get_or_insert_with(|| reply.clone());
+            agent.first_proof.get_or_insert_with(|| reply.clone());
             Ok(reply)
         })
     }

@@ -31,23 +31,24 @@ use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 
 #[derive(Clone, Debug, Default)]
 pub struct MetadFaults {
-    /// Of 100 submits, so many are lost before they are decided.
+    /// The percentage of submits that are lost before they are decided.
     pub lost_before: u64,
-    /// Of 100 submits, so many are decided and their answer is lost.
+    /// The percentage of submits that are decided but whose response is lost.
     pub lost_after: u64,
-    /// Of 100 calls, so many find no leader.
+    /// The percentage of calls that fail because there is no leader.
     pub unavailable: u64,
-    /// Every call takes so much longer.
+    /// The extra latency of every call.
     pub slow: Duration,
-    /// So many times a bucket is not made because the settings were others.
+    /// The number of upcoming bucket creations that are rejected because of stale settings.
     pub stale_creates: u32,
-    /// So many times the bucket's settings change just before a body or a copy gets visible there.
+    /// The number of times that the bucket's settings change just before an upload or copy is committed.
     pub settings_changes: u32,
-    /// So many times a vendor turns stale just after its room was chosen. Needs a single-threaded runtime.
+    /// The number of times that a vendor becomes stale just after it was chosen for an allocation. Needs a
+    /// single-threaded runtime.
     pub stale_after_choice: u32,
-    /// What becomes of the next finalizes, one after the other.
+    /// The losses to inject into the next finalize commands, in order.
     pub finalizes: VecDeque<Loss>,
-    /// Of 100 resolves, so many find no leader.
+    /// The percentage of resolve calls that fail because there is no leader.
     pub unresolved: u64,
     /// Changes what the list of metadata nodes reports about each of them.
     pub edit_member: Option<fn(&mut Member)>,
@@ -55,16 +56,16 @@ pub struct MetadFaults {
     pub omit_health: bool,
 }
 
-/// What becomes of a command on the way.
+/// How a command is lost in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// It is lost before it is decided.
+    /// The request is lost before the command is decided.
     Before,
-    /// Its answer is lost.
+    /// The command is decided, but the response is lost.
     After,
-    /// As `Before`, and the session ends.
+    /// Like `Before`, and the session also ends.
     BeforeAndEnded,
-    /// As `After`, and the session ends.
+    /// Like `After`, and the session also ends.
     AfterAndEnded,
 }
 
@@ -188,7 +189,8 @@ impl Metad {
         Box::pin(async move {
             let faults = self.faults();
             if !faults.slow.is_zero() {
-                // In steps: after a stall of the whole process, shorter timers still end well before this one.
+                // Sleeps in steps, so that after a stall of the whole process, shorter timers still fire well
+                // before this one.
                 for _ in 0..10 {
                     sleep(faults.slow / 10).await;
                 }
@@ -216,11 +218,12 @@ impl Metad {
         }))
     }
 
-    /// Makes an allocation. Shortening a grant invalidates its signature, which the vendors in memory do not check.
+    /// Runs an allocation. Shortening an access token's TTL invalidates its signature, which the in-memory
+    /// vendors do not check.
     fn lease<'a>(&'a self, call: MetadFuture<'a, ProvisionalFat>) -> MetadFuture<'a, ProvisionalFat> {
         Box::pin(async move {
             let mut fat = self.lossy(self.with_outdated_choice(call)).await?;
-            if self.short_grants {
+            if self.short_lived_tokens {
                 for row in &mut fat.rows {
                     let mut body: AccessTokenBody = codec::decode(&row.grant.body).unwrap();
                     body.deadline = self.now().plus(LEASE_MS);
@@ -248,7 +251,7 @@ impl Metad {
         })
     }
 
-    /// Changes the settings of the bucket that the command is about, if that is to happen.
+    /// Changes the settings of the command's target bucket, if that fault is pending.
     async fn change_settings(&self, command: &SessionCommand) {
         let target = match command {
             SessionCommand::FinalizeObject(finalize) => finalize.bucket,
@@ -265,7 +268,7 @@ impl Metad {
             instance: 1,
         };
         let Reply::Session(session) = self.command(&open).await else {
-            panic!("no session")
+            panic!("failed to open a session")
         };
         let quota = Quota {
             bytes: Some((1 << 40) + u64::from(self.faults().settings_changes)),

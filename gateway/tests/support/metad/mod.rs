@@ -1,9 +1,11 @@
-//! The real metadata service as a single node on its in-memory store, with the heartbeats of the vendors in memory.
+//! The real metadata service, running as a single node on its in-memory store and receiving heartbeats from
+//! the in-memory vendors.
 //!
-//! It runs only on tokio's timers and starts no thread, so it works in paused time. The leader's background tasks run as
-//! in production, but those that would change a test's placement are disabled: vendors never time out and are not audited,
-//! and repair and rebalancing are paused from format level 7 on. A new cluster stays at format level 1 until the test
-//! raises it. Gateways reach the service through `client`, which injects faults.
+//! It runs only on tokio's timers and starts no thread, so it works in paused time. The leader's background
+//! tasks run as in production, but those that would change a test's placement are disabled: vendors never
+//! time out and are not audited, and repair and rebalancing are paused from format level 7 on. A new cluster
+//! stays at format level 1 until the test raises it. Gateways reach the service through `client`, which
+//! injects faults.
 
 mod client;
 
@@ -52,9 +54,10 @@ pub struct Metad {
     heartbeats: Mutex<BTreeMap<VendorId, JoinHandle<()>>>,
     faults: Mutex<MetadFaults>,
     random: Random,
-    /// With an odd seed, write grants expire with a lease's first deadline. Gateways then rotate leases instead of renewing them.
-    short_grants: bool,
-    /// Holds the node's marker file and grant key.
+    /// With an odd seed, access tokens for writes expire at a lease's first deadline. Gateways then rotate
+    /// leases instead of renewing them.
+    short_lived_tokens: bool,
+    /// Holds the node's marker file and its key for signing access tokens.
     _directory: TempDir,
 }
 
@@ -105,7 +108,7 @@ impl Metad {
             heartbeats: Mutex::default(),
             faults: Mutex::default(),
             random: Random::new(seed ^ 0x6d65_7461),
-            short_grants: seed % 2 == 1,
+            short_lived_tokens: seed % 2 == 1,
             _directory: directory,
         });
         for class in classes() {
@@ -166,7 +169,7 @@ impl Metad {
     pub async fn raise_to(&self, level: u32) {
         self.apply(&Command::RaiseFormat { to: level }).await;
         if level >= MOVE_CONTROLS_LEVEL {
-            // The vendors in memory do not send copies to each other.
+            // The in-memory vendors do not send copies to each other.
             for kind in [MoveKind::Repair, MoveKind::Rebalance] {
                 let change = ControlChange::Paused(true);
                 self.apply(&Command::ControlMoves { kind, change }).await;
@@ -234,7 +237,7 @@ pub fn real_time(config: &mut MetadConfig) {
     (config.tick_ms, config.heartbeat_ms) = (200, 200);
 }
 
-/// Classes of the tests: (name, copies, zones).
+/// Returns the storage classes that the tests use.
 pub fn classes() -> Vec<ClassRow> {
     let class = |name: &str, copies, zones, chunk_bytes| ClassRow {
         name: name.to_owned(),
@@ -256,7 +259,7 @@ pub fn classes() -> Vec<ClassRow> {
     ]
 }
 
-/// Copies that the FAT names at each vendor, sorted as a vendor sorts them.
+/// Returns the copies that the FAT records at each vendor, in the order in which a vendor lists them.
 pub fn copies_in_fat(metad: &Metad, vendors: &[VendorId]) -> BTreeMap<VendorId, Vec<CopyId>> {
     let copies = |vendor: VendorId| {
         let (found, more) = metad.read(|rows| query::copies(rows, vendor, None, 10_000).unwrap());
@@ -268,7 +271,8 @@ pub fn copies_in_fat(metad: &Metad, vendors: &[VendorId]) -> BTreeMap<VendorId, 
     vendors.iter().copied().map(copies).collect()
 }
 
-/// Vendors at which the FAT names copies. Placement is random: no number of chunks makes sure that a given one is among them.
+/// Returns the vendors at which the FAT records copies. Placement is random, so no number of chunks
+/// guarantees that a particular vendor is among them.
 pub fn holders(metad: &Metad) -> Vec<VendorId> {
     let mut copies = copies_in_fat(metad, &metad.agents.vendors());
     copies.retain(|_, copies| !copies.is_empty());

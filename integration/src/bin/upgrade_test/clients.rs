@@ -1,5 +1,5 @@
-//! Clients that use a cluster while its processes are exchanged. Each has keys of its own, does one thing after the other,
-//! by either gateway, and so knows at any time what must be there.
+//! Clients that use a cluster while its processes are replaced. Each client has its own object keys and sends
+//! one request at a time to a random gateway, so it always knows the expected state of its keys.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,17 +15,16 @@ use ullage_integration::history::{History, Outcome, State};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3, elements};
 use ullage_integration::seed::generator;
-use ullage_integration::{patient, settle};
+use ullage_integration::{retry, settle};
 
-/// Where they write.
 pub const BUCKET: &str = "upgrade";
-/// Clients at work at the same time.
+/// Number of concurrent clients.
 const CLIENTS: u64 = 6;
-/// Keys of each: few, so that most are overwritten.
+/// Number of keys per client. It is small so that most keys are overwritten.
 const KEYS: u64 = 15;
-/// What is longer goes up in parts.
+/// Larger objects are uploaded in multiple parts.
 const PART_BYTES: u64 = 5 << 20;
-/// Lengths of objects: kept in the table itself, of one chunk, of several, and in parts.
+/// Object sizes that cover inline, single-chunk, multi-chunk and multipart objects.
 const LENGTHS: [u64; 12] = [
     0,
     1,
@@ -40,10 +39,9 @@ const LENGTHS: [u64; 12] = [
     5_000_000,
     2 * PART_BYTES + 77,
 ];
-/// How long all of them may need for what is asked of each.
-const PATIENCE: Duration = Duration::from_secs(180);
+/// The time that the clients have to complete the requested number of operations.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Clients at work.
 pub struct Clients {
     stop: Arc<AtomicBool>,
     done: Vec<Arc<AtomicU64>>,
@@ -51,7 +49,7 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts them. `pass` keeps the keys and the randomness of successive starts apart.
+    /// Starts the clients. Each `pass` uses different keys and a different random sequence.
     pub fn start(cluster: &Cluster, seed: u64, pass: u64) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let mut clients = Self {
@@ -77,39 +75,43 @@ impl Clients {
         clients
     }
 
-    /// Waits until each of them has done so many more things.
+    /// Waits until each client has completed `operations` more operations.
     ///
     /// # Errors
-    /// What a client could not do or found wrong.
-    pub async fn go_on(&mut self, things: u64) -> anyhow::Result<()> {
+    /// On timeout, or if a client's request failed or returned a wrong result.
+    pub async fn wait_for_operations(&mut self, operations: u64) -> anyhow::Result<()> {
         let before: Vec<u64> = self
             .done
             .iter()
             .map(|done| done.load(Ordering::Relaxed))
             .collect();
-        settle::until(PATIENCE, async || {
+        settle::until(PROGRESS_TIMEOUT, async || {
             if self.tasks.iter().any(JoinHandle::is_finished) {
                 return Ok(());
             }
             let done = self.done.iter().map(|done| done.load(Ordering::Relaxed));
             let slow = done
                 .zip(&before)
-                .filter(|(done, before)| *done < *before + things)
+                .filter(|(done, before)| *done < *before + operations)
                 .count();
-            ensure!(slow == 0, "{slow} clients have not done {things} things");
+            ensure!(
+                slow == 0,
+                "{slow} clients have not completed {operations} operations"
+            );
             Ok(())
         })
         .await?;
         let ended = self.tasks.iter().position(JoinHandle::is_finished);
         let Some(ended) = ended else { return Ok(()) };
         self.tasks.swap_remove(ended).await.context("join a client")??;
-        bail!("a client ended by itself")
+        bail!("a client stopped unexpectedly")
     }
 
-    /// Lets each end what it does; returns what must be there now, and how many things they did.
+    /// Lets each client finish its current operation. Returns the expected contents of the bucket and the
+    /// total number of operations.
     ///
     /// # Errors
-    /// As [`Clients::go_on`].
+    /// If a client's request failed or returned a wrong result.
     pub async fn finish(self) -> anyhow::Result<(History, u64)> {
         self.stop.store(true, Ordering::Relaxed);
         let mut history = History::default();
@@ -136,47 +138,47 @@ impl Client {
             let directory = self.directory.clone();
             self.step(step)
                 .await
-                .with_context(|| format!("{directory}, thing {step}"))?;
+                .with_context(|| format!("{directory}, operation {step}"))?;
             done.store(step + 1, Ordering::Relaxed);
         }
         Ok(self.history)
     }
 
-    /// One thing out of all that clients do.
+    /// Performs one random operation.
     async fn step(&mut self, step: u64) -> anyhow::Result<()> {
-        let key = self.some_key();
+        let key = self.random_key();
         match self.random.random_range(0..16) {
             0..=5 => {
                 let length = LENGTHS[self.random.random_range(0..LENGTHS.len())];
                 let content = Content::new(self.seed, &format!("{key}#{step}"), length);
                 if length > PART_BYTES {
-                    self.put_in_parts(&key, content).await?;
+                    self.put_multipart(&key, content).await?;
                 } else {
-                    patient::put(&self.gateway(), BUCKET, &key, Body::Content(content)).await?;
+                    retry::put(&self.gateway(), BUCKET, &key, Body::Content(content)).await?;
                 }
-                self.settle(&key, State::Holds(content));
+                self.record_acknowledged(&key, State::Holds(content));
             }
             6..=7 => {
                 let request = Request::object("DELETE", BUCKET, &key);
                 self.send(&request, Body::Empty).await?.expect(204)?;
-                self.settle(&key, State::Absent);
+                self.record_acknowledged(&key, State::Absent);
             }
             8 => {
-                let from = self.some_key();
-                // S3 takes no copy of an object to itself that changes nothing.
+                let from = self.random_key();
+                // S3 rejects copying an object onto itself without any change.
                 if from == key {
                     return self.list().await;
                 }
                 let source = format!("/{BUCKET}/{from}");
                 let headers = [("x-amz-copy-source", source.as_str())];
                 let request = Request::object("PUT", BUCKET, &key).headers(&headers);
-                let state = self.history.allowed(&from).settled;
-                let answer = self.send(&request, Body::Empty).await?;
+                let state = self.history.allowed(&from).confirmed;
+                let response = self.send(&request, Body::Empty).await?;
                 if state == State::Absent {
-                    answer.expect(404)?;
+                    response.expect(404)?;
                 } else {
-                    answer.expect(200)?;
-                    self.settle(&key, state);
+                    response.expect(200)?;
+                    self.record_acknowledged(&key, state);
                 }
             }
             9..=10 => self.list().await?,
@@ -185,10 +187,12 @@ impl Client {
         Ok(())
     }
 
-    async fn put_in_parts(&mut self, key: &str, content: Content) -> anyhow::Result<()> {
+    async fn put_multipart(&mut self, key: &str, content: Content) -> anyhow::Result<()> {
         let create = Request::object("POST", BUCKET, key).query(&[("uploads", "")]);
         let created = self.send(&create, Body::Empty).await?.expect(200)?;
-        let upload = created.element("UploadId").context("no UploadId in the answer")?;
+        let upload = created
+            .element("UploadId")
+            .context("no UploadId in the response")?;
         let mut parts = String::new();
         for number in 1..=content.length.div_ceil(PART_BYTES) {
             let part = content.part((number - 1) * PART_BYTES, PART_BYTES);
@@ -213,23 +217,27 @@ impl Client {
             .expect(200)?;
         ensure!(
             completed.element("ETag").is_some(),
-            "not complete: {}",
+            "the multipart upload was not completed: {}",
             completed.text()
         );
         Ok(())
     }
 
     async fn read(&mut self, key: &str) -> anyhow::Result<()> {
-        let answer = self
+        let response = self
             .send(&Request::object("GET", BUCKET, key), Body::Empty)
             .await?;
-        match self.history.allowed(key).settled {
-            State::Absent => drop(answer.expect(404).with_context(|| format!("{key} was deleted"))?),
+        match self.history.allowed(key).confirmed {
+            State::Absent => drop(
+                response
+                    .expect(404)
+                    .with_context(|| format!("{key} was deleted and should not exist"))?,
+            ),
             State::Holds(content) => {
-                let answer = answer.expect(200).with_context(|| format!("{key} is lost"))?;
-                let right =
-                    answer.body.len() as u64 == content.length && content.check(0, &answer.body).is_ok();
-                ensure!(right, "{key} has other bytes");
+                let response = response.expect(200).with_context(|| format!("{key} is lost"))?;
+                let intact =
+                    response.body.len() as u64 == content.length && content.check(0, &response.body).is_ok();
+                ensure!(intact, "{key} has the wrong content");
             }
         }
         Ok(())
@@ -242,29 +250,32 @@ impl Client {
         let listed = elements(&self.send(&request, Body::Empty).await?.expect(200)?.body, "Key");
         let present = self.history.keys();
         let present: Vec<&str> = present
-            .filter(|(_, allowed)| allowed.settled != State::Absent)
+            .filter(|(_, allowed)| allowed.confirmed != State::Absent)
             .map(|(key, _)| key)
             .collect();
-        ensure!(listed == present, "{listed:?} are listed, not {present:?}");
+        ensure!(
+            listed == present,
+            "the listing contains {listed:?}, expected {present:?}"
+        );
         Ok(())
     }
 
-    /// As an SDK does, by any gateway.
+    /// Sends a request to a random gateway, retrying as an SDK does.
     async fn send(&mut self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
         let gateway = self.gateway();
-        let (answer, _) = patient::send(&gateway, request, body).await?;
-        Ok(answer)
+        let (response, _) = retry::send(&gateway, request, body).await?;
+        Ok(response)
     }
 
     fn gateway(&mut self) -> S3 {
         self.gateways[self.random.random_range(0..self.gateways.len())].clone()
     }
 
-    fn some_key(&mut self) -> String {
+    fn random_key(&mut self) -> String {
         format!("{}{:02}", self.directory, self.random.random_range(0..KEYS))
     }
 
-    fn settle(&mut self, key: &str, state: State) {
+    fn record_acknowledged(&mut self, key: &str, state: State) {
         self.history.record(key, state, Outcome::Acknowledged);
     }
 }

@@ -1,6 +1,9 @@
-//! `make test-upgrade`: a cluster of any released version is upgraded while it is used, goes back, is upgraded again,
-//! and then for good. Its processes are exchanged one by one, so that those of both releases work together in many
-//! ways. `ULLAGE_RELEASED_BIN` is the released binary, `ULLAGE_BIN` or the one beside this program that of today.
+//! `make test-upgrade`: upgrades a cluster of any released version under load, rolls it back, upgrades it
+//! again, and finalizes the upgrade. The processes are replaced one at a time, so the two releases run
+//! together in many combinations.
+//!
+//! `ULLAGE_RELEASED_BIN` is the path of the released binary. The current binary is `ULLAGE_BIN`, or else the
+//! one next to this program.
 
 mod clients;
 
@@ -14,40 +17,44 @@ use rand::seq::SliceRandom as _;
 use sha2::{Digest as _, Sha256};
 use ullage_admin_api::upgrade::Upgrade as Levels;
 use ullage_integration::cluster::{Cluster, Node, Plan, Service};
-use ullage_integration::daemon::{binary, ready_deadline, showing_logs_of_failures};
+use ullage_integration::daemon::{binary, ready_deadline, with_logs_on_failure};
 use ullage_integration::history::History;
 use ullage_integration::process::visit_files;
 use ullage_integration::seed::{announce, generator};
 use ullage_integration::{metrics, settle, validate};
 use ullage_model::codec::FORMAT_LEVEL;
 
-/// The variable that names the binary of the release before.
+/// The environment variable with the path of the released binary.
 const RELEASED_VARIABLE: &str = "ULLAGE_RELEASED_BIN";
-/// What each client does between two exchanges.
-const THINGS_BETWEEN: u64 = 4;
-/// Entries of the log between two states that metadata nodes compare (`metad/src/raft/digest.rs`).
-const COMPARED_EVERY_ENTRIES: f64 = 4096.0;
-/// How long after such an entry the leader has compared: its interval, and as much as an answer may take.
-const COMPARED_WITHIN: Duration = Duration::from_secs(15);
-/// What openraft logs as an error when a message arrives while its node is being stopped. A node whose Raft
-/// stopped by itself is found by its silence.
-const LOGGED_WHEN_STOPPED: &str = "failed to send RaftMsg to RaftCore: raft stopped";
-/// The format level of the first release, which cannot be asked for it.
+/// Number of operations that each client performs between two process replacements.
+const OPERATIONS_PER_STEP: u64 = 4;
+/// Number of log entries between two state digests that the metadata nodes compare
+/// (`metad/src/raft/digest.rs`).
+const DIGEST_INTERVAL_ENTRIES: f64 = 4096.0;
+/// The longest time from such an entry until the leader has compared the digests: its polling interval plus
+/// the response timeout.
+const DIGEST_COMPARISON_TIME: Duration = Duration::from_secs(15);
+/// openraft logs this error when a message arrives while its node is shutting down. Ignoring it is safe,
+/// because a node whose Raft stopped unexpectedly is detected when it stops responding.
+const EXPECTED_SHUTDOWN_ERROR: &str = "failed to send RaftMsg to RaftCore: raft stopped";
+/// The format level of the first release, which has no command that reports it.
 const FIRST_LEVEL: u32 = 1;
 
 fn main() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start a runtime")?;
-    showing_logs_of_failures(|| runtime.block_on(run()))?;
-    println!("all well");
+    with_logs_on_failure(|| runtime.block_on(run()))?;
+    println!("upgrade test passed");
     Ok(())
 }
 
 async fn run() -> anyhow::Result<()> {
     let released = std::env::var_os(RELEASED_VARIABLE).with_context(|| {
-        format!("{RELEASED_VARIABLE} must name the released binary (`make test-upgrade` does)")
+        format!(
+            "{RELEASED_VARIABLE} must be set to the path of the released binary (`make test-upgrade` sets it)"
+        )
     })?;
-    let (released, today) = (PathBuf::from(released), binary()?);
-    ensure!(released.is_file(), "{} is no file", released.display());
+    let (released, current) = (PathBuf::from(released), binary()?);
+    ensure!(released.is_file(), "{} is not a file", released.display());
     let seed = announce("upgrade-test");
 
     let mut cluster = Cluster::prepare(Plan::default())?;
@@ -63,33 +70,31 @@ async fn run() -> anyhow::Result<()> {
         history: History::default(),
     };
     let level = upgrade.released_level().await?;
-    println!("the release is at format level {level}, today's at {FORMAT_LEVEL}");
+    println!("the released binary is at format level {level}, the current one at {FORMAT_LEVEL}");
     let mut orders = vec![Order::GatewaysFirst, Order::GatewaysLast, Order::Mixed];
     orders.shuffle(&mut generator(seed, 0));
     let passes = [
-        ("today's", &today),
+        ("the current", &current),
         ("the released", &released),
-        ("today's", &today),
+        ("the current", &current),
     ];
     for ((name, binary), order) in passes.into_iter().zip(orders) {
-        println!("to {name} release, {order:?}");
+        println!("switching to {name} binary, order {order:?}");
         upgrade.pass(binary, order).await?;
     }
     upgrade.finalize(level).await?;
     if level < FORMAT_LEVEL {
-        upgrade.check_no_way_back(&released).await?;
+        upgrade.check_downgrade_is_rejected(&released).await?;
     }
     upgrade.check_logs()
 }
 
-/// In what order processes are exchanged.
+/// The order in which processes are replaced.
 #[derive(Clone, Copy, Debug)]
 enum Order {
-    /// Gateways before everything else.
     GatewaysFirst,
-    /// Gateways after everything else.
     GatewaysLast,
-    /// As drawn.
+    /// Fully random.
     Mixed,
 }
 
@@ -97,17 +102,17 @@ struct Upgrade {
     cluster: Cluster,
     seed: u64,
     passes: u64,
-    /// What must be there, of all passes so far.
+    /// The expected contents of the bucket after all passes so far.
     history: History,
 }
 
 impl Upgrade {
-    /// Exchanges every process for one of `binary` while clients work, then checks everything.
+    /// Restarts every process with `binary` while the clients are running, then verifies the cluster.
     async fn pass(&mut self, binary: &Path, order: Order) -> anyhow::Result<()> {
         self.passes += 1;
         let mut clients = Clients::start(&self.cluster, self.seed, self.passes);
-        clients.go_on(THINGS_BETWEEN).await?;
-        for (service, index) in self.drawn(order) {
+        clients.wait_for_operations(OPERATIONS_PER_STEP).await?;
+        for (service, index) in self.shuffled_processes(order) {
             let node = self.node(service, index);
             println!("  {}", node.name);
             node.stop().await?;
@@ -115,25 +120,29 @@ impl Upgrade {
             node.restart().await?;
             self.cluster.wait_for_leader(0).await?;
             self.cluster.wait_for_vendors(self.cluster.agents.len()).await?;
-            clients.go_on(THINGS_BETWEEN).await?;
+            clients.wait_for_operations(OPERATIONS_PER_STEP).await?;
         }
         self.check(clients).await
     }
 
-    /// The processes in the order in which they are exchanged.
-    fn drawn(&self, order: Order) -> Vec<(Service, usize)> {
+    /// Returns the processes in the order in which they are replaced.
+    fn shuffled_processes(&self, order: Order) -> Vec<(Service, usize)> {
         let of = |service, count| (0..count).map(move |index| (service, index));
-        let mut drawn: Vec<_> = of(Service::Metad, self.cluster.metads.len())
+        let mut shuffled_processes: Vec<_> = of(Service::Metad, self.cluster.metads.len())
             .chain(of(Service::Agent, self.cluster.agents.len()))
             .chain(of(Service::Gateway, self.cluster.gateways.len()))
             .collect();
-        drawn.shuffle(&mut generator(self.seed, self.passes));
+        shuffled_processes.shuffle(&mut generator(self.seed, self.passes));
         match order {
-            Order::GatewaysFirst => drawn.sort_by_key(|(service, _)| *service != Service::Gateway),
-            Order::GatewaysLast => drawn.sort_by_key(|(service, _)| *service == Service::Gateway),
+            Order::GatewaysFirst => {
+                shuffled_processes.sort_by_key(|(service, _)| *service != Service::Gateway)
+            }
+            Order::GatewaysLast => {
+                shuffled_processes.sort_by_key(|(service, _)| *service == Service::Gateway)
+            }
             Order::Mixed => {}
         }
-        drawn
+        shuffled_processes
     }
 
     fn node(&mut self, service: Service, index: usize) -> &mut Node {
@@ -144,112 +153,128 @@ impl Upgrade {
         }
     }
 
-    /// Lets the metadata nodes compare their states, ends the clients, and holds the cluster to all that it ever
-    /// acknowledged.
+    /// Waits for the metadata nodes to compare their state digests, stops the clients, and verifies every
+    /// write that the cluster has ever acknowledged.
     async fn check(&mut self, mut clients: Clients) -> anyhow::Result<()> {
-        self.wait_compared(&mut clients).await?;
-        let (history, things) = clients.finish().await?;
+        self.wait_for_digest_comparison(&mut clients).await?;
+        let (history, operations) = clients.finish().await?;
         self.history.merge(history);
         for gateway in 0..self.cluster.gateways.len() {
-            let seen = validate::check(&self.cluster.s3(gateway), BUCKET, &mut self.history).await?;
-            println!("  after {things} things: {seen:?}");
+            let summary = validate::check(&self.cluster.s3(gateway), BUCKET, &mut self.history).await?;
+            println!("  after {operations} operations: {summary:?}");
         }
         self.cluster.settle(0).await?;
         self.check_logs()
     }
 
-    /// Waits until all metadata nodes have applied an entry whose state they compare, and have done so. Each
-    /// such state depends on all entries before.
-    async fn wait_compared(&self, clients: &mut Clients) -> anyhow::Result<()> {
-        let from = self.applied().await?.1;
-        let compared = (from / COMPARED_EVERY_ENTRIES).ceil() * COMPARED_EVERY_ENTRIES;
-        while self.applied().await?.0 < compared {
-            clients.go_on(1).await?;
+    /// Waits until all metadata nodes have applied the next entry at which they compute a state digest, and
+    /// have compared the digests. Each digest depends on all earlier entries.
+    async fn wait_for_digest_comparison(&self, clients: &mut Clients) -> anyhow::Result<()> {
+        let from = self.applied_index_range().await?.1;
+        let digest_index = (from / DIGEST_INTERVAL_ENTRIES).ceil() * DIGEST_INTERVAL_ENTRIES;
+        while self.applied_index_range().await?.0 < digest_index {
+            clients.wait_for_operations(1).await?;
         }
         let since = std::time::Instant::now();
-        while since.elapsed() < COMPARED_WITHIN {
-            clients.go_on(1).await?;
+        while since.elapsed() < DIGEST_COMPARISON_TIME {
+            clients.wait_for_operations(1).await?;
         }
         Ok(())
     }
 
-    /// The least and the greatest log index that a metadata node has applied.
-    async fn applied(&self) -> anyhow::Result<(f64, f64)> {
-        let (mut least, mut greatest) = (f64::INFINITY, 0.0_f64);
+    /// Returns the lowest and the highest applied log index among the metadata nodes.
+    async fn applied_index_range(&self) -> anyhow::Result<(f64, f64)> {
+        let (mut lowest, mut highest) = (f64::INFINITY, 0.0_f64);
         for metad in &self.cluster.metads {
             let page = metad.daemon.metrics().await?;
             let index = metrics::sum(&page, "ullage_metad_raft_applied_index", "");
-            let index = index.with_context(|| format!("{} does not tell what it applied", metad.name))?;
-            (least, greatest) = (least.min(index), greatest.max(index));
+            let index = index.with_context(|| format!("{} does not report its applied index", metad.name))?;
+            (lowest, highest) = (lowest.min(index), highest.max(index));
         }
-        Ok((least, greatest))
+        Ok((lowest, highest))
     }
 
     fn levels(&self, command: &str) -> anyhow::Result<Levels> {
-        let answer = self.cluster.admin(0).run(&["--json", "upgrade", command])?;
-        serde_json::from_str(&answer).with_context(|| format!("read {answer}"))
+        let output = self.cluster.admin(0).run(&["--json", "upgrade", command])?;
+        serde_json::from_str(&output).with_context(|| format!("parse {output}"))
     }
 
-    /// The level that the new cluster of the release goes to by itself.
+    /// Returns the format level that a new cluster of the released version reaches automatically.
     async fn released_level(&self) -> anyhow::Result<u32> {
         if let Err(error) = self.levels("status") {
-            println!("taken for the first release: {error:#}");
+            println!("assuming that this is the first release: {error:#}");
             return Ok(FIRST_LEVEL);
         }
         settle::until(ready_deadline(), async || {
             let levels = self.levels("status")?;
-            ensure!(levels.format_level > FIRST_LEVEL, "not risen yet: {levels:?}");
+            ensure!(
+                levels.format_level > FIRST_LEVEL,
+                "the format level has not been raised yet: {levels:?}"
+            );
             Ok(levels.format_level)
         })
         .await
     }
 
-    /// Raises the format level, which must still be the release's, while clients work.
+    /// Raises the format level while the clients are running. The level must still be that of the released
+    /// version.
     async fn finalize(&mut self, released_level: u32) -> anyhow::Result<()> {
         self.passes += 1;
         let mut clients = Clients::start(&self.cluster, self.seed, self.passes);
-        clients.go_on(THINGS_BETWEEN).await?;
+        clients.wait_for_operations(OPERATIONS_PER_STEP).await?;
         settle::until(ready_deadline(), async || {
             let levels = self.levels("status")?;
             let known = levels.format_level == released_level && levels.known_by_all == FORMAT_LEVEL;
-            ensure!(known, "not every node has told what it knows: {levels:?}");
+            ensure!(
+                known,
+                "not every node has reported its maximum format level: {levels:?}"
+            );
             Ok(())
         })
         .await?;
         let levels = self.levels("finalize")?;
         println!("finalized: {levels:?}");
-        ensure!(levels.format_level == FORMAT_LEVEL, "not raised: {levels:?}");
-        clients.go_on(THINGS_BETWEEN).await?;
+        ensure!(
+            levels.format_level == FORMAT_LEVEL,
+            "the format level was not raised: {levels:?}"
+        );
+        clients.wait_for_operations(OPERATIONS_PER_STEP).await?;
         self.check(clients).await
     }
 
-    /// A released metadata node must refuse what was finalized, and leave it as it is.
-    async fn check_no_way_back(&mut self, released: &Path) -> anyhow::Result<()> {
+    /// A metadata node of the released version must reject a finalized data directory without modifying it.
+    async fn check_downgrade_is_rejected(&mut self, released: &Path) -> anyhow::Result<()> {
         let index = self.cluster.wait_for_leader(0).await?;
         let metad = &mut self.cluster.metads[index];
         metad.stop().await?;
-        let (before, logged) = (files(&metad.data())?, metad.daemon.log()?.len());
-        let today = std::mem::replace(&mut metad.binary, released.to_owned());
+        let (before, log_length) = (files(&metad.data())?, metad.daemon.log()?.len());
+        let current = std::mem::replace(&mut metad.binary, released.to_owned());
         metad.spawn()?;
         let status = metad.daemon.wait_exit(ready_deadline()).await?;
         let log = metad.daemon.log()?;
-        let said = &log[logged..];
-        println!("the released node: {status}: {}", said.trim());
-        ensure!(!status.success(), "the released node ended well");
+        let new_lines = &log[log_length..];
+        println!("the released node exited with {status}: {}", new_lines.trim());
         ensure!(
-            said.contains("format"),
-            "the released node does not say why it ended: {said}"
+            !status.success(),
+            "the released node exited successfully despite the newer format"
+        );
+        ensure!(
+            new_lines.contains("format"),
+            "the released node did not log why it exited: {new_lines}"
         );
         let after = files(&metad.data())?;
-        ensure!(before == after, "the released node has changed what it refused");
-        metad.binary = today;
+        ensure!(
+            before == after,
+            "the released node modified the data directory that it rejected"
+        );
+        metad.binary = current;
         metad.restart().await?;
         self.cluster.wait_for_leader(0).await?;
         validate::check(&self.cluster.s3(0), BUCKET, &mut self.history).await?;
         self.cluster.settle(1).await
     }
 
-    /// No replica may have been set aside, and no log may have an ERROR line.
+    /// Checks that no replica was quarantined and that no log contains an ERROR line.
     fn check_logs(&mut self) -> anyhow::Result<()> {
         let mut problems = Vec::new();
         for node in self.cluster.nodes_mut() {
@@ -259,7 +284,7 @@ impl Upgrade {
             let log = node.daemon.log()?;
             let errors = log
                 .lines()
-                .filter(|line| line.contains(" ERROR ") && !line.contains(LOGGED_WHEN_STOPPED));
+                .filter(|line| line.contains(" ERROR ") && !line.contains(EXPECTED_SHUTDOWN_ERROR));
             problems.extend(errors.map(|line| format!("{}: {line}", node.name)));
         }
         if !problems.is_empty() {
@@ -269,7 +294,7 @@ impl Upgrade {
     }
 }
 
-/// Every file below a directory with the digest of its content.
+/// Returns the content digest of every file under a directory.
 fn files(directory: &Path) -> anyhow::Result<BTreeMap<PathBuf, Vec<u8>>> {
     let mut paths = Vec::new();
     visit_files(directory, &mut |path| paths.push(path.to_owned()));

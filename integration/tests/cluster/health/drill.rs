@@ -1,4 +1,5 @@
-//! What an operator sees of one fault, from the healthy store before it to the healthy store after it.
+//! Checks what an operator sees of one fault, from the healthy store before the fault to the healthy store
+//! after it.
 
 use std::path::PathBuf;
 use std::process::Output;
@@ -14,7 +15,7 @@ use ullage_model::health::{Code, Severity};
 
 use super::prometheus::{self, Scrape};
 
-/// The time within which a fault must be a finding.
+/// The time within which a fault must produce a finding.
 const APPEARS_WITHIN: Duration = Duration::from_secs(30);
 
 /// A finding, and the alert that it must fire.
@@ -36,11 +37,14 @@ impl Drill {
     pub async fn begin(cluster: &Cluster) -> anyhow::Result<Self> {
         let promtool = find("promtool");
         if promtool.is_none() {
-            skip("the alerts of a health finding", "no promtool");
+            skip(
+                "the alert checks for health findings",
+                "promtool is not installed",
+            );
         }
         Ok(Self {
             promtool,
-            before: wait_until_well(cluster).await?,
+            before: wait_until_healthy(cluster).await?,
             seen: Vec::new(),
         })
     }
@@ -49,23 +53,23 @@ impl Drill {
     pub async fn expect(&mut self, cluster: &Cluster, expected: &[(Row, &[&str])]) -> anyhow::Result<()> {
         let rows: Vec<Row> = expected.iter().map(|(row, _)| *row).collect();
         let is_unhealthy = rows.iter().any(|row| row.code.is_unhealthy());
-        let began = Instant::now();
+        let started = Instant::now();
         settle::until(APPEARS_WITHIN, async || {
             let status = status(cluster)?;
             for (row, subjects) in expected {
                 let mut subjects = subjects.to_vec();
                 subjects.sort_unstable();
-                let named = subjects_of(&status, row.code);
+                let actual = subjects_of(&status, row.code);
                 ensure!(
-                    named == subjects,
-                    "{row:?} names {named:?}, not {subjects:?}: {status}"
+                    actual == subjects,
+                    "{row:?} has the subjects {actual:?}, expected {subjects:?}: {status}"
                 );
             }
             ensure!(status["healthy"] == !is_unhealthy, "{status}");
             Ok(())
         })
         .await?;
-        println!("{rows:?} appeared after {:.1?}", began.elapsed());
+        println!("{rows:?} appeared after {:.1?}", started.elapsed());
         for command in ["status", "doctor"] {
             settle::until(ready_deadline(), async || {
                 let output = admin(cluster, &[command])?;
@@ -91,7 +95,7 @@ impl Drill {
 
     /// Checks that each row's finding appears in time in the metric.
     pub async fn expect_in_metrics(&mut self, cluster: &Cluster, rows: &[Row]) -> anyhow::Result<()> {
-        let began = Instant::now();
+        let started = Instant::now();
         let scrape = settle::until(APPEARS_WITHIN, async || {
             let scrape = prometheus::scrape(cluster).await?;
             for row in rows {
@@ -103,14 +107,14 @@ impl Drill {
             Ok(scrape)
         })
         .await?;
-        println!("the metric showed it {:.1?} later", began.elapsed());
+        println!("the metric showed the findings {:.1?} later", started.elapsed());
         self.seen.push((rows.to_vec(), scrape));
         Ok(())
     }
 
     /// Checks that all findings clear, and that the alerts fired during the fault and only then.
     pub async fn end(self, cluster: &Cluster) -> anyhow::Result<()> {
-        let after = wait_until_well(cluster).await?;
+        let after = wait_until_healthy(cluster).await?;
         let Some(promtool) = &self.promtool else {
             return Ok(());
         };
@@ -123,15 +127,15 @@ impl Drill {
 }
 
 /// Waits until `status`, `doctor` and the metrics show no warning, and returns the metrics.
-async fn wait_until_well(cluster: &Cluster) -> anyhow::Result<Scrape> {
+async fn wait_until_healthy(cluster: &Cluster) -> anyhow::Result<Scrape> {
     settle::until(settle::deadline(), async || {
-        let is_well = || {
+        let check_healthy = || {
             let status = status(cluster)?;
             let is_quiet = findings(&status).all(|finding| finding["severity"] == "info");
             ensure!(status["healthy"] == true && is_quiet, "{status}");
             Ok(())
         };
-        is_well()?;
+        check_healthy()?;
         let doctor = admin(cluster, &["doctor"])?;
         ensure!(doctor.status.success(), "{doctor:?}");
         let scrape = prometheus::scrape(cluster).await?;
@@ -143,13 +147,13 @@ async fn wait_until_well(cluster: &Cluster) -> anyhow::Result<Scrape> {
             );
         }
         // The metrics must be those of a healthy store, so it has to be healthy on both sides of the scrape.
-        is_well()?;
+        check_healthy()?;
         Ok(scrape)
     })
     .await
 }
 
-/// The output of `ullage admin`, whether it succeeds or not.
+/// Runs `ullage admin` and returns its output regardless of the exit code.
 pub fn admin(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Output> {
     let mut command = ullage(&[])?;
     let keys = cluster.credentials();
@@ -170,7 +174,7 @@ fn findings(status: &Value) -> impl Iterator<Item = &Value> {
     status["findings"].as_array().into_iter().flatten()
 }
 
-/// The sorted names of the subjects of the findings with `code`; the cluster's is empty.
+/// Returns the sorted subject names of the findings with `code`. The name of the cluster is empty.
 fn subjects_of(status: &Value, code: Code) -> Vec<&str> {
     let matching = findings(status).filter(|finding| finding["code"] == code.name());
     let mut names: Vec<&str> = matching

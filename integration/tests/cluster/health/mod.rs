@@ -1,15 +1,16 @@
-//! Each fault becomes a finding within 30 s that names the right machine, in `status`, `doctor`, the metric and an alert,
-//! and clears when the fault ends. The table below lists the findings; each test causes one fault.
+//! Each fault must produce a finding within 30 s that names the right machine and appears in `status`,
+//! `doctor`, the metric and an alert. The finding must clear when the fault ends. The table below lists the
+//! findings, and each test causes one fault.
 
 mod drill;
 mod prometheus;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Node, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
-use ullage_integration::faults::{FileSystem, LoopFileSystem, ruin};
+use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames};
 use ullage_integration::http1::Body;
 use ullage_integration::{layout, seed, settle};
 use ullage_model::health::Code;
@@ -108,8 +109,8 @@ fn small_disk(test: &str) -> anyhow::Result<Option<(LoopFileSystem, tempfile::Te
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
-    let Some(disk) = small_disk("other_files_fill_the_file_system")? else {
+async fn reports_file_system_filled_by_other_files() -> anyhow::Result<()> {
+    let Some(disk) = small_disk("reports_file_system_filled_by_other_files")? else {
         return Ok(());
     };
     let mut cluster = Cluster::prepare(plan(1, 2))?;
@@ -133,7 +134,8 @@ async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
         (BELOW_KEEP_FREE, &["vendor-1", "vendor-2"]),
     ];
     drill.expect(&cluster, &expected).await?;
-    // A status reads the space before the findings, so the first one with the findings can still show the old space.
+    // `status` reads the space before the findings, so the first status that has the findings can still show
+    // the old space.
     settle::until(ready_deadline(), async || {
         let free = cluster.admin(0).status()?.room.free;
         ensure!(free == 0, "{free} bytes are counted as free");
@@ -147,7 +149,7 @@ async fn other_files_fill_the_file_system() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_finds_flipped_bits() -> anyhow::Result<()> {
+async fn reports_damage_found_by_read() -> anyhow::Result<()> {
     // At this rate the scrub, and with it the finding, lasts until the agent restarts without the setting.
     const SLOW_SCRUB: &str = "urgent_scrub_rate = 100";
     let mut plan = plan(1, 2);
@@ -156,9 +158,9 @@ async fn a_read_finds_flipped_bits() -> anyhow::Result<()> {
     let objects = store(&cluster, 16).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
-    let mut random = seed::generator(seed::announce("a_read_finds_flipped_bits"), 1);
+    let mut random = seed::generator(seed::announce("reports_damage_found_by_read"), 1);
     for segment in layout::segment_files(&cluster.devices(0)[0]) {
-        ruin(&segment, &mut random)?;
+        corrupt_all_frames(&segment, &mut random)?;
     }
     // With the other vendor down, the read has to use the damaged copy.
     cluster.agents[1].kill()?;
@@ -175,7 +177,7 @@ async fn a_read_finds_flipped_bits() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_of_four_vendors_are_killed() -> anyhow::Result<()> {
+async fn reports_offline_vendors_and_unreadable_data() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(plan(1, 4)).await?;
     let objects = store(&cluster, 8).await?;
     let admin = cluster.admin(0);
@@ -211,7 +213,7 @@ async fn two_of_four_vendors_are_killed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
+async fn reports_vendor_with_closed_advertised_port() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(plan(1, 3)).await?;
     store(&cluster, 4).await?;
     let mut drill = Drill::begin(&cluster).await?;
@@ -226,7 +228,7 @@ async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
         let log = cluster.agents[0].daemon.log()?;
         ensure!(
             log.contains(UNREACHABLE.code.name()),
-            "the vendor's log does not report it"
+            "the vendor's log does not report the finding"
         );
         Ok(())
     })
@@ -237,7 +239,7 @@ async fn the_advertised_port_of_a_vendor_is_closed() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_advertised_ports_of_all_vendors_are_closed() -> anyhow::Result<()> {
+async fn reports_isolated_gateway_when_all_vendor_ports_are_closed() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(plan(1, 2)).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
@@ -264,8 +266,8 @@ async fn the_advertised_ports_of_all_vendors_are_closed() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
-    let Some(disk) = small_disk("the_disk_of_the_leader_is_full")? else {
+async fn reports_full_disk_on_leader() -> anyhow::Result<()> {
+    let Some(disk) = small_disk("reports_full_disk_on_leader")? else {
         return Ok(());
     };
     let mut cluster = Cluster::prepare(plan(3, 2))?;
@@ -286,7 +288,7 @@ async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
         {
             cluster.admin(0).run(&["metad", "transfer", &member.node.0])?;
         }
-        ensure!(cluster.leader(0)? == 0, "another node leads");
+        ensure!(cluster.leader(0)? == 0, "another node is the leader");
         Ok(())
     })
     .await?;
@@ -295,7 +297,7 @@ async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
     drill.expect(&cluster, &[(DISK_FULL, &[&address])]).await?;
     put(&cluster, "later", objects[0].1).await?;
     settle::until(ready_deadline(), async || {
-        ensure!(cluster.leader(0)? != 0, "the full node still leads");
+        ensure!(cluster.leader(0)? != 0, "the full node is still the leader");
         Ok(())
     })
     .await?;
@@ -305,9 +307,9 @@ async fn the_disk_of_the_leader_is_full() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_are_declared_lost_and_metadata_nodes_die() -> anyhow::Result<()> {
+async fn reports_lost_vendors_offline_metadata_node_and_lost_quorum() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
-        metad_settings: IMPATIENT.to_owned(),
+        metad_settings: SHORT_VENDOR_TIMEOUTS.to_owned(),
         ..plan(3, 4)
     })
     .await?;
@@ -320,7 +322,7 @@ async fn vendors_are_declared_lost_and_metadata_nodes_die() -> anyhow::Result<()
         .expect(&cluster, &[(LOST, &["vendor-1", "vendor-2"])])
         .await?;
 
-    // The followers die, so that the last node is a leader that has to notice that it is alone.
+    // Kill the followers, so that the last node is a leader that has to notice that it is alone.
     let leader = cluster.wait_for_leader(0).await?;
     let [first, second] = [1, 2].map(|offset| (leader + offset) % cluster.metads.len());
     cluster.metads[first].kill()?;
@@ -346,7 +348,7 @@ async fn vendors_are_declared_lost_and_metadata_nodes_die() -> anyhow::Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_gateway_runs() -> anyhow::Result<()> {
+async fn reports_that_no_gateway_is_running() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(plan(1, 2)).await?;
     let mut drill = Drill::begin(&cluster).await?;
 
@@ -360,7 +362,7 @@ async fn no_gateway_runs() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_restarts_with_a_higher_price() -> anyhow::Result<()> {
+async fn reports_vendor_price_increase() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(plan(1, 2)).await?;
     let mut drill = Drill::begin(&cluster).await?;
 

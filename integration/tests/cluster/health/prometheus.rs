@@ -1,5 +1,6 @@
-//! Runs the shipped alert rules with promtool on metrics that were scraped from real processes. Each scrape is repeated
-//! for long enough that the rules' `for` clauses and ranges pass. The job has a name that says nothing about Ullage.
+//! Runs the shipped alert rules with promtool on metrics that were scraped from real processes. Each scrape
+//! is repeated for long enough to cover the rules' `for` clauses and ranges. The job name is deliberately
+//! unrelated to Ullage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -12,7 +13,7 @@ use ullage_integration::cluster::Cluster;
 
 const JOB: &str = "kubernetes-pods";
 const INTERVAL_MINUTES: usize = 2;
-/// How many samples stand for the time before, during and after a fault.
+/// The number of samples before, during and after a fault.
 const SAMPLES: [usize; 3] = [5, 20, 40];
 
 /// The value of each series, with the labels that Prometheus adds.
@@ -46,7 +47,7 @@ pub async fn scrape(cluster: &Cluster) -> anyhow::Result<Scrape> {
     Ok(scrape)
 }
 
-/// Whether any process reports a finding with `code`.
+/// Returns whether any process reports a finding with `code`.
 pub fn has_finding(scrape: &Scrape, code: &str) -> bool {
     let label = format!("code=\"{code}\"");
     scrape.iter().any(|(series, value)| {

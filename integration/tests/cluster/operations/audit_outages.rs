@@ -3,12 +3,12 @@
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::cluster::AgentPlan;
-use ullage_integration::faults::ruin;
+use ullage_integration::faults::corrupt_all_frames;
 use ullage_integration::{layout, seed, settle};
 
 use super::fixture::{Fixture, TIMEOUT, plan};
 
-/// It has a copy of every object, because there are two vendors and two copies.
+/// This vendor has a copy of every object, because there are two vendors and two copies.
 const VENDOR: &str = "vendor-1";
 /// Ten audits a second.
 const SETTINGS: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.audits_per_day = 864000";
@@ -40,7 +40,7 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
     let mut random = seed::generator(store.seed, 1);
     settle::until(TIMEOUT, async || {
         for segment in layout::segment_files(&device) {
-            ruin(&segment, &mut random)?;
+            corrupt_all_frames(&segment, &mut random)?;
         }
         let row = store.audits(VENDOR)?;
         ensure!(row["distrusted"] == true, "{row}");

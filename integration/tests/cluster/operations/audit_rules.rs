@@ -85,13 +85,17 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     store.store(8).await?;
     let [slow, _] = MockVendor::replace_agents(&mut store, 1)?;
 
-    // The open audit may have begun at any time, and the killed agent may have answered it. The next one begins after `started`.
+    // The open audit may have begun at any time, and the killed agent may have responded to it. The next one
+    // begins after `started`.
     let started = Instant::now();
     let open = next_audit(&slow, None, false).await?;
     let ignored = next_audit(&slow, Some(open), true).await?;
     let mut audit = next_audit(&slow, Some(ignored), false).await?;
     let waited = started.elapsed();
-    ensure!(waited >= Duration::from_secs(60), "it timed out after {waited:?}");
+    ensure!(
+        waited >= Duration::from_secs(60),
+        "the audit timed out after {waited:?}"
+    );
 
     // More than twelve failed audits do not make the copy wrong before twelve hours have passed.
     let mut copies = BTreeSet::from([ignored.copy, audit.copy]);
@@ -119,19 +123,19 @@ async fn slow_vendor_is_audited_for_the_same_copy_until_it_proves_it() -> anyhow
     .await
 }
 
-/// Sends heartbeats until the leader begins another audit than `open`. With `excuse`, the vendor responds to `open`
-/// that it cannot read the copy now. Otherwise it does not respond.
+/// Sends heartbeats until the leader starts an audit other than `open`. With `excuse`, the vendor responds to
+/// `open` that it cannot read the copy now. Otherwise it does not respond.
 async fn next_audit(
     vendor: &MockVendor,
     open: Option<AuditOrder>,
     excuse: bool,
 ) -> anyhow::Result<AuditOrder> {
-    let answer = open.filter(|_| excuse).map(|open| AuditResponse {
+    let response = open.filter(|_| excuse).map(|open| AuditResponse {
         nonce: open.nonce,
         result: Err(AuditReadError::NotNow),
     });
     settle::until(TIMEOUT, async || {
-        let audit = vendor.heartbeat(Some(answer.iter().cloned().collect())).await?;
+        let audit = vendor.heartbeat(Some(response.iter().cloned().collect())).await?;
         audit.filter(|audit| Some(*audit) != open).context("no new audit")
     })
     .await

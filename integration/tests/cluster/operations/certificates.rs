@@ -9,7 +9,7 @@ use anyhow::ensure;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::daemon::{output_within, ullage};
-use ullage_integration::faults::{clock_off_by, switched_fault, wrong_clock};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment, switched_fault};
 use ullage_integration::settle;
 
 use super::fixture::{Fixture, TIMEOUT, metric, plan};
@@ -21,7 +21,7 @@ const AGES_S: [u32; 2] = [20 * DAY_S, 6 * DAY_S - 10];
 #[tokio::test(flavor = "multi_thread")]
 async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let Some(library) = wrong_clock(directory.path())? else {
+    let Some(library) = build_clock_skew_library(directory.path())? else {
         skip(
             "vendors_renew_certificates_that_are_due_or_have_expired",
             "no C compiler",
@@ -39,7 +39,7 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
         agent.edit_settings(&token, &setting)?;
         let metad = &mut cluster.metads[0];
         for node in [&mut *metad, &mut *agent] {
-            node.environment = clock_off_by(&library, &format!("-{age_s}"));
+            node.environment = clock_skew_environment(&library, &format!("-{age_s}"));
             node.restart().await?;
             node.environment.clear();
         }

@@ -10,11 +10,11 @@ use ullage_integration::daemon::{output_within, ullage};
 use ullage_integration::faults::flip_bit;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{patient, settle};
+use ullage_integration::{retry, settle};
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
 
-/// The size of a chunk.
+/// The chunk size in this test.
 const MIB: u64 = 1 << 20;
 const CLASS: [(&str, &str); 1] = [("x-amz-storage-class", "CHEAP")];
 const EXPENSIVE: &str = "vendor-4";
@@ -79,7 +79,7 @@ async fn proof_of_a_range_counts_the_bytes_that_were_not_compared(
     let begin = Request::object("POST", BUCKET, "range")
         .query(&[("uploads", "")])
         .headers(&CLASS);
-    let (response, _) = patient::send(&store.s3, &begin, Body::Empty).await?;
+    let (response, _) = retry::send(&store.s3, &begin, Body::Empty).await?;
     let upload = response.expect(200)?.element("UploadId").context("no upload")?;
     let (from, range) = (
         format!("/{BUCKET}/source"),
@@ -93,7 +93,7 @@ async fn proof_of_a_range_counts_the_bytes_that_were_not_compared(
     let copy = Request::object("PUT", BUCKET, "range")
         .query(&query)
         .headers(&headers);
-    let (response, _) = patient::send(&store.s3, &copy, Body::Empty).await?;
+    let (response, _) = retry::send(&store.s3, &copy, Body::Empty).await?;
     let etag = response.expect(200)?.element("ETag").context("no ETag")?;
     let etags = [etag.trim_matches('"').to_owned()];
     settle::until(TIMEOUT, async || {

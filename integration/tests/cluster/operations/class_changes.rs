@@ -83,7 +83,7 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
             .wait_for_holders(|holders| holders.iter().eq(vendors))
             .await
             .context(constraints)?;
-        store.admin.wait_until_well(TIMEOUT).await?;
+        store.admin.wait_until_replicated(TIMEOUT).await?;
         // A vendor that is still deleting its copy of a chunk is not eligible for a new one.
         store.cluster.settle(0).await?;
     }

@@ -1,8 +1,8 @@
-//! The commands that the pages for operators quote are accepted by the command line parser.
+//! Checks that the command line parser accepts every command quoted in the operator documentation.
 //!
-//! Each command is run with `--help` appended. The parser rejects an unknown subcommand, an unknown flag or an invalid value before
-//! it reaches that flag, and nothing is executed. Missing arguments are not detected, because the text often names a command
-//! without them.
+//! Each command is run with `--help` appended. The parser rejects an unknown subcommand, an unknown flag or
+//! an invalid value before it reaches that flag, and nothing is executed. Missing arguments are not detected,
+//! because the text often names a command without them.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ fn every_documented_command_is_accepted_by_the_parser() -> anyhow::Result<()> {
         "ullage admin vendor drain NAME --gently",
         "ullage admin vendor maintenance NAME --for long",
     ] {
-        ensure!(parse(wrong).is_err(), "{wrong} is accepted");
+        ensure!(parse(wrong).is_err(), "invalid command was accepted: {wrong}");
     }
 
     let mut pages = Vec::from(PAGES.map(|page| repository().join(page)));

@@ -65,10 +65,14 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
     replace_all(&store, &added, &replacement).await?;
 
     store.cluster.agents[1].kill()?;
-    store.read_all().await.context("from the replacement disk alone")
+    store
+        .read_all()
+        .await
+        .context("reading from the replacement disk alone")
 }
 
-/// Every operation on the first disk fails. Writes go to the other one, and a restart takes the repaired disk back.
+/// Makes every operation on the first disk fail. Writes go to the other disk, and the repaired disk is used
+/// again after a restart.
 async fn fail_and_recover(store: &mut Fixture, disk: &mut LoopFileSystem) -> anyhow::Result<()> {
     disk.cut_power()?;
     settle::until(TIMEOUT, async || {
@@ -93,14 +97,15 @@ async fn fail_and_recover(store: &mut Fixture, disk: &mut LoopFileSystem) -> any
     store.admin.wait_until_healthy(TIMEOUT).await
 }
 
-/// One disk is lost. The operator takes it and the working disk out of the settings, and names a new one.
+/// One disk is lost. The operator removes it and the working disk from the settings, and configures a new
+/// one.
 async fn replace_all(store: &Fixture, lost: &Path, replacement: &Path) -> anyhow::Result<()> {
     let vendor = store.vendor(VENDOR)?.vendor;
     let old_copies = store.admin.fat_copies(&vendor)?;
     std::fs::rename(lost, lost.with_extension("broken"))?;
     std::fs::create_dir(lost)?;
     wait_for_devices(store, &["ready", "gone"]).await?;
-    // An empty folder looks like a missing mount, so a reload must not turn it into a device.
+    // An empty directory looks like a missing mount, so a reload must not turn it into a device.
     store.cluster.agents[0].daemon.signal(Signal::HUP)?;
     store.wait_until_unhealthy().await?;
 
@@ -108,14 +113,14 @@ async fn replace_all(store: &Fixture, lost: &Path, replacement: &Path) -> anyhow
     wait_for_devices(store, &["ready"]).await?;
     ensure!(
         std::fs::read_dir(lost)?.count() == 0,
-        "the empty folder was written to"
+        "the empty directory was written to"
     );
     settle::until(TIMEOUT, async || {
         let copies = store.admin.fat_copies(&vendor)?;
         let rebuilt = copies.iter().filter(|copy| !old_copies.contains(copy)).count();
         ensure!(
             rebuilt >= store.keys.len(),
-            "{copies:?}, and before {old_copies:?}"
+            "copies now: {copies:?}, before: {old_copies:?}"
         );
         // Copies that were rebuilt on the removed disk are new too, and count as good until they are reported lost.
         let written = written_bytes(replacement)?;

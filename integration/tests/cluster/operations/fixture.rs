@@ -15,7 +15,7 @@ use ullage_integration::{metrics, seed, settle};
 pub const BUCKET: &str = "operations";
 /// Every object is one chunk, and too large to be stored in the metadata.
 pub const OBJECT_BYTES: u64 = 100_000;
-/// The limit for every state that the cluster reaches automatically.
+/// How long to wait for any state that the cluster reaches automatically.
 pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Returns a plan with one metadata node, one gateway and two copies.
@@ -182,8 +182,8 @@ impl Fixture {
         settle::until(TIMEOUT, async || json(&self.admin, arguments)).await
     }
 
-    /// Waits until an admin command is refused with a message that contains `reason`. It must never succeed.
-    pub async fn expect_refusal(&self, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
+    /// Waits until an admin command is rejected with a message that contains `reason`. It must never succeed.
+    pub async fn expect_rejection(&self, arguments: &[&str], reason: &str) -> anyhow::Result<()> {
         let refused = settle::until(TIMEOUT, async || match self.admin.run(arguments) {
             Ok(_) => Ok(false),
             Err(error) if format!("{error:#}").contains(reason) => Ok(true),

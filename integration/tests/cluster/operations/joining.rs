@@ -68,7 +68,7 @@ async fn vendor_lists_its_copies_running_or_stopped_and_logs_json() -> anyhow::R
     for table in [running, show(agent)?] {
         let chunks: Vec<&str> = table.lines().filter_map(|line| line.split(' ').next()).collect();
         let listed = copies.iter().all(|copy| chunks.contains(&copy.chunk.0.as_str()));
-        ensure!(listed, "{copies:?} in\n{table}");
+        ensure!(listed, "not all of {copies:?} are listed in\n{table}");
     }
 
     let log = agent.daemon.log()?;

@@ -1,11 +1,11 @@
-//! The runbook on lifecycle rules under a leader whose clock has jumped ahead.
+//! Follows the runbook for lifecycle rules when the leader's clock has jumped ahead.
 
 use std::time::Duration;
 
 use anyhow::ensure;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::Node;
-use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::http1::{Body, Connection};
 use ullage_integration::s3::{Request, Response, content_md5};
 use ullage_integration::settle;
@@ -21,14 +21,15 @@ const CLOCK_AHEAD: Duration = Duration::from_secs(12 * 3600);
 #[tokio::test(flavor = "multi_thread")]
 async fn lifecycle_rules_lag_a_clock_that_jumps_until_it_is_corrected_or_confirmed() -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let Some(library) = wrong_clock(directory.path())? else {
+    let Some(library) = build_clock_skew_library(directory.path())? else {
         skip("lifecycle clock", "no C compiler");
         return Ok(());
     };
-    let ahead = clock_off_by(&library, &CLOCK_AHEAD.as_secs().to_string());
+    let ahead = clock_skew_environment(&library, &CLOCK_AHEAD.as_secs().to_string());
     let half_hour_days = plan(Vec::new(), "lifecycle_day_ms = \"30m\"");
     let mut store = Fixture::start("lifecycle_clock", half_hour_days).await?;
-    // `soon` is due within the hour that the rules follow at once. `late` is due after six hours.
+    // `soon` is due within an hour, which is how far the rules follow a clock jump immediately. `late` is due
+    // after six hours.
     let rules = expiration_rules([("soon", 1), ("late", 12)]);
     put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
     for key in ["soon", "late"] {

@@ -3,16 +3,20 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use ullage_integration::cluster::{AgentPlan, IMPATIENT};
+use ullage_integration::cluster::{AgentPlan, SHORT_VENDOR_TIMEOUTS};
 
 use super::fixture::{Fixture, TIMEOUT, plan};
 
-/// With [`IMPATIENT`], a vendor is declared lost one second after it is declared dead. This leaves time for a repair too.
+/// With [`SHORT_VENDOR_TIMEOUTS`], a vendor is declared lost one second after it is declared dead. This leaves time for a repair too.
 const LONGER_THAN_REPAIR_DELAY: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_delays_repair_until_it_is_cancelled_or_expires() -> anyhow::Result<()> {
-    let mut store = Fixture::start("maintenance", plan(vec![AgentPlan::default(); 3], IMPATIENT)).await?;
+    let mut store = Fixture::start(
+        "maintenance",
+        plan(vec![AgentPlan::default(); 3], SHORT_VENDOR_TIMEOUTS),
+    )
+    .await?;
     store.store(4).await?;
     // The second command replaces the hour with two seconds, which then expire.
     for (command, options) in [("cancel", &[][..]), ("maintenance", &["--for", "2s"])] {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::Member;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
-use ullage_integration::faults::{FileSystem, LoopFileSystem, flip_bit, ruin};
+use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit};
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::Request;
@@ -14,7 +14,7 @@ use ullage_integration::{seed, settle};
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
 
-/// A node refuses new data when less than an eighth of a small disk is free.
+/// A node rejects new data when less than an eighth of a small disk is free.
 const DISK_BYTES: u64 = 1 << 30;
 const LEFT_FREE_BYTES: u64 = DISK_BYTES / 16;
 
@@ -87,7 +87,7 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
     // The gateway and the vendors find a leader whose address is not in their settings.
     let member = wait_for_member(&store, new, |member| member.voter).await?;
     settle::until(TIMEOUT, async || {
-        // The command is refused if the node has already won an election.
+        // The command is rejected if the node has already won an election.
         let transferred = store.admin.run(&["metad", "transfer", &member.node.0]);
         ensure!(store.cluster.leader(0)? == new, "{transferred:?}");
         Ok(())
@@ -156,7 +156,7 @@ fn log_files(node: &Node, extension: &str) -> Vec<PathBuf> {
 /// Damages the tables of a node's log, and checks that the node refuses to start and keeps them.
 async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     let node = &mut store.cluster.metads[index];
-    // A start moves the entries from RocksDB's write-ahead file into tables.
+    // Starting the node moves the entries from RocksDB's write-ahead file into tables.
     node.stop().await?;
     node.restart().await?;
     node.stop().await?;
@@ -164,7 +164,7 @@ async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     ensure!(!tables.is_empty(), "the log has no table");
     let mut random = seed::generator(store.seed, 1);
     for table in &tables {
-        ruin(table, &mut random)?;
+        corrupt_all_frames(table, &mut random)?;
     }
     node.spawn()?;
     let status = node.daemon.wait_exit(TIMEOUT).await?;
@@ -194,7 +194,7 @@ async fn wait_for_member(
             .find(|member| member.address == address && expected(member));
         found
             .cloned()
-            .with_context(|| format!("{address} in {members:?}"))
+            .with_context(|| format!("{address} is not in the expected state in {members:?}"))
     })
     .await
 }

@@ -21,7 +21,7 @@ use ullage_transport::network::TokioNetwork;
 
 use super::fixture::{self, Fixture, TIMEOUT};
 
-/// Returns a plan with two vendors, which stay online however seldom their mocks send heartbeats.
+/// Returns a plan with two vendors, which stay online however rarely their mocks send heartbeats.
 pub fn plan(metad_settings: &str) -> Plan {
     let agent = AgentPlan {
         devices: 1,
@@ -56,8 +56,8 @@ impl MockVendor {
     fn new(store: &Fixture, name: &str, devices: u32) -> anyhow::Result<Self> {
         let row = store.vendor(name)?;
         let vendor = VendorId(row.vendor.0.parse()?);
-        let authority = CertificateAuthority::derive(&ClusterSecret::read(&store.cluster.cluster_secret())?)?;
-        let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
+        let ca = CertificateAuthority::derive(&ClusterSecret::read(&store.cluster.cluster_secret())?)?;
+        let credentials = Credentials::issued_by(&ca, Identity::Vendor(vendor), SystemTime::now())?;
         let first: u32 = row.devices.first().context("no device")?.device.0.parse()?;
         let device = |number| DeviceReport {
             device: DeviceId(number),

@@ -1,5 +1,6 @@
-//! The procedures of docs/operating/operations.md, docs/operating/placement.md, docs/using-s3/proofs.md and the runbooks, followed step by step on real
-//! processes. Procedures that have a module of their own beside this one, such as backups, are not repeated here.
+//! Follows the procedures of docs/operating/operations.md, docs/operating/placement.md, docs/using-s3/proofs.md and the runbooks step by
+//! step on real processes. Procedures that have their own test module, such as backups, are not repeated
+//! here.
 
 mod audit_outages;
 mod audit_rules;

@@ -1,4 +1,4 @@
-//! The runbook on an overloaded metadata node.
+//! Follows the runbook for an overloaded metadata node.
 
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;

@@ -24,10 +24,10 @@ async fn forced_drain_stops_at_the_write_quorum_and_can_be_cancelled() -> anyhow
     store.wait_for_holders(|holders| holders.len() == 3).await?;
     let check_empty = ["vendor", "check-empty", "vendor-", "--from", "3"];
     store
-        .expect_refusal(&check_empty, "vendor drain vendor-3")
+        .expect_rejection(&check_empty, "vendor drain vendor-3")
         .await?;
     store
-        .expect_refusal(&["vendor", "drain", "vendor-3"], "3 copies")
+        .expect_rejection(&["vendor", "drain", "vendor-3"], "3 copies")
         .await?;
 
     store.run(&["vendor", "drain", "vendor-3", "--force"]).await?;
@@ -53,7 +53,7 @@ async fn forced_drain_stops_at_the_write_quorum_and_can_be_cancelled() -> anyhow
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn remove_and_revoke_repair_at_once_and_only_force_discards_a_last_copy() -> anyhow::Result<()> {
+async fn remove_and_revoke_repair_immediately_and_only_force_discards_last_copy() -> anyhow::Result<()> {
     let mut store = Fixture::start("removal", plan(vec![AgentPlan::default(); 5], SLOW_REPAIR)).await?;
     store.store(4).await?;
 
@@ -89,7 +89,7 @@ async fn lose_last_copy(store: &mut Fixture) -> anyhow::Result<()> {
     store.cluster.agents[agent].kill()?;
     store.wait_for_vendor(&holder, |row| row.state == "dead").await?;
     store
-        .expect_refusal(&["vendor", "remove", &holder], "no other copy")
+        .expect_rejection(&["vendor", "remove", &holder], "no other copy")
         .await?;
 
     store.run(&["vendor", "remove", &holder, "--force"]).await?;

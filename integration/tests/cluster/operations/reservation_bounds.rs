@@ -1,6 +1,7 @@
-//! The bounds on the size, duration and number of reservations, and on the price of their vendors.
+//! Limits on the size, duration and number of reservations, and on the price of their vendors.
 //!
-//! No setting shortens the week for which an ended reservation is listed. model/tests/fat/reservations.rs checks its end.
+//! No setting shortens the week for which an ended reservation is listed. model/tests/fat/reservations.rs
+//! checks the end of that week.
 
 use std::time::Duration;
 
@@ -18,19 +19,19 @@ use super::mock_vendor::{self, MockVendor};
 
 const EIB: u64 = 1 << 60;
 
-fn words(command: &str) -> Vec<&str> {
+fn split_args(command: &str) -> Vec<&str> {
     command.split(' ').collect()
 }
 
 async fn create(store: &Fixture, options: &str) -> anyhow::Result<Reservation> {
     let command = format!("reserve create {options}");
-    settle::until(TIMEOUT, async || store.admin.reservation(&words(&command))).await
+    settle::until(TIMEOUT, async || store.admin.reservation(&split_args(&command))).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn size_duration_and_number_of_reservations_are_bounded() -> anyhow::Result<()> {
+async fn size_duration_and_number_of_reservations_are_limited() -> anyhow::Result<()> {
     let mut store = Fixture::start("reservation_bounds", mock_vendor::plan("")).await?;
-    // Each vendor reports 2 EiB. With less space, the largest reservations would be refused for lack of it.
+    // Each vendor reports 2 EiB. With less, the largest reservations would be rejected for lack of space.
     let vendors = MockVendor::replace_agents(&mut store, 128)?;
     let heartbeats = async {
         loop {
@@ -42,26 +43,26 @@ async fn size_duration_and_number_of_reservations_are_bounded() -> anyhow::Resul
     };
     tokio::select! {
         failure = heartbeats => failure,
-        result = check_bounds(&store) => result,
+        result = check_limits(&store) => result,
     }
 }
 
-async fn check_bounds(store: &Fixture) -> anyhow::Result<()> {
+async fn check_limits(store: &Fixture) -> anyhow::Result<()> {
     for (size, duration, reason) in [
         (EIB + 1, "1h", "1 byte to 1.0 EiB"),
         (1, "999ms", "1 s to 366 days"),
         (1, "8785h", "1 s to 366 days"),
     ] {
         let command = format!("reserve create --size {size} --for {duration}");
-        store.expect_refusal(&words(&command), reason).await?;
+        store.expect_rejection(&split_args(&command), reason).await?;
     }
     let shortest = create(store, "--size 1 --for 1s").await?.reservation;
     let largest = create(store, &format!("--size {EIB} --for 366d")).await?;
     ensure!(largest.state == "active" && largest.bytes == EIB, "{largest:?}");
     store.run(&["reserve", "return", &largest.reservation]).await?;
     settle::until(TIMEOUT, async || {
-        let shown = store.admin.reservation(&["reserve", "show", &shortest])?;
-        ensure!(shown.state == "expired", "{shown:?}");
+        let reservation = store.admin.reservation(&["reserve", "show", &shortest])?;
+        ensure!(reservation.state == "expired", "{reservation:?}");
         Ok(())
     })
     .await?;
@@ -76,13 +77,13 @@ async fn check_bounds(store: &Fixture) -> anyhow::Result<()> {
         Ok(active)
     })
     .await?;
-    let one_more = words("reserve create --size 1 --for 1h");
-    store.expect_refusal(&one_more, "1000 reservations").await?;
+    let one_more = split_args("reserve create --size 1 --for 1h");
+    store.expect_rejection(&one_more, "1000 reservations").await?;
     store.run(&["reserve", "return", &active[0].reservation]).await?;
     store.run(&one_more).await.map(drop)
 }
 
-/// Creates a user, who reserves until the limit of 100 for each user is reached.
+/// Creates a user, who then creates reservations until the limit of 100 per user is reached.
 async fn reserve_100(store: &Fixture, user: u32) -> anyhow::Result<()> {
     let created = store.run(&["user", "create", &format!("user-{user}")]).await?;
     let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
@@ -96,7 +97,7 @@ async fn reserve_100(store: &Fixture, user: u32) -> anyhow::Result<()> {
     for _ in 0..100 {
         settle::until(TIMEOUT, async || {
             let response = s3.send(&request, Body::Empty).await?;
-            // A request that was retried may have made two reservations.
+            // A request that was retried may have created two reservations.
             let is_full = response.text().contains("100 reservations");
             ensure!(response.status() == 200 || is_full, "{}", response.text());
             Ok(())
@@ -111,7 +112,7 @@ async fn reserved_space_moves_when_a_price_increase_is_approved() -> anyhow::Res
     let agents = vec![AgentPlan::default(); 2];
     let mut store = Fixture::start("reservation_prices", plan(agents, "vendors.stale_ms = 50000")).await?;
     store
-        .run(&words("class set CHEAP --copies 2 --max-price 5"))
+        .run(&split_args("class set CHEAP --copies 2 --max-price 5"))
         .await?;
     let agent = &mut store.cluster.agents[0];
     agent.kill()?;
@@ -119,17 +120,17 @@ async fn reserved_space_moves_when_a_price_increase_is_approved() -> anyhow::Res
     agent.restart().await?;
 
     // The old price applies until the approval, and both vendors are needed for two copies.
-    let mut bounded = Vec::new();
-    for bound in ["--class CHEAP", "--max-price 5"] {
-        bounded.push(create(&store, &format!("--size 8MiB --for 1h {bound}")).await?);
+    let mut price_limited = Vec::new();
+    for constraint in ["--class CHEAP", "--max-price 5"] {
+        price_limited.push(create(&store, &format!("--size 8MiB --for 1h {constraint}")).await?);
     }
     let third = store.cluster.add_agent(&AgentPlan::default())?;
     store.cluster.agents[third].restart().await?;
     store
-        .run(&words("vendor approve-price vendor-1 --price 10"))
+        .run(&split_args("vendor approve-price vendor-1 --price 10"))
         .await?;
 
-    for before in &bounded {
+    for before in &price_limited {
         let name = before.reservation.as_str();
         ensure!(vendors(before) == ["vendor-1", "vendor-2"], "{before:?}");
         settle::until(TIMEOUT, async || {
@@ -143,8 +144,8 @@ async fn reserved_space_moves_when_a_price_increase_is_approved() -> anyhow::Res
         })
         .await?;
     }
-    // STANDARD allows every vendor, so only the reservation's own bound excludes vendor-1.
-    let headers = [("x-ullage-reservation", bounded[1].reservation.as_str())];
+    // STANDARD allows every vendor, so only the reservation's own price limit excludes vendor-1.
+    let headers = [("x-ullage-reservation", price_limited[1].reservation.as_str())];
     let put = Request::object("PUT", BUCKET, "key").headers(&headers);
     settle::until(TIMEOUT, async || {
         store

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
-use ullage_integration::faults::{clock_off_by, wrong_clock};
+use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::settle;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, lost_keys, plan};
@@ -71,7 +71,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     store.run(&["class", "set", "SINGLE", "--copies", "1"]).await?;
     let single = store.store_in("SINGLE").await?;
     store.keys.pop();
-    // One vendor is gone for good with the only copy of an object. The other can still be started.
+    // One vendor is permanently lost with the only copy of an object. The other can still be started.
     let gone = store.holders(&single)?.pop_first().context("no copy")?;
     let mut holders = store.holders(&store.keys[0])?.into_iter();
     let intact = holders.find(|name| *name != gone).context("no other copy")?;
@@ -99,7 +99,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
         .wait_for_vendor(&gone, |row| row.vendor == gone_id && row.state == "dead")
         .await?;
 
-    // The restored metadata count on the copy at the vendor that is gone.
+    // The restored metadata still lists the copy at the lost vendor.
     settle::until(TIMEOUT, async || {
         let chunks = store.admin.status()?.chunks.context("chunks are not counted")?;
         ensure!(chunks.unreadable == 1 && chunks.lost == 0, "{chunks:?}");
@@ -107,7 +107,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     })
     .await?;
     store
-        .expect_refusal(&["vendor", "remove", &gone], "no other copy")
+        .expect_rejection(&["vendor", "remove", &gone], "no other copy")
         .await?;
     remove(&store, &gone, &["--force"]).await?;
     store.cluster.agents[intact_agent].kill()?;
@@ -124,7 +124,7 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
     store.read_all().await
 }
 
-/// Removes a vendor that does not run, and waits until every object has two copies elsewhere.
+/// Removes a vendor that is not running, and waits until every object has two copies elsewhere.
 async fn remove(store: &Fixture, name: &str, flags: &[&str]) -> anyhow::Result<()> {
     store.run(&[&["vendor", "remove", name], flags].concat()).await?;
     store
@@ -137,13 +137,13 @@ async fn remove(store: &Fixture, name: &str, flags: &[&str]) -> anyhow::Result<(
 async fn backup_old_appears_after_26_hours_and_clears_with_the_next_backup() -> anyhow::Result<()> {
     let name = "backup_old_appears_after_26_hours_and_clears_with_the_next_backup";
     let directory = tempfile::tempdir()?;
-    let Some(library) = wrong_clock(directory.path())? else {
+    let Some(library) = build_clock_skew_library(directory.path())? else {
         skip(name, "no C compiler");
         return Ok(());
     };
-    // The leader's clock dates a backup and measures its age. It stays within a day of the gateway's clock, because
-    // certificates are backdated by that much.
-    let clock = |hours: i32| clock_off_by(&library, &(hours * 3600).to_string());
+    // The leader's clock timestamps a backup and measures its age. It stays within a day of the gateway's
+    // clock, because certificates are backdated by that much.
+    let clock = |hours: i32| clock_skew_environment(&library, &(hours * 3600).to_string());
     let mut cluster = Cluster::prepare(Plan {
         copies: 1,
         ..plan(vec![AgentPlan::default()], "")
@@ -169,10 +169,10 @@ async fn backup_old_appears_after_26_hours_and_clears_with_the_next_backup() -> 
 
 /// Writes a backup into `directory` and returns its path.
 async fn back_up(store: &Fixture, directory: &Path) -> anyhow::Result<String> {
-    let made = store.run(&["backup", &directory.display().to_string()]).await?;
-    let path = made["backup"]
+    let result = store.run(&["backup", &directory.display().to_string()]).await?;
+    let path = result["backup"]
         .as_str()
-        .with_context(|| format!("no path: {made}"))?;
+        .with_context(|| format!("no path: {result}"))?;
     Ok(path.to_owned())
 }
 

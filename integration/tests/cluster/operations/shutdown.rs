@@ -1,4 +1,4 @@
-//! Which vendors stop after SIGTERM, and which wait for others.
+//! After SIGTERM, a vendor either stops or waits for other vendors.
 
 use std::time::Instant;
 
@@ -31,7 +31,7 @@ async fn one_zone_stops_together_and_the_next_waits_until_its_timeout() -> anyho
         .run(&["class", "set", "STANDARD", "--copies", "2", "--zones", "2"])
         .await?;
     store.store(4).await?;
-    store.admin.wait_until_well(TIMEOUT).await?;
+    store.admin.wait_until_replicated(TIMEOUT).await?;
 
     for agent in &store.cluster.agents[..2] {
         agent.daemon.signal(Signal::TERM)?;
@@ -103,5 +103,5 @@ async fn vendor_with_the_last_copy_waits_for_repair_after_sigterm() -> anyhow::R
     store.run(&["repair", "resume"]).await?;
     let status = store.cluster.agents[index].daemon.wait_exit(TIMEOUT).await?;
     ensure!(status.success(), "{status}");
-    store.read_all().await.context("from the third vendor")
+    store.read_all().await.context("reading from the third vendor")
 }

@@ -16,7 +16,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, patient, seed, settle};
+use ullage_integration::{layout, retry, seed, settle};
 
 use super::fixture::{BUCKET, OBJECT_BYTES, TIMEOUT, json, lost_keys};
 
@@ -32,11 +32,11 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     let data = directory.path().join("data");
     let backup = directory.path().join("backup").display().to_string();
     let mut store = Standalone::start(Options::default().at(&data)).await?;
-    let (s3, admin) = (store.s3()?, Admin::of(&store)?);
-    admin.wait_until_well(TIMEOUT).await?;
+    let (s3, admin) = (store.s3()?, Admin::for_standalone(&store)?);
+    admin.wait_until_replicated(TIMEOUT).await?;
     s3.create_bucket(BUCKET).await?;
     for key in ["kept", "deleted"] {
-        patient::put(&s3, BUCKET, key, Body::Content(content(key))).await?;
+        retry::put(&s3, BUCKET, key, Body::Content(content(key))).await?;
     }
     let created = json(&admin, &["user", "create", "alice"])?;
     let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
@@ -47,10 +47,11 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     admin.run(&["backup", &backup])?;
 
     admin.run(&["key", "delete", &alice.access_key])?;
-    patient::put(&s3, BUCKET, "later", Body::Content(content("later"))).await?;
+    retry::put(&s3, BUCKET, "later", Body::Content(content("later"))).await?;
     s3.delete(BUCKET, "deleted").await?;
     settle::until(TIMEOUT, async || {
-        // A chunk leaves the queue before its copies are erased, but one response reads these figures in the opposite order.
+        // A chunk leaves the garbage queue before its copies are deleted, but a single response reads these
+        // figures in the opposite order.
         let queued = admin.status()?.release_queue;
         let status = admin.status()?;
         ensure!(
@@ -69,7 +70,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
         ..Options::default().at(&data)
     };
     let store = Standalone::start(options).await?;
-    let (s3, admin) = (store.s3()?, Admin::of(&store)?);
+    let (s3, admin) = (store.s3()?, Admin::for_standalone(&store)?);
     let as_alice = S3::new(store.s3_address(), alice);
     settle::until(TIMEOUT, async || {
         as_alice.check(BUCKET, "kept", content("kept")).await?;
@@ -81,7 +82,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     })
     .await?;
 
-    // Once the lost object is deleted, the quarantined copies can be erased without `--force`.
+    // Once the lost object is deleted, the quarantined copies can be deleted without `--force`.
     settle::until(TIMEOUT, async || {
         s3.delete(BUCKET, "deleted").await?;
         admin.run(&["vendor", "erase-quarantined", "--yes"])?;
@@ -96,9 +97,9 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     let (url, mut messages) = start_webhook().await?;
     admin.run(&["target", "add", "webhook", "hook", &url])?;
     let request = Request::object("PUT", BUCKET, "").query(&[("notification", "")]);
-    let (response, _) = patient::send(&s3, &request, Body::Bytes(NOTIFICATION)).await?;
+    let (response, _) = retry::send(&s3, &request, Body::Bytes(NOTIFICATION)).await?;
     response.expect(200)?;
-    patient::put(&s3, BUCKET, "new", Body::Content(content("new"))).await?;
+    retry::put(&s3, BUCKET, "new", Body::Content(content("new"))).await?;
     s3.check(BUCKET, "new", content("new")).await?;
     // S3's test event arrives too.
     while let Ok(Some(message)) = timeout(TIMEOUT, messages.recv()).await {

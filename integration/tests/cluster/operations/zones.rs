@@ -1,7 +1,7 @@
 //! A whole zone is lost, and returns.
 
 use anyhow::ensure;
-use ullage_integration::cluster::{AgentPlan, IMPATIENT};
+use ullage_integration::cluster::{AgentPlan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::settle;
 
 use super::fixture::{Fixture, TIMEOUT, json, plan};
@@ -16,7 +16,7 @@ async fn writes_continue_without_a_zone_and_chunks_that_need_it_wait() -> anyhow
         ..AgentPlan::default()
     };
     let agents = ["a", "a", "b", "c"].map(agent).into();
-    let mut store = Fixture::start("zones", plan(agents, IMPATIENT)).await?;
+    let mut store = Fixture::start("zones", plan(agents, SHORT_VENDOR_TIMEOUTS)).await?;
     for (class, count) in [("STANDARD", "2"), ("WIDE", "3")] {
         store
             .run(&["class", "set", class, "--copies", count, "--zones", count])
@@ -24,7 +24,7 @@ async fn writes_continue_without_a_zone_and_chunks_that_need_it_wait() -> anyhow
     }
     store.store(6).await?;
     let before = store.store_in("WIDE").await?;
-    store.admin.wait_until_well(TIMEOUT).await?;
+    store.admin.wait_until_replicated(TIMEOUT).await?;
 
     store.cluster.agents[3].kill()?;
     store.store(1).await?;

@@ -1,4 +1,4 @@
-//! The owner's limits on traffic, and vendors that may be offline for longer.
+//! Owners' traffic limits, and vendors that are allowed to be offline for longer than the default.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::admin_json::{Admin, Status};
-use ullage_integration::cluster::{AgentPlan, Cluster, IMPATIENT, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::S3;
@@ -40,7 +40,7 @@ impl Store {
             gateways: 1,
             copies,
             agents,
-            metad_settings: IMPATIENT.to_owned(),
+            metad_settings: SHORT_VENDOR_TIMEOUTS.to_owned(),
             ..Plan::default()
         })
         .await?;
@@ -78,14 +78,14 @@ impl Store {
         &self.cluster.agents[agent].name
     }
 
-    /// The agent's entry in `vendor list`.
+    /// Returns the agent's entry in `vendor list`.
     fn vendor(&self, agent: usize) -> anyhow::Result<Value> {
         let vendors: Vec<Value> = serde_json::from_str(&self.admin.run(&["--json", "vendor", "list"])?)?;
         let found = vendors.into_iter().find(|row| row["name"] == self.name(agent));
         found.context("the vendor is not listed")
     }
 
-    /// The agents that have a good copy of an object of one chunk.
+    /// Returns the agents that have a good copy of a single-chunk object.
     fn holders(&self, key: &str) -> anyhow::Result<BTreeSet<usize>> {
         let vendors = self.admin.vendors()?.into_iter();
         let names: BTreeMap<_, _> = vendors.map(|row| (row.vendor, row.name)).collect();
@@ -128,7 +128,8 @@ impl Store {
         metrics::sum(&page, name, labels).with_context(|| format!("{name} is missing"))
     }
 
-    /// Restarts an agent with another record of its traffic, and waits until the gateway knows the `state` that follows.
+    /// Restarts an agent with one field of its saved traffic usage changed, and waits until the gateway has
+    /// seen the resulting `state`.
     async fn restart_with_usage(
         &mut self,
         agent: usize,
@@ -161,10 +162,10 @@ impl Store {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> anyhow::Result<()> {
+async fn rate_limits_apply_to_writes_reads_and_moves_and_usage_survives_crash() -> anyhow::Result<()> {
     const BYTES: u64 = 1_500_000;
-    // What 1.5 MB take at 4 Mbit/s, less the allowed burst.
-    const SHORTEST: Duration = Duration::from_millis(2800);
+    // The time that 1.5 MB takes at 4 Mbit/s, less the allowed burst.
+    const MIN_DURATION: Duration = Duration::from_millis(2800);
     let limited = AgentPlan {
         outbound_only: true,
         ..agent(
@@ -175,20 +176,24 @@ async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> a
     store.put("first", OBJECT_BYTES).await?;
 
     let content = Content::new(store.seed, "large", BYTES);
-    let began = Instant::now();
+    let started = Instant::now();
     store
         .s3
         .put(BUCKET, "large", Body::Content(content))
         .await?
         .expect(200)?;
-    ensure!(began.elapsed() >= SHORTEST, "written in {:?}", began.elapsed());
-    let began = Instant::now();
+    ensure!(
+        started.elapsed() >= MIN_DURATION,
+        "written in {:?}",
+        started.elapsed()
+    );
+    let started = Instant::now();
     let read = || store.s3.check(BUCKET, "large", content);
     tokio::try_join!(read(), read())?;
     ensure!(
-        began.elapsed() >= 2 * SHORTEST,
+        started.elapsed() >= 2 * MIN_DURATION,
         "read twice in {:?}",
-        began.elapsed()
+        started.elapsed()
     );
 
     let table = store.admin.run(&["vendor", "list"])?;
@@ -215,25 +220,28 @@ async fn rates_hold_for_writes_reads_and_moves_and_usage_survives_a_crash() -> a
     .await?;
     store.cluster.agents[0].kill()?;
     store.cluster.agents[0].restart().await?;
-    let remembered = store
+    let restored_bytes = store
         .agent_metric(0, "ullage_agent_month_traffic_bytes", "")
         .await?;
     ensure!(
-        remembered > f64::from(u32::try_from(saved_bytes)?),
-        "{remembered}"
+        restored_bytes > f64::from(u32::try_from(saved_bytes)?),
+        "{restored_bytes}"
     );
 
     store.add_agent().await?;
-    let began = Instant::now();
+    let started = Instant::now();
     store.admin.run(&["vendor", "drain", store.name(0)])?;
     store.wait_for_holders("large", &[1]).await?;
-    ensure!(began.elapsed() >= SHORTEST, "moved in {:?}", began.elapsed());
+    ensure!(
+        started.elapsed() >= MIN_DURATION,
+        "moved in {:?}",
+        started.elapsed()
+    );
     store.check("large", BYTES).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgent_repair()
--> anyhow::Result<()> {
+async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repair() -> anyhow::Result<()> {
     let limited = agent("monthly_traffic = \"10GB\"\nshutdown_patience_s = 0");
     let mut store = Store::start("monthly", 2, vec![limited; 2]).await?;
     let used = |percent: u64| ("sent_bytes", MONTHLY_BYTES / 100 * percent);
@@ -269,7 +277,7 @@ async fn a_vendor_is_spared_near_its_monthly_limit_and_keeps_a_reserve_for_urgen
     store.s3.get(BUCKET, "old").await?.expect(503)?;
     ensure!(
         store.holders("old")?.iter().eq(&[0, 1]),
-        "a refusal was taken for damage"
+        "a rejected read was treated as damage"
     );
     store.check("new", OBJECT_BYTES).await?;
 
@@ -297,8 +305,8 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
             .admin
             .run(&["vendor", "set", store.name(agent), "--lost-after", time])
     };
-    let refused = set(&store, 0, "31d").err().context("31 days were accepted")?;
-    ensure!(refused.to_string().contains("at most 30 days"), "{refused}");
+    let rejection = set(&store, 0, "31d").err().context("31 days were accepted")?;
+    ensure!(rejection.to_string().contains("at most 30 days"), "{rejection}");
     for agent in [0, 1] {
         set(&store, agent, "14h")?;
     }
@@ -334,13 +342,14 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     })
     .await?;
 
-    // In the morning its copy counts again. Then the next night begins.
+    // The vendor returns, as it would in the morning, and its copy is valid again. Then it goes offline for
+    // another night.
     store.cluster.agents[0].restart().await?;
     store.wait_for_holders("object", &[0, 1, 2]).await?;
     store.cluster.agents[0].kill()?;
     store.wait_for_holders("object", &[1, 2]).await?;
 
-    // The last copy gets one companion, and the rest waits for the two vendors.
+    // The last copy is re-replicated once. Further repair waits for the two offline vendors.
     store.cluster.agents[1].kill()?;
     settle::until(TIMEOUT, async || {
         let holders = store.holders("object")?;
@@ -351,7 +360,7 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     store.wait_for_findings(&postponed).await?;
 
     set(&store, 0, "default")?;
-    // A time that has passed.
+    // The vendor has already been offline for longer than this.
     set(&store, 1, "6s")?;
     store.wait_for_holders("object", &[2, 3, 4]).await?;
     let lost = [("vendor_lost", store.name(0)), ("vendor_lost", store.name(1))];

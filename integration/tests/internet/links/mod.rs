@@ -5,7 +5,7 @@ use serde_json::Value;
 use std::time::Duration;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, EmulatedLink, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::settle;
@@ -13,7 +13,7 @@ use ullage_integration::settle;
 const BUCKET: &str = "home";
 const SLOW: &str = "vendor-1";
 const KEYS: [&str; 3] = ["a", "b", "c"];
-/// Three seconds of the slow vendor's uplink.
+/// Takes three seconds on the slow vendor's uplink.
 const OBJECT_BYTES: u64 = 375_000;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -21,14 +21,15 @@ fn content(key: &str) -> Content {
     Content::new(1, key, OBJECT_BYTES)
 }
 
-/// Starts the slow vendor and `copies - 1` local ones, and stores [`KEYS`] at all of them. `None` if the test is skipped.
+/// Starts the slow vendor and `copies - 1` local ones, and stores [`KEYS`] at all of them. Returns `None` if
+/// the test is skipped.
 async fn start(test: &str, copies: u32, metad_settings: &str) -> anyhow::Result<Option<Cluster>> {
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(test, &reason);
         return Ok(None);
     }
     let mut agents = vec![AgentPlan::default(); copies as usize];
-    agents[0].line = Some(Line::mbit(10, 1, 300));
+    agents[0].link = Some(EmulatedLink::mbit(10, 1, 300));
     let cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
@@ -44,7 +45,7 @@ async fn start(test: &str, copies: u32, metad_settings: &str) -> anyhow::Result<
     for key in KEYS {
         s3.put(BUCKET, key, Body::Content(content(key))).await?;
     }
-    cluster.admin(0).wait_until_well(TIMEOUT).await?;
+    cluster.admin(0).wait_until_replicated(TIMEOUT).await?;
     Ok(Some(cluster))
 }
 
@@ -77,15 +78,16 @@ fn audits(admin: &Admin) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyhow::Result<()> {
-    // These timeouts suit a local network. A heartbeat with the answer to an audit takes longer on this line.
+async fn saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyhow::Result<()> {
+    // These timeouts suit a local network. A heartbeat that carries an audit response takes longer on this
+    // link.
     let settings = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.audits_per_day = 43200";
-    let test = "a_saturated_vendor_stays_online_passes_audits_and_is_drained";
+    let test = "saturated_vendor_stays_online_passes_audits_and_is_drained";
     let Some(mut cluster) = start(test, 1, settings).await? else {
         return Ok(());
     };
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    // Before its first heartbeat, the leader knows nothing about the line.
+    // Before the vendor's first heartbeat, the leader knows nothing about its link.
     let log_start = cluster.metads[0].daemon.log()?.len();
     let passed = audits(&admin)?["passed"].as_u64();
     let vendor = admin.vendors()?.remove(0).vendor;
@@ -121,28 +123,28 @@ async fn a_saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyho
         "{row}"
     );
     let log = cluster.metads[0].daemon.log()?;
-    let is_complaint = |line: &&str| {
+    let is_problem = |line: &&str| {
         line.contains("is silent") && line.contains(SLOW)
             || ["unreachable", "damaged", "no progress"]
                 .iter()
                 .any(|word| line.contains(word))
     };
-    let complaints: Vec<&str> = log[log_start..].lines().filter(is_complaint).collect();
-    ensure!(complaints.is_empty(), "{complaints:#?}");
+    let problems: Vec<&str> = log[log_start..].lines().filter(is_problem).collect();
+    ensure!(problems.is_empty(), "{problems:#?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_vendor_is_drained_from_the_other_copies() -> anyhow::Result<()> {
-    let test = "a_slow_vendor_is_drained_from_the_other_copies";
+async fn slow_vendor_is_drained_from_other_copies() -> anyhow::Result<()> {
+    let test = "slow_vendor_is_drained_from_other_copies";
     let Some(mut cluster) = start(test, 2, "vendors.audits_per_day = 0\nvendors.stale_ms = 30000").await?
     else {
         return Ok(());
     };
     add_local_vendor(&mut cluster).await?;
-    let before = cluster.agents[0].host.line_bytes()?.from_vendor;
+    let before = cluster.agents[0].host.link_bytes()?.from_vendor;
     drain_slow_vendor(&cluster.admin(0)).await?;
-    let sent = cluster.agents[0].host.line_bytes()?.from_vendor - before;
+    let sent = cluster.agents[0].host.link_bytes()?.from_vendor - before;
     ensure!(sent < OBJECT_BYTES, "the slow vendor sent {sent} bytes");
     Ok(())
 }

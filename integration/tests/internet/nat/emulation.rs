@@ -1,5 +1,5 @@
-//! Checks the emulated line and the NAT router with plain TCP, because the other tests prove nothing if these let too much
-//! through.
+//! Checks the emulated link and the NAT router with plain TCP, because the other tests prove nothing if these
+//! let too much through.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -10,13 +10,13 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use ullage_integration::cluster::plain_tcp::{send_from, send_to};
-use ullage_integration::cluster::{Host, Line, Network, Placement};
+use ullage_integration::cluster::{EmulatedLink, Host, Network, Placement};
 use ullage_integration::settle;
 
 use super::is_skipped;
 
-/// How long a packet that must be dropped is waited for.
-const SILENCE: Duration = Duration::from_millis(500);
+/// How long to wait before concluding that a packet was dropped.
+const DROP_TIMEOUT: Duration = Duration::from_millis(500);
 
 fn bash(host: &Host, script: &str) -> anyhow::Result<Child> {
     let mut command = Command::from(host.command(Path::new("bash")));
@@ -36,19 +36,19 @@ async fn echo_from(host: &Host, listener: &TcpListener) -> anyhow::Result<(Child
     Ok((child, stream))
 }
 
-/// Whether a byte comes back within `limit`. A reset is an error.
+/// Returns whether a byte is echoed within `limit`. A connection reset is an error.
 async fn echoes(stream: &mut TcpStream, limit: Duration) -> anyhow::Result<bool> {
     stream.write_u8(1).await?;
     Ok(timeout(limit, stream.read_u8()).await.ok().transpose()?.is_some())
 }
 
 #[tokio::test]
-async fn line_limits_each_direction_delays_packets_and_counts_bytes() -> anyhow::Result<()> {
-    if is_skipped("line_limits_each_direction_delays_packets_and_counts_bytes") {
+async fn link_limits_each_direction_delays_packets_and_counts_bytes() -> anyhow::Result<()> {
+    if is_skipped("link_limits_each_direction_delays_packets_and_counts_bytes") {
         return Ok(());
     }
     let mut network = Network::new(Placement::Namespaces)?;
-    let line = Line::mbit(16, 4, 40);
+    let line = EmulatedLink::mbit(16, 4, 40);
     let host = network.add_behind_router(Some(line), false)?;
     let listener = TcpListener::bind((network.own_address(), 0)).await?;
 
@@ -57,12 +57,12 @@ async fn line_limits_each_direction_delays_packets_and_counts_bytes() -> anyhow:
     assert!(echoes(&mut stream, settle::deadline()).await?);
     assert!(started.elapsed() >= line.round_trip);
 
-    // Each takes a second at the line's rate.
+    // Each transfer takes a second at the link's rate.
     let started = Instant::now();
     send_from(&host, &listener, 500_000).await?;
     assert!(started.elapsed() >= Duration::from_secs(1));
     assert!(send_to(&host, &listener, 2_000_000).await? >= Duration::from_secs(1));
-    let bytes = host.line_bytes()?;
+    let bytes = host.link_bytes()?;
     assert!((500_000..1_000_000).contains(&bytes.from_vendor), "{bytes:?}");
     assert!((2_000_000..4_000_000).contains(&bytes.to_vendor), "{bytes:?}");
     Ok(())
@@ -82,7 +82,7 @@ async fn router_masquerades_drops_inbound_connections_and_forgets_mappings() -> 
     for address in [host.ip, nat.public_address()] {
         let mut attempt = bash(&outsider, &format!(": </dev/tcp/{address}/9320"))?;
         assert!(
-            timeout(SILENCE, attempt.wait()).await.is_err(),
+            timeout(DROP_TIMEOUT, attempt.wait()).await.is_err(),
             "{address} responded"
         );
     }
@@ -90,20 +90,20 @@ async fn router_masquerades_drops_inbound_connections_and_forgets_mappings() -> 
     let (_echo, mut stream) = echo_from(&host, &listener).await?;
     assert_eq!(stream.peer_addr()?.ip(), nat.public_address());
     nat.expire_mappings()?;
-    assert!(!echoes(&mut stream, SILENCE).await?);
+    assert!(!echoes(&mut stream, DROP_TIMEOUT).await?);
 
     let (_echo, mut stream) = echo_from(&host, &listener).await?;
     let address = network.unused_address()?;
     nat.change_public_address(address)?;
-    assert!(!echoes(&mut stream, SILENCE).await?);
+    assert!(!echoes(&mut stream, DROP_TIMEOUT).await?);
     let (_echo, mut stream) = echo_from(&host, &listener).await?;
     assert_eq!(stream.peer_addr()?.ip(), address);
 
     nat.set_idle_timeout(Duration::from_secs(2))?;
     stream.write_u8(1).await?;
     tokio::time::sleep(Duration::from_secs(4)).await;
-    // Its echo may have arrived; nothing that follows the pause does.
-    let _ = timeout(SILENCE, stream.read_u8()).await;
-    assert!(!echoes(&mut stream, SILENCE).await?);
+    // The echo of the byte sent before the pause may have arrived. Nothing sent after the pause is echoed.
+    let _ = timeout(DROP_TIMEOUT, stream.read_u8()).await;
+    assert!(!echoes(&mut stream, DROP_TIMEOUT).await?);
     Ok(())
 }

@@ -1,11 +1,11 @@
-//! Outbound-only vendors behind real NAT routers and emulated lines.
+//! Outbound-only vendors behind real NAT routers and emulated network links.
 
 mod emulation;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::DEFAULT_CLASS;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, EmulatedLink, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::{metrics, settle};
@@ -19,18 +19,18 @@ fn is_skipped(test: &str) -> bool {
     reason.inspect(|reason| skip(test, reason)).is_some()
 }
 
-/// Starts a cluster in which each vendor is behind a router of its own.
+/// Starts a cluster in which each vendor is behind its own router.
 async fn start(vendors: usize, copies: u32) -> anyhow::Result<Cluster> {
-    let home = AgentPlan {
+    let home_vendor = AgentPlan {
         devices: 1,
-        line: Some(Line::mbit(100, 20, 30)),
+        link: Some(EmulatedLink::mbit(100, 20, 30)),
         nat: true,
         ..AgentPlan::default()
     };
     let cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
-        agents: vec![home; vendors],
+        agents: vec![home_vendor; vendors],
         copies,
         placement: Placement::Namespaces,
         ..Plan::default()
@@ -65,7 +65,7 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
         put(&cluster, key).await?;
         check(&cluster, key).await?;
     }
-    admin.wait_until_well(settle::deadline()).await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
 
     // One of the two holders of an object is lost, so the other must supply the third vendor.
     let holders = admin.fat_show(BUCKET, "a")?.chunks.remove(0).copies;
@@ -87,7 +87,7 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
             );
         }
         let chunks = admin.status()?.chunks.context("chunks are not counted")?;
-        ensure!(chunks.are_well(), "{chunks:?}");
+        ensure!(chunks.are_healthy(), "{chunks:?}");
         Ok(())
     })
     .await?;
@@ -98,7 +98,7 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
     for key in keys {
         settle::until(settle::deadline(), async || check(&cluster, key).await).await?;
     }
-    repairs_to_a_private_address(&mut cluster, &target.name, &source.name).await
+    check_repair_to_private_address(&mut cluster, &target.name, &source.name).await
 }
 
 async fn relayed_bytes(cluster: &Cluster) -> anyhow::Result<f64> {
@@ -107,7 +107,11 @@ async fn relayed_bytes(cluster: &Cluster) -> anyhow::Result<f64> {
 }
 
 /// Replaces the vendor `lost` with one that the gateway can reach but `holder` cannot, like a vendor inside Kubernetes.
-async fn repairs_to_a_private_address(cluster: &mut Cluster, holder: &str, lost: &str) -> anyhow::Result<()> {
+async fn check_repair_to_private_address(
+    cluster: &mut Cluster,
+    holder: &str,
+    lost: &str,
+) -> anyhow::Result<()> {
     let relayed_before = relayed_bytes(cluster).await?;
     let inside = cluster.add_agent(&AgentPlan {
         devices: 1,
@@ -133,8 +137,8 @@ async fn repairs_to_a_private_address(cluster: &mut Cluster, holder: &str, lost:
     .await
 }
 
-/// Waits until the first object is readable, a new one is stored, and nothing is reported as wrong.
-async fn recovers(cluster: &Cluster, event: &str) -> anyhow::Result<()> {
+/// Waits until the first object is readable, a new one is stored, and the cluster is healthy.
+async fn wait_for_recovery(cluster: &Cluster, event: &str) -> anyhow::Result<()> {
     let recovered = settle::until(settle::deadline(), async || {
         put(cluster, event).await?;
         check(cluster, event).await?;
@@ -162,9 +166,9 @@ async fn vendors_reconnect_after_address_change_expired_mapping_and_gateway_rest
     let address = cluster.unused_address()?;
     cluster.agents[0].host.nat()?.change_public_address(address)?;
     cluster.agents[1].host.nat()?.expire_mappings()?;
-    recovers(&cluster, "lost-mappings").await?;
+    wait_for_recovery(&cluster, "lost-mappings").await?;
 
     cluster.gateways[0].kill()?;
     cluster.gateways[0].restart().await?;
-    recovers(&cluster, "gateway-restart").await
+    wait_for_recovery(&cluster, "gateway-restart").await
 }

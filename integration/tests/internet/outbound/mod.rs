@@ -1,4 +1,5 @@
-//! Outbound-only vendors on loopback: data, repair through a gateway, restarts, a leader change, the vendor port's checks, and findings.
+//! Outbound-only vendors on loopback: reads and writes, repair through a gateway, restarts, a leader change,
+//! access checks on the vendor port, and findings.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
-use ullage_integration::{metrics, patient, seed, settle};
+use ullage_integration::{metrics, retry, seed, settle};
 use ullage_model::codec;
 use ullage_model::health::Code;
 use ullage_model::ids::VendorId;
@@ -30,7 +31,7 @@ use ullage_transport::reverse::preamble;
 
 const BUCKET: &str = "outbound";
 const VENDOR_PORT: u16 = 9330;
-/// Unauthenticated connections that a gateway keeps.
+/// The maximum number of unauthenticated connections that a gateway keeps open.
 const HANDSHAKES_MAX: usize = 512;
 const RELAYS_PER_SENDER: usize = 8;
 
@@ -74,7 +75,7 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     for agent in &cluster.agents {
         ensure!(
             TcpStream::connect(agent.address).await.is_err(),
-            "{} listens",
+            "{} accepts connections although it is outbound-only",
             agent.name
         );
     }
@@ -82,8 +83,8 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
     let content = Content::new(seed, "object", 1_500_000);
-    patient::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
-    admin.wait_until_well(settle::deadline()).await?;
+    retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
     admin.compare_local_fats()?;
     ensure!(admin.run(&["vendor", "list"])?.contains("outbound-only"));
 
@@ -110,35 +111,35 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     .await?;
     let relayed = metric(&cluster.gateways[1 - down], "ullage_gateway_relayed_bytes_total").await?;
     cluster.gateways[down].restart().await?;
-    ensure!(relayed >= 1_500_000.0, "{relayed} bytes were relayed");
+    ensure!(relayed >= 1_500_000.0, "only {relayed} bytes were relayed");
     wait_for_connections(&cluster, 2).await?;
 
     let port = cluster.gateways[0].host.at(VENDOR_PORT);
-    only_current_vendors_may_use_the_port(&cluster, port, removed_id).await?;
+    check_only_current_vendors_may_use_port(&cluster, port, removed_id).await?;
     let current = admin
         .vendors()?
         .into_iter()
         .find(|vendor| vendor.vendor != removed.vendor);
     let current = VendorId(current.context("no other vendor")?.vendor.0.parse()?);
-    relays_of_one_vendor_are_bounded(&cluster, port, current).await?;
-    unauthenticated_connections_are_bounded(&cluster, port).await?;
+    check_relay_limit_per_vendor(&cluster, port, current).await?;
+    check_unauthenticated_connection_limit(&cluster, port).await?;
     settle::until(ready_deadline(), async || {
         cluster.s3(0).check(BUCKET, "object", content).await?;
         let paths = admin.run(&["--json", "path"])?;
         let probes = cluster.gateways[0].daemon.metrics().await?;
-        let answered = metrics::sum(&probes, "ullage_gateway_probes_total", "outcome=\"answered\"");
+        let responses = metrics::sum(&probes, "ullage_gateway_probes_total", "outcome=\"answered\"");
         ensure!(
-            answered.is_some_and(|answered| answered > 0.0),
-            "no probe was answered: {paths}"
+            responses.is_some_and(|responses| responses > 0.0),
+            "no probe got a response: {paths}"
         );
         Ok(())
     })
     .await?;
-    vendors_keep_serving_after_the_leader_is_killed(&mut cluster, seed, content).await
+    check_vendors_serve_after_leader_is_killed(&mut cluster, seed, content).await
 }
 
 /// Two vendors are left, so each write needs both. `stored` is the content of the existing object.
-async fn vendors_keep_serving_after_the_leader_is_killed(
+async fn check_vendors_serve_after_leader_is_killed(
     cluster: &mut Cluster,
     seed: u64,
     stored: Content,
@@ -159,12 +160,12 @@ async fn vendors_keep_serving_after_the_leader_is_killed(
     wait_for_connections(cluster, 2).await
 }
 
-async fn only_current_vendors_may_use_the_port(
+async fn check_only_current_vendors_may_use_port(
     cluster: &Cluster,
     port: SocketAddr,
     removed: VendorId,
 ) -> anyhow::Result<()> {
-    let authority = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let ca = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
     let target = Target {
         address: port.to_string(),
         expect: Expect::AnyGateway,
@@ -176,7 +177,7 @@ async fn only_current_vendors_may_use_the_port(
             .call_bytes(&target, path, HeaderMap::new(), Bytes::new(), ready_deadline())
             .await
     };
-    let issued = |identity| Credentials::issued_by(&authority, identity, SystemTime::now());
+    let issued = |identity| Credentials::issued_by(&ca, identity, SystemTime::now());
     for (identity, path, expected) in [
         (Identity::Gateway(1), routes::CHUNK_PUT, 403),
         (Identity::Metad(1), routes::CHUNK_PUT, 403),
@@ -186,39 +187,35 @@ async fn only_current_vendors_may_use_the_port(
         let is_expected = matches!(response, Err(CallError::Status { status, .. }) if status == expected);
         ensure!(is_expected, "{identity} {path}: {response:?}");
     }
-    let response = request(
-        Credentials::anonymous(authority.fingerprint())?,
-        routes::CHUNK_PUT,
-    )
-    .await;
+    let response = request(Credentials::anonymous(ca.fingerprint())?, routes::CHUNK_PUT).await;
     ensure!(
         matches!(response, Err(CallError::NotSent { .. })),
         "no certificate: {response:?}"
     );
     let response = request(issued(Identity::Vendor(removed))?, routes::CHUNK_PUT).await;
-    let Err(CallError::Application(refusal)) = response else {
+    let Err(CallError::Application(rejection)) = response else {
         bail!("a removed vendor got {response:?}");
     };
-    let refusal: ChunkRejection = codec::decode(&refusal)?;
-    ensure!(refusal.to_string().contains("is revoked"), "{refusal}");
+    let rejection: ChunkRejection = codec::decode(&rejection)?;
+    ensure!(rejection.to_string().contains("is revoked"), "{rejection}");
 
     let mut stream = TcpStream::connect(port).await?;
     stream.write_all(&preamble(removed, 0)).await?;
     let received = timeout(ready_deadline(), stream.read(&mut [0])).await??;
     ensure!(
         received == 0,
-        "the gateway starts a handshake with a removed vendor"
+        "the gateway started a handshake with a removed vendor"
     );
     Ok(())
 }
 
-async fn relays_of_one_vendor_are_bounded(
+async fn check_relay_limit_per_vendor(
     cluster: &Cluster,
     port: SocketAddr,
     vendor: VendorId,
 ) -> anyhow::Result<()> {
-    let authority = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
-    let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
+    let ca = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+    let credentials = Credentials::issued_by(&ca, Identity::Vendor(vendor), SystemTime::now())?;
     let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
     let target = Target {
         address: port.to_string(),
@@ -231,14 +228,14 @@ async fn relays_of_one_vendor_are_bounded(
         Box::pin(client.open(&target, routes::CHUNK_PUT, HeaderMap::new(), body))
     });
     let (first, _, _waiting) = futures::future::select_all(requests).await;
-    let refusal: ChunkRejection = codec::decode(&first?.into_body().collect().await?.to_bytes())?;
-    ensure!(refusal == ChunkRejection::Overloaded, "{refusal}");
+    let rejection: ChunkRejection = codec::decode(&first?.into_body().collect().await?.to_bytes())?;
+    ensure!(rejection == ChunkRejection::Overloaded, "{rejection}");
     Ok(())
 }
 
-/// More connections than a gateway keeps are all closed, and displace no vendor. `transport/tests/transport/reversed.rs` checks which
-/// of them are closed when.
-async fn unauthenticated_connections_are_bounded(cluster: &Cluster, port: SocketAddr) -> anyhow::Result<()> {
+/// Opens more unauthenticated connections than a gateway keeps, and checks that all are closed and that none
+/// displaces a vendor. `transport/tests/transport/reversed.rs` checks which of them are closed when.
+async fn check_unauthenticated_connection_limit(cluster: &Cluster, port: SocketAddr) -> anyhow::Result<()> {
     let mut streams = Vec::new();
     for _ in 0..=HANDSHAKES_MAX {
         streams.push(TcpStream::connect(port).await?);
@@ -247,7 +244,7 @@ async fn unauthenticated_connections_are_bounded(cluster: &Cluster, port: Socket
         let received = timeout(ready_deadline(), stream.read(&mut [0])).await;
         ensure!(
             matches!(received, Ok(Ok(0) | Err(_))),
-            "connection {index} stays open"
+            "connection {index} is still open"
         );
     }
     wait_for_connections(cluster, 2).await
@@ -262,7 +259,8 @@ async fn restart_with_port(gateway: &mut Node, advertised_port: u16) -> anyhow::
     gateway.restart().await
 }
 
-/// Waits until the only finding about connections is `expected`: its code, and a part of its cause.
+/// Waits until the only finding about connections matches `expected`, which is its code and part of its
+/// cause.
 async fn wait_for_finding(cluster: &Cluster, expected: Option<(Code, &str)>) -> anyhow::Result<()> {
     let codes = [
         Code::VendorUnreachable,
@@ -283,7 +281,7 @@ async fn wait_for_finding(cluster: &Cluster, expected: Option<(Code, &str)>) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Result<()> {
+async fn findings_explain_why_a_vendor_is_not_connected() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         metads: 1,
         agents: Vec::new(),
@@ -304,7 +302,7 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
         let log = cluster.agents[vendor].daemon.log()?;
         ensure!(
             log.contains(Code::VendorUnreachable.name()),
-            "the vendor's log lacks the finding"
+            "the finding is not in the vendor's log"
         );
         Ok(())
     })
@@ -316,7 +314,8 @@ async fn findings_name_the_reason_why_a_vendor_is_not_connected() -> anyhow::Res
     let closed = cluster.gateways[1].host.at(closed_port).to_string();
     wait_for_finding(&cluster, Some((Code::VendorUnreachable, &closed))).await?;
 
-    // A new leader needs 10 s for its own verdict, and must not claim meanwhile that the vendor sends no heartbeats.
+    // A new leader needs 10 s to reach its own verdict. In the meantime it must not claim that the vendor
+    // sends no heartbeats.
     cluster.metads[0].kill()?;
     cluster.metads[0].restart().await?;
     wait_for_finding(&cluster, Some((Code::VendorOffline, "is reconnecting"))).await?;

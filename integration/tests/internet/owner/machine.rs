@@ -18,28 +18,28 @@ const TCP_LISTEN: &str = "0A";
 
 pub struct Machine {
     pub host: Host,
-    /// The agent that was started last.
+    /// The most recently started agent.
     pub agent: Daemon,
-    /// The DIRECTORY of the commands.
+    /// The DIRECTORY argument of the commands.
     pub disk: String,
     processes: u32,
-    home: TempDir,
+    directory: TempDir,
 }
 
 impl Machine {
     pub fn new(host: Host) -> anyhow::Result<Self> {
-        let home = tempfile::Builder::new().prefix("ullage-owner-").tempdir()?;
+        let directory = tempfile::Builder::new().prefix("ullage-owner-").tempdir()?;
         Ok(Self {
-            agent: Daemon::new("agent".to_owned(), home.path().join("log"), host.at(0)),
-            disk: home.path().join("disk").display().to_string(),
+            agent: Daemon::new("agent".to_owned(), directory.path().join("log"), host.at(0)),
+            disk: directory.path().join("disk").display().to_string(),
             host,
             processes: 0,
-            home,
+            directory,
         })
     }
 
     pub fn file(&self, name: &str) -> PathBuf {
-        self.home.path().join(name)
+        self.directory.path().join(name)
     }
 
     pub fn command(&self, arguments: &[&str]) -> anyhow::Result<Command> {
@@ -48,7 +48,7 @@ impl Machine {
         Ok(command)
     }
 
-    /// Starts `command` in the background, with a log of its own.
+    /// Starts `command` in the background, with its own log file.
     pub fn spawn(&mut self, command: Command) -> anyhow::Result<Daemon> {
         self.processes += 1;
         let name = format!("process-{}", self.processes);
@@ -68,7 +68,8 @@ impl Machine {
         self.start_with(command).await
     }
 
-    /// The addresses of the agent's listening TCP sockets, in the hexadecimal form of `/proc/net/tcp`.
+    /// Returns the addresses of the agent's listening TCP sockets, in the hexadecimal form of
+    /// `/proc/net/tcp`.
     pub fn listening_addresses(&self) -> anyhow::Result<BTreeSet<String>> {
         let process = PathBuf::from(format!("/proc/{}", self.agent.pid()?));
         let open: BTreeSet<PathBuf> = std::fs::read_dir(process.join("fd"))?
@@ -101,30 +102,30 @@ impl Machine {
         .await
     }
 
-    /// Runs a command to its end, and checks its exit status and that it prints `text`.
+    /// Runs a command to completion, and checks its exit status and that it prints `text`.
     pub fn expect(&self, arguments: &[&str], status: i32, text: &str) -> anyhow::Result<String> {
         let output = output_within(&mut self.command(arguments)?, settle::deadline())?;
         let printed = String::from_utf8([output.stdout, output.stderr].concat())?;
         let is_expected = output.status.code() == Some(status) && printed.contains(text);
         ensure!(
             is_expected,
-            "{arguments:?} ended with {}:\n{printed}",
+            "{arguments:?} exited with {}:\n{printed}",
             output.status
         );
         Ok(printed)
     }
 
-    /// `status --json`, run inside the directory.
+    /// Runs `status --json` inside the vendor's directory.
     pub fn status(&self) -> anyhow::Result<Value> {
         let mut command = self.command(&["status", "--json"])?;
         let output = output_within(command.current_dir(Path::new(&self.disk)), ready_deadline())?;
         serde_json::from_slice(&output.stdout).with_context(|| format!("{output:?}"))
     }
 
-    pub async fn wait_for_status(&self, holds: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+    pub async fn wait_for_status(&self, predicate: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         settle::until(settle::deadline(), async || {
             let status = self.status()?;
-            ensure!(holds(&status), "{status:#}");
+            ensure!(predicate(&status), "{status:#}");
             Ok(status)
         })
         .await

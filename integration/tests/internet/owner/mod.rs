@@ -1,4 +1,4 @@
-//! `ullage vendor`: what the owner of a disk does with only a join token.
+//! `ullage vendor`: the commands that a disk's owner can run with only a join token.
 
 mod machine;
 
@@ -22,7 +22,7 @@ fn content(key: &str) -> Content {
     Content::new(1, key, 300_000)
 }
 
-/// A cluster with one ordinary vendor.
+/// Returns a plan with one ordinary vendor.
 fn plan() -> Plan {
     Plan {
         metads: 1,
@@ -73,7 +73,7 @@ fn has_problem(status: &Value, code: &str) -> bool {
     problems.any(|problem| problem["code"] == code)
 }
 
-/// Runs `leave` to its end.
+/// Runs `leave` to completion.
 async fn leave(cluster: &Cluster, machine: &mut Machine) -> anyhow::Result<()> {
     machine.expect(
         &["leave", &machine.disk],
@@ -86,9 +86,9 @@ async fn leave(cluster: &Cluster, machine: &mut Machine) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
+async fn owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan { metads: 3, ..plan() }).await?;
-    // On loopback, each test has addresses of its own, so the agents must not listen on all of them.
+    // On loopback, each test has its own addresses, so the agents must not listen on all addresses.
     let host = cluster.agents[0].host.clone();
     let listen = host.at(9340).to_string();
     let mut machine = Machine::new(host)?;
@@ -131,27 +131,27 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     let printed = machine.join(&token, &[]).await?;
     ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
     ensure!(printed.contains("the token is not used"), "{printed}");
-    let is_remembered = |status: &Value| {
+    let is_state_restored = |status: &Value| {
         status["name"] == name
             && status["traffic"]["monthly_limit_bytes"] == 1_000_000_000_000_u64
             && status["earnings"]["total_micro"].as_u64() > Some(0)
     };
-    machine.wait_for_status(is_remembered).await?;
+    machine.wait_for_status(is_state_restored).await?;
 
-    leave_with_obstacles(&mut cluster, &mut machine, name).await?;
+    check_leave_blockers(&mut cluster, &mut machine, name).await?;
     leave(&cluster, &mut machine).await?;
     let status = machine.status()?;
     ensure!(
         status["state"] == "left" && status["problems"] == json!([]),
         "{status:#}"
     );
-    let accounts = cluster.admin(0).run(&["--json", "settlement"])?;
-    let accounts: Vec<Value> = serde_json::from_str(&accounts)?;
-    let own = accounts.iter().filter(|account| account["name"] == name);
-    let owed: u64 = own.filter_map(|account| account["amount_micro"].as_u64()).sum();
+    let ledger_entries = cluster.admin(0).run(&["--json", "settlement"])?;
+    let ledger_entries: Vec<Value> = serde_json::from_str(&ledger_entries)?;
+    let own = ledger_entries.iter().filter(|entry| entry["name"] == name);
+    let owed: u64 = own.filter_map(|entry| entry["amount_micro"].as_u64()).sum();
     ensure!(
         owed > 0 && status["earnings"]["total_micro"] == owed,
-        "{accounts:?}\n{status:#}"
+        "{ledger_entries:?}\n{status:#}"
     );
 
     let unused_token = cluster.admin(0).invite_vendor()?;
@@ -165,7 +165,7 @@ async fn an_owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Returns a token that has survived several failed attempts.
+/// Makes several join attempts that fail, and returns the token, which is still valid.
 fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::Result<String> {
     let admin = cluster.admin(0);
     let invited = admin.output(&["invite", "vendor"])?;
@@ -216,7 +216,8 @@ fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::R
         "the name vendor-1 is taken",
     )?;
     let expired = admin.run(&["invite", "vendor", "--life", "1ms"])?;
-    // Under a name that is taken, the attempt cannot succeed while cluster time has not passed the expiry.
+    // Use a name that is taken, so that the attempt cannot succeed before cluster time has passed the token's
+    // expiry.
     let attempt = || {
         join(
             expired.trim(),
@@ -271,8 +272,8 @@ async fn join_unreachable_and_get_revoked(cluster: &Cluster, taken_name: &str) -
         .await
 }
 
-/// Ends with the departure under way, and nothing in its way.
-async fn leave_with_obstacles(
+/// Checks each condition that blocks leaving. On return the vendor is leaving and nothing blocks it.
+async fn check_leave_blockers(
     cluster: &mut Cluster,
     machine: &mut Machine,
     name: &str,
@@ -316,9 +317,9 @@ async fn leave_with_obstacles(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
+async fn owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     if let Some(reason) = Placement::Namespaces.unavailable() {
-        skip("an_owner_behind_nat_needs_no_settings", &reason);
+        skip("owner_behind_nat_needs_no_settings", &reason);
         return Ok(());
     }
     let mut cluster = Cluster::start(Plan {
@@ -329,15 +330,15 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     .await?;
     let admin = cluster.admin(0);
 
-    // This machine has a forwarded port. Its price keeps data away from it while its address changes.
+    // This machine has a forwarded port. Its high price keeps data off it while its address changes.
     let mut forwarded = Machine::new(cluster.add_host(None, true)?)?;
-    let mut home = Machine::new(cluster.add_host(None, true)?)?;
+    let mut unforwarded = Machine::new(cluster.add_host(None, true)?)?;
     let router = forwarded.host.clone();
     router.nat()?.forward_port(router.at(9320))?;
     let tokens = [admin.invite_vendor()?, admin.invite_vendor()?];
-    let (printed, printed_at_home) = tokio::try_join!(
+    let (printed, printed_unforwarded) = tokio::try_join!(
         forwarded.join(&tokens[0], &["--price", EXCESSIVE_PRICE, "--name", "forwarded"]),
-        home.join(&tokens[1], &[]),
+        unforwarded.join(&tokens[1], &[]),
     )?;
     let public = router.nat()?.public_address();
     ensure!(
@@ -348,16 +349,18 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     router.nat()?.change_public_address(moved)?;
     router.nat()?.forward_port(router.at(9320))?;
 
-    let public = home.host.nat()?.public_address();
+    let public = unforwarded.host.nat()?.public_address();
     let reason = format!("outbound-only, because no gateway can connect to {public}:9320");
-    ensure!(printed_at_home.contains(&reason), "{printed_at_home}");
-    store(&cluster, &home).await?;
-    home.expect(&["status", &home.disk], 0, &reason)?;
+    ensure!(printed_unforwarded.contains(&reason), "{printed_unforwarded}");
+    store(&cluster, &unforwarded).await?;
+    unforwarded.expect(&["status", &unforwarded.disk], 0, &reason)?;
     cluster.agents[0].kill()?;
-    read(&cluster).await.context("from behind the router")?;
+    read(&cluster)
+        .await
+        .context("reading from the vendor behind the router")?;
     cluster.agents[0].restart().await?;
 
-    // The replacement shares its host with an agent that has both default ports.
+    // The replacement shares its host with an agent that occupies both default ports.
     let mut neighbour = Machine::new(cluster.agents[0].host.clone())?;
     let printed = neighbour
         .join(&admin.invite_vendor()?, &["--zone", "next-door"])
@@ -366,7 +369,7 @@ async fn an_owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
         printed.contains(&format!("reachable at {}", neighbour.host.at(9322))),
         "{printed}"
     );
-    leave(&cluster, &mut home).await?;
+    leave(&cluster, &mut unforwarded).await?;
 
     Machine::wait_for(&forwarded.agent, &format!("reachable at {moved}:9320")).await?;
     forwarded
@@ -402,7 +405,7 @@ async fn join_outbound_only(cluster: &Cluster) -> anyhow::Result<Machine> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_revoked_agent_stops_and_an_outbound_only_owner_serves_its_data() -> anyhow::Result<()> {
+async fn revoked_agent_stops_and_outbound_only_vendor_serves_its_data() -> anyhow::Result<()> {
     let mut cluster = Cluster::start(Plan {
         vendor_port: true,
         ..plan()

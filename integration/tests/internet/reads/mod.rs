@@ -1,10 +1,10 @@
-//! Reads from vendors with slow uplinks. The shares of the uplinks are tested with paused time in the gateway's
-//! `data_path` tests and measured by `bench lines`.
+//! Reads from vendors with slow uplinks. How reads are divided among the uplinks is tested with paused time
+//! in the gateway's `data_path` tests, and measured by `bench lines`.
 
 use anyhow::ensure;
 use futures::future::try_join_all;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, EmulatedLink, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::settle;
@@ -16,25 +16,25 @@ const OBJECT_BYTES: u64 = 2 << 20;
 fn sent_by_vendors(cluster: &Cluster) -> anyhow::Result<Vec<u64>> {
     let agents = cluster.agents.iter();
     agents
-        .map(|agent| Ok(agent.host.line_bytes()?.from_vendor))
+        .map(|agent| Ok(agent.host.link_bytes()?.from_vendor))
         .collect()
 }
 
 #[tokio::test]
-async fn a_new_gateway_reads_each_byte_once_and_from_both_copies() -> anyhow::Result<()> {
+async fn new_gateway_reads_each_byte_once_and_uses_both_copies() -> anyhow::Result<()> {
     if let Some(reason) = Placement::Namespaces.unavailable() {
-        skip("a_new_gateway_reads_each_byte_once_and_from_both_copies", &reason);
+        skip("new_gateway_reads_each_byte_once_and_uses_both_copies", &reason);
         return Ok(());
     }
-    let home = AgentPlan {
+    let home_vendor = AgentPlan {
         devices: 1,
-        line: Some(Line::mbit(50, 2, 100)),
+        link: Some(EmulatedLink::mbit(50, 2, 100)),
         ..AgentPlan::default()
     };
     let mut cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
-        agents: vec![home; 2],
+        agents: vec![home_vendor; 2],
         copies: 2,
         placement: Placement::Namespaces,
         ..Plan::default()
@@ -44,7 +44,7 @@ async fn a_new_gateway_reads_each_byte_once_and_from_both_copies() -> anyhow::Re
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     try_join_all(KEYS.map(|key| s3.put(BUCKET, key, Body::Content(content(key))))).await?;
-    cluster.admin(0).wait_until_well(settle::deadline()).await?;
+    cluster.admin(0).wait_until_replicated(settle::deadline()).await?;
     cluster.gateways[0].stop().await?;
     cluster.gateways[0].restart().await?;
 
@@ -54,9 +54,15 @@ async fn a_new_gateway_reads_each_byte_once_and_from_both_copies() -> anyhow::Re
     let after = sent_by_vendors(&cluster)?;
     let sent = [after[0] - before[0], after[1] - before[1]];
     let read = KEYS.len() as u64 * OBJECT_BYTES;
-    println!("the vendors sent {sent:?} bytes for {read}");
+    println!("the vendors sent {sent:?} bytes for {read} bytes read");
     // Packet headers take about 5 %, and a busy machine may cause a few hedges.
-    ensure!(sent[0] + sent[1] <= read * 13 / 10, "{sent:?} for {read}");
-    ensure!(sent.iter().all(|&bytes| bytes >= read / 4), "{sent:?} for {read}");
+    ensure!(
+        sent[0] + sent[1] <= read * 13 / 10,
+        "the vendors sent too much: {sent:?} bytes for {read} bytes read"
+    );
+    ensure!(
+        sent.iter().all(|&bytes| bytes >= read / 4),
+        "the reads were not spread over both vendors: {sent:?} bytes for {read} bytes read"
+    );
     Ok(())
 }

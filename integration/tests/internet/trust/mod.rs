@@ -1,4 +1,5 @@
-//! Limited trust: copies per owner, owners from invitations, probation, and the addresses that vendors learn.
+//! Limited trust: the limit on copies per owner, owners assigned by invitations, probation, and which
+//! addresses vendors learn.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -77,13 +78,13 @@ impl Store {
         Ok(serde_json::from_str(&self.run(&format!("--json {command}"))?)?)
     }
 
-    fn prints(&self, command: &str, text: &str) -> anyhow::Result<()> {
+    fn expect_output(&self, command: &str, text: &str) -> anyhow::Result<()> {
         let output = self.run(command)?;
         ensure!(output.contains(text), "{command}: {output}");
         Ok(())
     }
 
-    fn is_rejected(&self, command: &str, text: &str) -> anyhow::Result<()> {
+    fn expect_rejection(&self, command: &str, text: &str) -> anyhow::Result<()> {
         let error = self
             .run(command)
             .err()
@@ -111,7 +112,7 @@ impl Store {
     }
 
     /// Waits until a write is rejected for lack of space, with `text` in the error.
-    async fn put_is_rejected(&self, text: &str) -> anyhow::Result<()> {
+    async fn expect_put_rejection(&self, text: &str) -> anyhow::Result<()> {
         let body = Body::Content(Content::new(self.seed, "rejected", 100_000));
         settle::until(TIMEOUT, async || {
             let response = self
@@ -126,7 +127,7 @@ impl Store {
         .await
     }
 
-    /// The agent's entry in `vendor list`.
+    /// Returns the agent's entry in `vendor list`.
     fn vendor(&self, agent: usize) -> anyhow::Result<Value> {
         let vendors: Vec<Value> = serde_json::from_value(self.json("vendor list")?)?;
         let name = &self.cluster.agents[agent].name;
@@ -134,7 +135,7 @@ impl Store {
         found.context("the vendor is not listed")
     }
 
-    /// Waits until the agents with a good copy of an object of one chunk are one of the `allowed` sets.
+    /// Waits until the set of agents with a good copy of a single-chunk object is one of the `allowed` sets.
     async fn wait_for_holders(&self, key: &str, allowed: &[&[usize]]) -> anyhow::Result<()> {
         settle::until(TIMEOUT, async || {
             let vendors = self.admin.vendors()?.into_iter();
@@ -178,8 +179,8 @@ impl Store {
                 .as_u64()
                 .context("no vendor number")?,
         );
-        let authority = CertificateAuthority::derive(&ClusterSecret::read(&self.cluster.cluster_secret())?)?;
-        let credentials = Credentials::issued_by(&authority, Identity::Vendor(vendor), SystemTime::now())?;
+        let ca = CertificateAuthority::derive(&ClusterSecret::read(&self.cluster.cluster_secret())?)?;
+        let credentials = Credentials::issued_by(&ca, Identity::Vendor(vendor), SystemTime::now())?;
         let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
         let metad = Target {
             address: self.cluster.metads[0].address.to_string(),
@@ -202,11 +203,11 @@ impl Store {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
+async fn class_limits_copies_per_owner() -> anyhow::Result<()> {
     let mut store = Store::start("owner_limit", 2).await?;
     store.put("earlier").await?;
     store.run("class update STANDARD --max-copies-per-owner 1")?;
-    store.put_is_rejected("1 copy per owner").await?;
+    store.expect_put_rejection("1 copy per owner").await?;
     store
         .wait_for_findings(&["class_unwritable", "repair_blocked"], "1 copy per owner")
         .await?;
@@ -216,16 +217,16 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
     store.wait_for_holders("earlier", &[&[0, 2], &[1, 2]]).await?;
     store.put("later").await?;
     store.wait_for_holders("later", &[&[0, 2], &[1, 2]]).await?;
-    store.prints("fat why trust/later", "at most 1 per owner")?;
-    store.prints("fat what-if --without vendor-3", "1 copy per owner")?;
-    store.is_rejected("vendor drain vendor-3", "1 copy per owner")?;
+    store.expect_output("fat why trust/later", "at most 1 per owner")?;
+    store.expect_output("fat what-if --without vendor-3", "1 copy per owner")?;
+    store.expect_rejection("vendor drain vendor-3", "1 copy per owner")?;
 
     store.cluster.agents[2].kill()?;
     store.cluster.agents[2].restart().await?;
     let row = store.vendor(2)?;
     ensure!(row["owner"] == "bob" && row["owner_assigned"] == true, "{row}");
-    store.prints("vendor list", "bob (assigned)")?;
-    store.prints("vendor list", "tests (claimed)")?;
+    store.expect_output("vendor list", "bob (assigned)")?;
+    store.expect_output("vendor list", "tests (claimed)")?;
 
     store.run("vendor set-owner vendor-1 bob")?;
     for key in ["earlier", "later"] {
@@ -234,13 +235,13 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
     let cleared = store.json("vendor set-owner vendor-1 --clear")?;
     ensure!(cleared["owner_assigned"] == false, "{cleared}");
 
-    store.is_rejected("class update STANDARD --max-copies-per-owner 0", "must be 1 to")?;
-    store.is_rejected("invite vendor --owner=", "is empty")?;
-    changes_of_the_limit(&store)?;
+    store.expect_rejection("class update STANDARD --max-copies-per-owner 0", "must be 1 to")?;
+    store.expect_rejection("invite vendor --owner=", "is empty")?;
+    check_limit_changes(&store)?;
 
     // The console and older clients replace the rule without this field.
     let rule = br#"{"copies": 2, "zones": 0, "device_class": null, "max_price": null, "pieces": 1, "chunk_bytes": "2MiB"}"#;
-    let api = S3::of_admin_api(
+    let api = S3::for_admin_api(
         store.cluster.admin_address(0),
         store.cluster.credentials().clone(),
     );
@@ -258,7 +259,7 @@ async fn a_class_limits_copies_per_owner() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn changes_of_the_limit(store: &Store) -> anyhow::Result<()> {
+fn check_limit_changes(store: &Store) -> anyhow::Result<()> {
     let document = store.cluster.gateways[0].directory.join("classes.yaml");
     std::fs::write(&document, "classes:\n  STANDARD: {max_copies_per_owner: 2}\n")?;
     for (command, limit) in [
@@ -279,18 +280,18 @@ fn changes_of_the_limit(store: &Store) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn vendors_on_probation_hold_one_copy_until_they_have_passed_their_audits() -> anyhow::Result<()> {
+async fn vendors_on_probation_hold_one_copy_until_they_pass_their_audits() -> anyhow::Result<()> {
     let mut store = Store::start("probation", 1).await?;
     store.invite("--probation 2").await?;
     store.put("object").await?;
     store.invite("--probation").await?;
-    store.prints("vendor list", "0/100")?;
+    store.expect_output("vendor list", "0/100")?;
     store
         .wait_for_findings(&["probation_stalled"], "vendor-3")
         .await?;
 
     store.run("class set STANDARD --copies 3 --least 3")?;
-    store.put_is_rejected("on probation").await?;
+    store.expect_put_rejection("on probation").await?;
     store
         .wait_for_findings(&["class_unwritable", "repair_blocked"], "on probation")
         .await?;
@@ -313,11 +314,11 @@ async fn vendors_on_probation_hold_one_copy_until_they_have_passed_their_audits(
     .await?;
     let ended = store.json("vendor probation vendor-3 --end")?;
     ensure!(ended["probation"].is_null(), "{ended}");
-    store.is_rejected("vendor probation vendor-3 --audits 0", "at least 1 audit")
+    store.expect_rejection("vendor probation vendor-3 --audits 0", "at least 1 audit")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vendor_learns_only_the_addresses_that_it_may_forward_to() -> anyhow::Result<()> {
+async fn vendor_learns_only_addresses_that_it_may_forward_to() -> anyhow::Result<()> {
     let mut store = Store::start("directory", 5).await?;
     for vendor in ["vendor-3", "vendor-4", "vendor-5"] {
         store.run(&format!("vendor set-owner {vendor} bob"))?;

@@ -1,9 +1,9 @@
-//! Writes to vendors on slow lines, on real processes.
+//! Writes to vendors on slow links, tested with real processes.
 
 use anyhow::{Context as _, ensure};
 use std::time::Duration;
 use ullage_integration::clients::skip;
-use ullage_integration::cluster::{AgentPlan, Cluster, Line, Placement, Plan};
+use ullage_integration::cluster::{AgentPlan, Cluster, EmulatedLink, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::{metrics, settle};
@@ -12,14 +12,14 @@ const BUCKET: &str = "home";
 const MIB: u64 = 1 << 20;
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Three vendors on `lines`, or `None` if the test is skipped.
-async fn start(test: &str, lines: [Option<Line>; 3], copies: u32) -> anyhow::Result<Option<Cluster>> {
+/// Starts three vendors on the links in `lines`. Returns `None` if the test is skipped.
+async fn start(test: &str, lines: [Option<EmulatedLink>; 3], copies: u32) -> anyhow::Result<Option<Cluster>> {
     if let Some(reason) = Placement::Namespaces.unavailable() {
         skip(test, &reason);
         return Ok(None);
     }
     let agent = |line| AgentPlan {
-        line,
+        link: line,
         ..AgentPlan::default()
     };
     let cluster = Cluster::start(Plan {
@@ -35,7 +35,7 @@ async fn start(test: &str, lines: [Option<Line>; 3], copies: u32) -> anyhow::Res
     Ok(Some(cluster))
 }
 
-/// Stores one object of `bytes` from each of `clients` at once.
+/// Concurrently stores one object of `bytes` from each of `clients` clients.
 async fn put(cluster: &Cluster, clients: u64, bytes: u64) -> anyhow::Result<()> {
     let s3 = &cluster.s3(0);
     let put = |client: u64| async move {
@@ -65,9 +65,9 @@ async fn check_sent_once(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chunk_that_takes_seventeen_seconds_is_sent_once_to_each_vendor() -> anyhow::Result<()> {
-    let test = "a_chunk_that_takes_seventeen_seconds_is_sent_once_to_each_vendor";
-    let Some(cluster) = start(test, [Some(Line::mbit(2, 1, 100)); 3], 2).await? else {
+async fn chunk_that_takes_17_seconds_is_sent_once_to_each_vendor() -> anyhow::Result<()> {
+    let test = "chunk_that_takes_17_seconds_is_sent_once_to_each_vendor";
+    let Some(cluster) = start(test, [Some(EmulatedLink::mbit(2, 1, 100)); 3], 2).await? else {
         return Ok(());
     };
     put(&cluster, 1, 4 * MIB).await?;
@@ -75,9 +75,9 @@ async fn a_chunk_that_takes_seventeen_seconds_is_sent_once_to_each_vendor() -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<()> {
-    let test = "a_slow_copy_is_shown_as_missing_and_made_by_repair";
-    let Some(cluster) = start(test, [None, None, Some(Line::mbit(2, 1, 100))], 3).await? else {
+async fn abandoned_slow_copy_is_reported_and_repaired() -> anyhow::Result<()> {
+    let test = "abandoned_slow_copy_is_reported_and_repaired";
+    let Some(cluster) = start(test, [None, None, Some(EmulatedLink::mbit(2, 1, 100))], 3).await? else {
         return Ok(());
     };
     let admin = cluster.admin(0);
@@ -96,7 +96,7 @@ async fn a_slow_copy_is_shown_as_missing_and_made_by_repair() -> anyhow::Result<
     })
     .await?;
     admin.run(&["repair", "resume"])?;
-    admin.wait_until_well(TIMEOUT).await?;
+    admin.wait_until_replicated(TIMEOUT).await?;
     settle::until(TIMEOUT, async || admin.compare_local_fats()).await?;
     cluster
         .s3(0)

@@ -1,7 +1,7 @@
-//! Copies by reference: of an object as a whole, a read of one key and a write of another at one instant; and into a
-//! part of an upload, a read at one instant and a write at a later one.
+//! Copies by reference. A whole-object copy reads one key and writes another at the same instant. A copy into
+//! a part of a multipart upload reads at one instant and writes at a later one.
 
-use super::{Client, PATIENCE, ROOT, conditions, etag_of, known, md5_of, put_ended};
+use super::{Client, ROOT, TIMEOUT, conditions, etag_of, expect_value, md5_of, put_outcome};
 use crate::linearizability::{Action, Condition, Value};
 use rand::Rng;
 use ullage_gateway::data::get::{Lookup, ObjectName};
@@ -14,10 +14,10 @@ use ullage_model::namespace::rows::{BucketRow, VersionRow};
 use ullage_model::rejection::Rejection;
 
 impl Client {
-    /// Copies what is under `from` to `to`, in a third of all cases only if nothing is there.
+    /// Copies `from` to `to`. One copy in three is conditional on `to` being absent.
     ///
     /// # Panics
-    /// When the answer names other bytes than those of the version that was copied.
+    /// If the ETag in the response differs from that of the source version.
     pub(super) async fn copy(&mut self, bucket: &BucketRow, from: &str, to: &str) {
         if from == to {
             return;
@@ -28,11 +28,11 @@ impl Client {
             version: None,
             request_id: self.history.instant(),
         };
-        let looked_up = tokio::time::timeout(PATIENCE, self.store.head(bucket, &name)).await;
-        let Ok(Ok(Lookup::Found(source))) = looked_up else {
+        let lookup = tokio::time::timeout(TIMEOUT, self.store.head(bucket, &name)).await;
+        let Ok(Ok(Lookup::Found(source))) = lookup else {
             return;
         };
-        let value = known(from, &source.version.etag);
+        let value = expect_value(from, &source.version.etag);
         let condition = match self.random.random_range(0..3) {
             0 => Condition::IfAbsent,
             _ => Condition::Always,
@@ -42,9 +42,9 @@ impl Client {
             condition,
             done,
         };
-        let begun = self.history.begin(self.number, to, write(None));
-        let called = self.history.instant();
-        let way = Way {
+        let pending = self.history.begin(self.number, to, write(None));
+        let invoked = self.history.instant();
+        let spec = CopySpec {
             bucket,
             from,
             to,
@@ -54,67 +54,78 @@ impl Client {
         let in_parts = self.random.random_bool(0.3);
         let copying = async {
             match in_parts {
-                true => self.copy_in_parts(&way, &source.version, called).await,
-                false => self.copy_whole(&way, source.version, called).await,
+                true => self.copy_in_parts(&spec, &source.version, invoked).await,
+                false => self.copy_whole(&spec, source.version, invoked).await,
             }
         };
-        let Ok(copied) = tokio::time::timeout(PATIENCE, copying).await else {
+        let Ok(copied) = tokio::time::timeout(TIMEOUT, copying).await else {
             return;
         };
         if copied == Err(Error::Rejected(Rejection::SourceChanged)) {
-            return self.history.never(&begun);
+            return self.history.discard(&pending);
         }
-        self.answer(&begun, put_ended(&copied).map(|done| write(Some(done))), &copied);
+        self.record_result(
+            &pending,
+            put_outcome(&copied).map(|done| write(Some(done))),
+            &copied,
+        );
     }
 
-    async fn copy_whole(&self, way: &Way<'_>, source: VersionRow, called: u64) -> Result<(), Error> {
+    async fn copy_whole(&self, spec: &CopySpec<'_>, source: VersionRow, invoked: u64) -> Result<(), Error> {
         let copy = self.store.copy(CopyRequest {
             actor: ROOT,
-            source: bucket_ref(way.bucket),
-            source_key: way.from.to_owned(),
+            source: bucket_ref(spec.bucket),
+            source_key: spec.from.to_owned(),
             version: CopySource::Current(source.version),
-            target: bucket_ref(way.bucket),
-            key: way.to.to_owned(),
-            conditions: conditions(way.condition),
+            target: bucket_ref(spec.bucket),
+            key: spec.to.to_owned(),
+            conditions: conditions(spec.condition),
             metadata: source.metadata,
             checksum: None,
         });
         let copied = copy.await?;
         assert_eq!(
             copied.etag,
-            etag_of(way.value),
-            "{} became something else",
-            way.from
+            etag_of(spec.value),
+            "the copy of {} has the wrong ETag",
+            spec.from
         );
-        self.history.read(self.number, way.from, called, Some(way.value));
+        self.history
+            .read(self.number, spec.from, invoked, Some(spec.value));
         Ok(())
     }
 
-    async fn copy_in_parts(&self, way: &Way<'_>, source: &VersionRow, called: u64) -> Result<(), Error> {
-        let upload = self.create_upload(way.bucket, way.to).await?;
+    async fn copy_in_parts(
+        &self,
+        spec: &CopySpec<'_>,
+        source: &VersionRow,
+        invoked: u64,
+    ) -> Result<(), Error> {
+        let upload = self.create_upload(spec.bucket, spec.to).await?;
         let copy = self.store.copy_part(CopyPartRequest {
             actor: ROOT,
-            source: bucket_ref(way.bucket),
-            source_key: way.from.to_owned(),
+            source: bucket_ref(spec.bucket),
+            source_key: spec.from.to_owned(),
             version: CopySource::Current(source.version),
             first: 0,
             bytes: source.bytes,
-            target: bucket_ref(way.bucket),
-            key: way.to.to_owned(),
+            target: bucket_ref(spec.bucket),
+            key: spec.to.to_owned(),
             upload,
             number: 1,
-            etag: Etag::Md5(md5_of(way.value)),
+            etag: Etag::Md5(md5_of(spec.value)),
             checksum: None,
         });
         copy.await?;
-        self.history.read(self.number, way.from, called, Some(way.value));
-        self.complete(way.bucket, way.to, upload, 1, way.value, way.condition)
+        self.history
+            .read(self.number, spec.from, invoked, Some(spec.value));
+        self.complete(spec.bucket, spec.to, upload, 1, spec.value, spec.condition)
             .await
     }
 }
 
-/// What is copied where.
-struct Way<'a> {
+/// The source, destination and condition of a copy.
+struct CopySpec<'a> {
     bucket: &'a BucketRow,
     from: &'a str,
     to: &'a str,

@@ -1,6 +1,6 @@
-//! Objects that come in parts: uploads that are completed, parts sent again, and uploads that are given up.
+//! Multipart uploads: completing them, uploading a part twice, and aborting or abandoning them.
 
-use super::{BUCKET, CLASS, Client, PATIENCE, ROOT, conditions, etag_of, failed, md5_of};
+use super::{BUCKET, CLASS, Client, ROOT, TIMEOUT, conditions, etag_of, into_error, md5_of};
 use crate::linearizability::{Condition, Value};
 use rand::Rng;
 use std::convert::Infallible;
@@ -13,13 +13,14 @@ use ullage_model::ids::UploadRef;
 use ullage_model::namespace::request::ListedPart;
 use ullage_model::namespace::rows::{BucketRow, Metadata};
 
-/// Whether a value is stored in parts: every fifth.
-pub(super) fn comes_in_parts(value: Value) -> bool {
+/// Every fifth value is stored with a multipart upload.
+pub(super) fn is_multipart(value: Value) -> bool {
     value.is_multiple_of(5)
 }
 
 impl Client {
-    /// Stores `value` by an upload of one part (the last one may be short), which comes twice now and then.
+    /// Stores `value` with a multipart upload of a single part, which may be short because it is the last.
+    /// Sometimes the part replaces an earlier one with the same number.
     pub(super) async fn put_in_parts(
         &self,
         bucket: &BucketRow,
@@ -62,13 +63,13 @@ impl Client {
         };
         let combine = |_: &[_]| Ok::<_, Infallible>((etag_of(value), None));
         let completed = self.store.complete_upload(&request, combine).await;
-        completed.map(drop).map_err(failed)
+        completed.map(drop).map_err(into_error)
     }
 
-    /// Begins an upload, sends a part, and aborts it, or forgets it. Nobody ever reads any of it.
-    pub(super) async fn begin_and_give_up(&mut self, bucket: &BucketRow, key: &str) {
+    /// Starts an upload and sends a part, then aborts or abandons the upload. The data is never read.
+    pub(super) async fn abandon_upload(&mut self, bucket: &BucketRow, key: &str) {
         let aborts = self.random.random_bool(0.7);
-        let giving_up = async {
+        let attempt = async {
             let upload = self.create_upload(bucket, key).await?;
             let value = self.history.fresh_value();
             self.put_part(bucket, key, upload, 1, value).await?;
@@ -82,8 +83,8 @@ impl Client {
                 false => Ok(()),
             }
         };
-        if let Ok(Err(error)) = tokio::time::timeout(PATIENCE, giving_up).await {
-            tracing::debug!(client = self.number, BUCKET, key, %error, "an upload was not given up in order");
+        if let Ok(Err(error)) = tokio::time::timeout(TIMEOUT, attempt).await {
+            tracing::debug!(client = self.number, BUCKET, key, %error, "an upload failed before it could be aborted or abandoned");
         }
     }
 

@@ -1,4 +1,4 @@
-//! `ullage admin backup s3://… --keep N` in versioned and locked buckets.
+//! Tests `ullage admin backup s3://… --keep N` in versioned and locked buckets.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,17 +31,20 @@ impl Stores {
             cluster: String::new(),
         };
         let first = stores.backup(stores.minio.address, &format!("{BUCKET}/elsewhere"))?;
-        stores.cluster = first["cluster"].as_str().context("no cluster")?.to_owned();
+        stores.cluster = first["cluster"]
+            .as_str()
+            .context("the output has no cluster ID")?
+            .to_owned();
         Ok(Some(stores))
     }
 
-    /// Makes a backup with `--keep 2`.
-    fn backup(&self, endpoint: SocketAddr, place: &str) -> anyhow::Result<Value> {
+    /// Creates a backup with `--keep 2`.
+    fn backup(&self, endpoint: SocketAddr, destination: &str) -> anyhow::Result<Value> {
         let mut command = ullage(&[])?;
         command
             .args(["admin", "--json", "--data"])
             .arg(self.source.data());
-        command.args(["backup", &format!("s3://{place}"), "--keep", "2"]);
+        command.args(["backup", &format!("s3://{destination}"), "--keep", "2"]);
         command.env("AWS_ENDPOINT_URL", format!("http://{endpoint}"));
         command.envs([
             ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
@@ -68,7 +71,7 @@ impl Stores {
         Ok(())
     }
 
-    /// The number of versions and delete markers of each year's backup.
+    /// Returns the number of versions and delete markers of each year's backup.
     async fn versions<const N: usize>(&self, bucket: &str, years: [u32; N]) -> anyhow::Result<[usize; N]> {
         let request = Request::object("GET", bucket, "").query(&[("versions", "")]);
         let listing = self.minio.s3.send(&request, Body::Empty).await?.expect(200)?;
@@ -97,7 +100,8 @@ async fn keep_deletes_versions_and_reports_locked_backups() -> anyhow::Result<()
     for year in [2012, 2013, 2013, 2014, 2015] {
         stores.put_old(BUCKET, year, &[]).await?;
     }
-    // The hidden backup of 2015 must not displace that of 2014, and is too new to be purged.
+    // The 2015 backup is hidden by a delete marker. It must not displace the 2014 backup, and is too new to
+    // be purged.
     for year in [2012, 2015] {
         stores.minio.s3.delete(BUCKET, &stores.name(year)).await?;
     }
@@ -113,7 +117,7 @@ async fn keep_deletes_versions_and_reports_locked_backups() -> anyhow::Result<()
     let years = [2010, 2011, 2012, 2013, 2014, 2015];
     assert_eq!(stores.versions(BUCKET, years).await?, [2, 2, 0, 0, 1, 2]);
 
-    // Locked backups are tried again, and get no further delete markers.
+    // Deleting locked backups is retried, without adding more delete markers.
     let result = stores.backup(stores.minio.address, BUCKET)?;
     assert!(stores.reason(&result, 2010).contains("retention"), "{result}");
     assert_eq!(stores.versions(BUCKET, [2010, 2011]).await?, [2, 2]);
@@ -150,7 +154,7 @@ async fn keep_works_without_permissions_for_versions() -> anyhow::Result<()> {
         assert_eq!(
             stores.versions(BUCKET, [year]).await?,
             [2],
-            "a version and its delete marker"
+            "expected a version and its delete marker"
         );
     }
     Ok(())

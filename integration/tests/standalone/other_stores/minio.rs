@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::ensure;
 use tempfile::TempDir;
 use ullage_integration::credentials::Credentials;
-use ullage_integration::daemon::{Daemon, apart, ready_deadline};
+use ullage_integration::daemon::{Daemon, isolated_command, ready_deadline};
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::free_addresses;
@@ -13,7 +13,7 @@ use ullage_integration::{clients, settle};
 
 pub const ACCESS_KEY: &str = "minio-root";
 pub const SECRET_KEY: &str = "minio-root-secret";
-/// Has versioning and Object Lock, without a default retention.
+/// A bucket with versioning and Object Lock, but no default retention.
 pub const BUCKET: &str = "versioned";
 
 pub struct Minio {
@@ -33,7 +33,7 @@ impl Minio {
         };
         let directory = tempfile::tempdir()?;
         let (address, _) = free_addresses()?;
-        let mut command = apart(&[], &program);
+        let mut command = isolated_command(&[], &program);
         command.args(["server", "--quiet", "--address", &address.to_string()]);
         command
             .arg(directory.path().join("data"))

@@ -1,4 +1,5 @@
-//! Replication, notifications and backups against a real MinIO, and against a proxy that adds other services' rules and faults.
+//! Tests replication, notifications and backups against a real MinIO, and against a proxy that adds the
+//! restrictions and faults of other services.
 
 mod backups;
 mod minio;

@@ -59,7 +59,7 @@ impl Proxy {
         Self::start(upstream, move |request| {
             let (method, query) = (request.method(), request.uri().query().unwrap_or_default());
             let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
-            let mut lengths = part_lengths.lock().expect("no panic");
+            let mut lengths = part_lengths.lock().expect("the mutex is not poisoned");
             if query.contains("partNumber=") {
                 lengths.push(request.body().len());
             }

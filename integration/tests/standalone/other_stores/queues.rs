@@ -1,4 +1,4 @@
-//! Objects and events that a target does not accept at first, and the entries that are queued behind them.
+//! Tests objects and events that a target initially rejects, and the entries that are queued behind them.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,7 +34,7 @@ struct Source {
 impl Source {
     async fn start() -> anyhow::Result<Self> {
         let store = Standalone::start(Options::single()).await?;
-        let (admin, s3) = (Admin::of(&store)?, store.s3()?);
+        let (admin, s3) = (Admin::for_standalone(&store)?, store.s3()?);
         s3.create_bucket(BUCKET).await?;
         Ok(Self { store, admin, s3 })
     }
@@ -100,7 +100,7 @@ impl Source {
     }
 
     /// Waits until the target, as `target list` shows it, satisfies `condition`.
-    async fn target_when(&self, condition: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
+    async fn wait_for_target(&self, condition: impl Fn(&Value) -> bool) -> anyhow::Result<Value> {
         settle::until(TIMEOUT, async || {
             let targets: Value = serde_json::from_str(&self.admin.run(&["--json", "target", "list"])?)?;
             ensure!(condition(&targets[0]), "{targets}");
@@ -114,7 +114,9 @@ impl Source {
         let create = Request::object("POST", BUCKET, key).query(&[("uploads", "")]);
         let create = create.headers(&[("x-amz-checksum-algorithm", "SHA512")]);
         let created = self.s3.send(&create, Body::Empty).await?.expect(200)?;
-        let id = created.element("UploadId").context("no upload")?;
+        let id = created
+            .element("UploadId")
+            .context("the response has no UploadId")?;
         let checksum = Checksum::of(ChecksumAlgorithm::Sha512, content).to_base64();
         let query = [("uploadId", id.as_str()), ("partNumber", "1")];
         let headers = [("x-amz-checksum-sha512", checksum.as_str())];
@@ -164,14 +166,15 @@ async fn minio_gets_odd_metadata_and_unsupported_checksums() -> anyhow::Result<(
     source.upload_with_sha512("sha512", b"content").await?;
     source.put("invalid//key", &[], 1).await?;
 
-    // A wrong secret gives the same error code as the white space, and must fail nothing.
+    // A wrong secret causes the same error code as the white space in the headers, and must not mark any
+    // object as failed.
     let target = source
-        .target_when(|it| it["error"].to_string().contains("SignatureDoesNotMatch"))
+        .wait_for_target(|it| it["error"].to_string().contains("SignatureDoesNotMatch"))
         .await?;
     assert!(target["waiting"] == 6 && target["failed"] == 0, "{target}");
 
     source.replicate_to(minio.address, minio::SECRET_KEY).await?;
-    let target = source.target_when(|it| it["waiting"] == 0).await?;
+    let target = source.wait_for_target(|it| it["waiting"] == 0).await?;
     for (key, (name, value), length) in objects {
         assert_eq!(source.status(key).await?, "COMPLETED", "{key}: {target}");
         let replica = minio.s3.get(minio::BUCKET, key).await?.expect(200)?;
@@ -228,17 +231,17 @@ async fn failing_objects_do_not_block_replication() -> anyhow::Result<()> {
     for key in ["mismatch", "good"] {
         source.put(key, &[], 1).await?;
     }
-    source.target_when(|it| it["waiting"] == MANY).await?;
+    source.wait_for_target(|it| it["waiting"] == MANY).await?;
     for (key, status) in [("bad0", "PENDING"), ("mismatch", "FAILED"), ("good", "COMPLETED")] {
         assert_eq!(source.status(key).await?, status, "{key}");
     }
 
     source.put("revoked", &[], 1).await?;
     source
-        .target_when(|it| it["error"].to_string().contains("GetBucketVersioning"))
+        .wait_for_target(|it| it["error"].to_string().contains("GetBucketVersioning"))
         .await?;
     is_broken.store(false, Ordering::Relaxed);
-    let target = source.target_when(|it| it["waiting"] == 0).await?;
+    let target = source.wait_for_target(|it| it["waiting"] == 0).await?;
     assert!(target["failed"] == 1 && target["error"].is_null(), "{target}");
     assert_eq!(source.status("revoked").await?, "COMPLETED");
     Ok(())
@@ -261,7 +264,7 @@ async fn rejected_events_do_not_block_other_keys() -> anyhow::Result<()> {
             Some("unavailable") if broken.load(Ordering::Relaxed) => 503,
             _ => 200,
         };
-        let mut events = events.lock().expect("no panic");
+        let mut events = events.lock().expect("the mutex is not poisoned");
         events.extend((status == 200).then(|| (key, object["size"].as_u64())));
         Some((status, ""))
     })
@@ -276,22 +279,22 @@ async fn rejected_events_do_not_block_other_keys() -> anyhow::Result<()> {
         source.put("stuck", &[], size).await?;
     }
     source.put("good-1", &[], 1).await?;
-    source.target_when(|it| it["waiting"] == MANY).await?;
+    source.wait_for_target(|it| it["waiting"] == MANY).await?;
     source.put_many("invalid-", &[]).await?;
     source.put("good-2", &[], 1).await?;
-    source.target_when(|it| it["waiting"] == 2 * MANY).await?;
+    source.wait_for_target(|it| it["waiting"] == 2 * MANY).await?;
     source.put_many("unavailable-", &[]).await?;
     source.put("good-3", &[], 1).await?;
-    source.target_when(|it| it["waiting"] == 3 * MANY).await?;
+    source.wait_for_target(|it| it["waiting"] == 3 * MANY).await?;
 
     is_broken.store(false, Ordering::Relaxed);
-    let target = source.target_when(|it| it["waiting"] == 0).await?;
+    let target = source.wait_for_target(|it| it["waiting"] == 0).await?;
     assert!(target["failed"] == 0 && target["error"].is_null(), "{target}");
-    let accepted = accepted.lock().expect("no panic");
+    let accepted = accepted.lock().expect("the mutex is not poisoned");
     assert_eq!(
         accepted.len(),
         1 + 3 * MANY + 3,
-        "each event and the test event arrive once"
+        "each event, and the test event, must arrive exactly once"
     );
     let sizes = accepted
         .iter()

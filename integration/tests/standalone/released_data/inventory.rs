@@ -1,5 +1,6 @@
-//! All that a store answers about what it holds: each version with its bytes, each setting, each user and what is
-//! refused to it. Taken from the release that wrote the data, and from those that open it later.
+//! An inventory of everything that a store reports about its contents: each version with its data, each
+//! setting, and each user with the requests that are denied to that user. It is taken from the release that
+//! wrote the data, and from the releases that open it later.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +14,7 @@ use ullage_integration::http1::{Body, Connection};
 use ullage_integration::s3::{Request, Response, S3, elements};
 use ullage_integration::standalone::Standalone;
 
-/// Settings of a bucket, by the parameter that asks for them.
+/// The bucket settings, by the query parameter that requests them.
 const SETTINGS: [&str; 9] = [
     "acl",
     "cors",
@@ -25,7 +26,7 @@ const SETTINGS: [&str; 9] = [
     "tagging",
     "versioning",
 ];
-/// Headers that say something of an object, beside those that begin with [`FAMILIES`].
+/// The headers that describe an object, in addition to those that start with one of [`HEADER_PREFIXES`].
 const HEADERS: [&str; 13] = [
     "cache-control",
     "content-disposition",
@@ -41,8 +42,8 @@ const HEADERS: [&str; 13] = [
     "x-amz-storage-class",
     "x-amz-tagging-count",
 ];
-const FAMILIES: [&str; 2] = ["x-amz-meta-", "x-amz-checksum-"];
-/// What GetObjectAttributes is asked for.
+const HEADER_PREFIXES: [&str; 2] = ["x-amz-meta-", "x-amz-checksum-"];
+/// The attributes that are requested from GetObjectAttributes.
 const ATTRIBUTES: &str = "ETag,Checksum,ObjectParts,StorageClass,ObjectSize";
 
 /// A user whose keys the tests know.
@@ -55,18 +56,18 @@ pub struct User {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Inventory {
-    /// Answers of `ullage admin --json`, by command.
+    /// The output of `ullage admin --json`, by command.
     pub admin: BTreeMap<String, Value>,
     pub buckets: BTreeMap<String, Bucket>,
-    /// Status codes of what users, and those without a key, ask for.
+    /// The status codes of requests by each user and by anonymous clients.
     pub access: BTreeMap<String, u16>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Bucket {
-    /// Status code and document.
+    /// The status code and document of each setting.
     pub settings: BTreeMap<String, String>,
-    /// Current objects as a listing shows them: key, time, ETag, length, class.
+    /// The current objects as a listing shows them: key, time, ETag, length and class.
     pub objects: Vec<[String; 5]>,
     pub versions: Vec<Version>,
     pub uploads: Vec<Upload>,
@@ -79,10 +80,10 @@ pub struct Version {
     pub version: String,
     pub latest: bool,
     pub modified: String,
-    /// Of its bytes; none for a delete marker.
+    /// The hash of the content, or `None` for a delete marker.
     pub sha256: Option<String>,
     pub headers: BTreeMap<String, String>,
-    /// Tags, access control list and attributes: status code and document.
+    /// The status code and document of the tags, the ACL and the attributes.
     pub about: BTreeMap<String, String>,
 }
 
@@ -91,21 +92,21 @@ pub struct Upload {
     pub key: String,
     pub upload: String,
     pub initiated: String,
-    /// Number, time, ETag and length of each.
+    /// The number, time, ETag and length of each part.
     pub parts: Vec<[String; 4]>,
 }
 
 impl Inventory {
-    /// Asks for everything.
+    /// Queries the store for its complete inventory.
     pub async fn take(store: &Standalone, users: &[User]) -> anyhow::Result<Self> {
-        let (s3, admin) = (store.s3()?, Admin::of(store)?);
+        let (s3, admin) = (store.s3()?, Admin::for_standalone(store)?);
         let mut all = Self::default();
         let policies = users.iter().map(|user| format!("user policy {}", user.name));
         let lists = ["class list", "user list", "key list", "bucket list", "fat list"];
         for command in lists.map(str::to_owned).into_iter().chain(policies) {
-            let words: Vec<&str> = ["--json"].into_iter().chain(command.split(' ')).collect();
-            let answer = serde_json::from_str(&admin.run(&words)?)?;
-            all.admin.insert(command, answer);
+            let args: Vec<&str> = ["--json"].into_iter().chain(command.split(' ')).collect();
+            let response = serde_json::from_str(&admin.run(&args)?)?;
+            all.admin.insert(command, response);
         }
         let buckets = s3
             .send(&Request::list_buckets(), Body::Empty)
@@ -114,29 +115,29 @@ impl Inventory {
         for name in elements(&buckets.body, "Name") {
             let bucket = Bucket::take(&s3, &name)
                 .await
-                .with_context(|| format!("ask for {name}"))?;
-            all.ask_as_others(store, users, &name, &bucket).await?;
+                .with_context(|| format!("take the inventory of bucket {name}"))?;
+            all.record_access(store, users, &name, &bucket).await?;
             all.buckets.insert(name, bucket);
         }
         Ok(all)
     }
 
-    /// Lists the bucket, reads its objects, and writes to one on a condition that does not hold: as each user, and
-    /// without a key.
-    async fn ask_as_others(
+    /// Lists the bucket, reads its objects, and writes to one of them with a precondition that fails. Sends
+    /// these requests as each user and anonymously.
+    async fn record_access(
         &mut self,
         store: &Standalone,
         users: &[User],
         name: &str,
         bucket: &Bucket,
     ) -> anyhow::Result<()> {
-        let unless_there = [("if-none-match", "*")];
+        let if_absent = [("if-none-match", "*")];
         let mut requests = vec![Request::object("GET", name, "")];
         for [key, ..] in &bucket.objects {
             requests.push(Request::object("GET", name, key));
         }
         if let Some([key, ..]) = bucket.objects.first() {
-            requests.push(Request::object("PUT", name, key).headers(&unless_there));
+            requests.push(Request::object("PUT", name, key).headers(&if_absent));
         }
         for user in users {
             let s3 = S3::new(
@@ -148,21 +149,22 @@ impl Inventory {
             );
             for request in &requests {
                 let status = s3.send(request, Body::Empty).await?.status();
-                self.access.insert(question(&user.name, request), status);
+                self.access.insert(access_entry(&user.name, request), status);
             }
         }
-        let nobody = store.s3()?;
+        let anonymous = store.s3()?;
         for request in &requests {
             let mut connection = Connection::open(store.s3_address()).await?;
-            let head = nobody.anonymous_head_bytes(request, 0);
+            let head = anonymous.anonymous_head_bytes(request, 0);
             connection.send(head, Body::Empty).await?;
             let status = connection.read_head(false).await?.status;
-            self.access.insert(question("(nobody)", request), status);
+            self.access.insert(access_entry("(nobody)", request), status);
         }
         Ok(())
     }
 
-    /// What is in `self` and not the same in `other`. Answers of `ullage admin` may have got more fields.
+    /// Returns the differences between `self` and `other`. The output of `ullage admin` may have additional
+    /// fields in `other`.
     pub fn differences(&self, other: &Self) -> anyhow::Result<Vec<String>> {
         let mut found = Vec::new();
         compare(
@@ -174,36 +176,37 @@ impl Inventory {
         Ok(found)
     }
 
-    /// Requires that `other` is the same.
-    pub fn expect(&self, other: &Self, when: &str) -> anyhow::Result<()> {
+    /// Returns an error unless `other` matches this inventory.
+    pub fn assert_matches(&self, other: &Self, when: &str) -> anyhow::Result<()> {
         let found = self.differences(other)?;
         ensure!(
             found.is_empty(),
-            "{when}, {} differ:\n{}",
+            "{when}, {} entries differ:\n{}",
             found.len(),
             found.join("\n")
         );
         Ok(())
     }
 
-    /// The same without the keys of a prefix, and without what is counted over all keys.
+    /// Returns a copy without the keys under `prefix`, and without the command output that covers all keys.
     pub fn without(&self, prefix: &str) -> Self {
-        let mut left = self.clone();
+        let mut filtered = self.clone();
         for command in ["bucket list", "fat list"] {
-            left.admin.remove(command);
+            filtered.admin.remove(command);
         }
-        left.access
-            .retain(|question, _| !question.contains(&format!("/{prefix}")));
-        for bucket in left.buckets.values_mut() {
+        filtered
+            .access
+            .retain(|access_entry, _| !access_entry.contains(&format!("/{prefix}")));
+        for bucket in filtered.buckets.values_mut() {
             bucket.objects.retain(|[key, ..]| !key.starts_with(prefix));
             bucket.versions.retain(|version| !version.key.starts_with(prefix));
             bucket.uploads.retain(|upload| !upload.key.starts_with(prefix));
         }
-        left
+        filtered
     }
 }
 
-fn question(who: &str, request: &Request<'_>) -> String {
+fn access_entry(who: &str, request: &Request<'_>) -> String {
     format!("{who} {} /{}/{}", request.method, request.bucket, request.key)
 }
 
@@ -212,10 +215,10 @@ impl Bucket {
         let mut bucket = Self::default();
         for setting in SETTINGS {
             let query = [(setting, "")];
-            let answer = s3
+            let response = s3
                 .send(&Request::object("GET", name, "").query(&query), Body::Empty)
                 .await?;
-            bucket.settings.insert(setting.to_owned(), said(&answer));
+            bucket.settings.insert(setting.to_owned(), summarize(&response));
         }
         let listing = ["Key", "LastModified", "ETag", "Size", "StorageClass"];
         bucket.objects = rows(
@@ -268,39 +271,40 @@ impl Version {
         let request = Request::object("GET", bucket, &key)
             .query(&query)
             .headers(&headers);
-        let answer = s3.send(&request, Body::Empty).await?;
-        let is_marker = answer.head.header("x-amz-delete-marker").is_some();
+        let response = s3.send(&request, Body::Empty).await?;
+        let is_marker = response.head.header("x-amz-delete-marker").is_some();
         ensure!(
-            answer.status() == if is_marker { 405 } else { 200 },
+            response.status() == if is_marker { 405 } else { 200 },
             "{key:?} {version}: {}",
-            said(&answer)
+            summarize(&response)
         );
-        let told = answer.head.headers().filter(|(name, _)| {
-            let of_error = is_marker && name.starts_with("content-");
-            !of_error && (HEADERS.contains(name) || FAMILIES.iter().any(|family| name.starts_with(family)))
+        let relevant = response.head.headers().filter(|(name, _)| {
+            let describes_error = is_marker && name.starts_with("content-");
+            !describes_error
+                && (HEADERS.contains(name) || HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix)))
         });
-        let headers = told
+        let headers = relevant
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
         let mut about = BTreeMap::new();
         if !is_marker {
             for parameter in ["acl", "attributes", "tagging"] {
                 let query = [(parameter, ""), ("versionId", version.as_str())];
-                let wanted = [("x-amz-object-attributes", ATTRIBUTES)];
+                let attribute_headers = [("x-amz-object-attributes", ATTRIBUTES)];
                 let headers = if parameter == "attributes" {
-                    &wanted[..]
+                    &attribute_headers[..]
                 } else {
                     &[]
                 };
                 let request = Request::object("GET", bucket, &key)
                     .query(&query)
                     .headers(headers);
-                let answer = s3.send(&request, Body::Empty).await?;
-                about.insert(parameter.to_owned(), said(&answer));
+                let response = s3.send(&request, Body::Empty).await?;
+                about.insert(parameter.to_owned(), summarize(&response));
             }
         }
         Ok(Self {
-            sha256: (!is_marker).then(|| hex::encode(Sha256::digest(&answer.body))),
+            sha256: (!is_marker).then(|| hex::encode(Sha256::digest(&response.body))),
             key,
             version,
             latest,
@@ -311,41 +315,41 @@ impl Version {
     }
 }
 
-/// The status code, and the document or the error's code.
-fn said(answer: &Response) -> String {
-    let status = answer.status();
-    match answer.element("Code").filter(|_| status >= 300) {
+/// Returns the status code, followed by the document or the error code.
+fn summarize(response: &Response) -> String {
+    let status = response.status();
+    match response.element("Code").filter(|_| status >= 300) {
         Some(code) => format!("{status} {code}"),
-        None => format!("{status} {}", answer.text()),
+        None => format!("{status} {}", response.text()),
     }
 }
 
-/// The entries of a listing, which must be of one page: the texts of elements that each entry has.
+/// Returns the text of the elements `names` for each entry of a listing, which must fit on one page.
 async fn rows<const N: usize>(
     s3: &S3,
     request: &Request<'_>,
     query: &[(&str, &str)],
     names: [&str; N],
 ) -> anyhow::Result<Vec<[String; N]>> {
-    // A listing of parts has no keys that XML cannot say.
+    // A listing of parts contains no keys that would need URL encoding.
     let mut query = query.to_vec();
     if request.key.is_empty() {
         query.push(("encoding-type", "url"));
     }
-    let answer = s3
+    let response = s3
         .send(&request.clone().query(&query), Body::Empty)
         .await?
         .expect(200)?;
     ensure!(
-        answer.element("IsTruncated").as_deref() == Some("false"),
-        "more than a page: {query:?}"
+        response.element("IsTruncated").as_deref() == Some("false"),
+        "the listing has more than one page: {query:?}"
     );
-    let mut columns = names.map(|name| elements(&answer.body, name));
+    let mut columns = names.map(|name| elements(&response.body, name));
     let count = columns[0].len();
     ensure!(
         columns.iter().all(|column| column.len() == count),
         "{}",
-        answer.text()
+        response.text()
     );
     if names[0] == "Key" {
         for key in &mut columns[0] {
@@ -359,27 +363,27 @@ async fn rows<const N: usize>(
     Ok((0..count).map(row).collect())
 }
 
-fn compare(place: &str, wanted: &Value, found: &Value, differences: &mut Vec<String>) {
-    match (wanted, found) {
-        (Value::Object(wanted), Value::Object(found)) => {
-            for (name, value) in wanted {
-                let place = format!("{place}/{name}");
+fn compare(path: &str, expected: &Value, found: &Value, differences: &mut Vec<String>) {
+    match (expected, found) {
+        (Value::Object(expected), Value::Object(found)) => {
+            for (name, value) in expected {
+                let path = format!("{path}/{name}");
                 match found.get(name) {
-                    Some(found) => compare(&place, value, found, differences),
-                    None => differences.push(format!("{place} is not there: {value}")),
+                    Some(found) => compare(&path, value, found, differences),
+                    None => differences.push(format!("{path} is missing: {value}")),
                 }
             }
-            let more = found.iter().filter(|(name, _)| !wanted.contains_key(*name));
-            if !place.starts_with("/admin/") {
-                differences.extend(more.map(|(name, value)| format!("{place}/{name} is new: {value}")));
+            let added = found.iter().filter(|(name, _)| !expected.contains_key(*name));
+            if !path.starts_with("/admin/") {
+                differences.extend(added.map(|(name, value)| format!("{path}/{name} is new: {value}")));
             }
         }
-        (Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => {
-            for (index, (wanted, found)) in wanted.iter().zip(found).enumerate() {
-                compare(&format!("{place}/{index}"), wanted, found, differences);
+        (Value::Array(expected), Value::Array(found)) if expected.len() == found.len() => {
+            for (index, (expected, found)) in expected.iter().zip(found).enumerate() {
+                compare(&format!("{path}/{index}"), expected, found, differences);
             }
         }
-        _ if wanted == found => {}
-        _ => differences.push(format!("{place} was {wanted}, is {found}")),
+        _ if expected == found => {}
+        _ => differences.push(format!("{path} was {expected} and is now {found}")),
     }
 }

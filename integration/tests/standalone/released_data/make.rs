@@ -1,5 +1,6 @@
-//! Makes the data that later releases must open: `integration/scripts/golden-data.sh` runs this with the binary of a
-//! release. Much of it lies in tables and in a snapshot, the rest in the log only, as the store is killed at the end.
+//! Generates the data that later releases must be able to open. `integration/scripts/golden-data.sh` runs
+//! this with the binary of a release. Much of the data is stored in tables and in a snapshot. The rest is
+//! only in the log, because the store is killed at the end.
 
 use std::path::{Path, PathBuf};
 
@@ -14,15 +15,17 @@ use ullage_integration::standalone::Standalone;
 use ullage_model::namespace::FEATURES_LEVEL;
 
 use super::inventory::{Inventory, User};
-use super::{Golden, Repeated, content, features, options, run_upgrade};
+use super::{CompletedUpload, Golden, content, exercise_features, options, run_upgrade};
 
-/// Where the data and what must be found in it are written: a directory that the script makes.
+/// The environment variable that names the output directory for the data and its inventory. The script
+/// creates the directory.
 const OUT: &str = "ULLAGE_TEST_GOLDEN_OUT";
 const MIB: u64 = 1 << 20;
-/// Least room that a store works with: a device keeps two segments of 64 MiB in hand.
+/// The smallest capacity that a store works with, because a device keeps two segments of 64 MiB in reserve.
 const DEVICE_BYTES: u64 = 256 * MIB;
-/// CRC-32, CRC-32C, CRC-64/NVME, SHA-1 and SHA-256 of the bytes `123456789`, as catalogues of checksums give them.
-const CHECKED: &[u8] = b"123456789";
+/// The standard check input. `CHECKSUMS` lists its CRC-32, CRC-32C, CRC-64/NVME, SHA-1 and SHA-256, as
+/// published in checksum catalogues.
+const CHECK_INPUT: &[u8] = b"123456789";
 const CHECKSUMS: [(&str, &str); 5] = [
     ("crc32", "cbf43926"),
     ("crc32c", "e3069283"),
@@ -33,18 +36,18 @@ const CHECKSUMS: [(&str, &str); 5] = [
         "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225",
     ),
 ];
-/// Policies that must be stored before so much log has come that a snapshot is made.
+/// The maximum number of policies to store while waiting for the log to trigger a snapshot.
 const POLICIES_MAX: usize = 10_000;
-/// Longest policy that a bucket takes.
+/// The maximum size of a bucket policy.
 const POLICY_BYTES: usize = 20 << 10;
 
-struct Maker {
+struct DataGenerator {
     s3: S3,
     admin: Admin,
     out: PathBuf,
 }
 
-impl Maker {
+impl DataGenerator {
     async fn send(
         &self,
         method: &str,
@@ -54,14 +57,14 @@ impl Maker {
         body: Body<'_>,
     ) -> anyhow::Result<Response> {
         let request = Request::object(method, bucket, key).query(query).headers(headers);
-        let answer = self.s3.send(&request, body).await?;
+        let response = self.s3.send(&request, body).await?;
         ensure!(
-            (200..300).contains(&answer.status()),
+            (200..300).contains(&response.status()),
             "{method} /{bucket}/{key} {query:?}: {} {}",
-            answer.status(),
-            answer.text()
+            response.status(),
+            response.text()
         );
-        Ok(answer)
+        Ok(response)
     }
 
     async fn put(
@@ -81,13 +84,13 @@ impl Maker {
         Ok(())
     }
 
-    /// Sends a document: a bucket's or an object's settings, or what to delete.
-    async fn set(&self, place: (&str, &str), query: &[(&str, &str)], document: &str) -> anyhow::Result<()> {
+    /// Sends a document: the settings of a bucket or an object, or a list of objects to delete.
+    async fn set(&self, target: (&str, &str), query: &[(&str, &str)], document: &str) -> anyhow::Result<()> {
         let method = if query == [("delete", "")] { "POST" } else { "PUT" };
         let md5 = content_md5(document.as_bytes());
         let headers = [("content-md5", md5.as_str())];
         let body = Body::Bytes(document.as_bytes());
-        self.send(method, place, query, &headers, body).await?;
+        self.send(method, target, query, &headers, body).await?;
         Ok(())
     }
 
@@ -97,7 +100,7 @@ impl Maker {
         self.set((bucket, ""), &[("versioning", "")], &document).await
     }
 
-    /// One with each of the policies that there are by name, and one with a document.
+    /// Creates one user for each built-in policy, and one with a custom policy document.
     fn users(&self) -> anyhow::Result<Vec<User>> {
         let file = self.out.join("policy.json");
         std::fs::write(
@@ -106,7 +109,7 @@ impl Maker {
                 {"Effect": "Allow", "Action": ["s3:GetObject", "s3:ListBucket"], "Resource": "arn:aws:s3:::*"},
                 {"Effect": "Deny", "Action": "s3:*", "Resource": ["arn:aws:s3:::rules", "arn:aws:s3:::rules/*"]}]}"#,
         )?;
-        let document = file.to_str().context("a path that is no text")?;
+        let document = file.to_str().context("the path is not valid UTF-8")?;
         let policies = [
             ("ann", "readwrite"),
             ("bob", "readonly"),
@@ -128,10 +131,11 @@ impl Maker {
         Ok(users)
     }
 
-    /// Lengths, keys, headers, tags, lists and checksums, in a bucket that never kept old versions.
+    /// Creates objects with various lengths, keys, headers, tags, ACLs and checksums, in a bucket that was
+    /// never versioned.
     async fn plain(&self) -> anyhow::Result<()> {
         self.s3.create_bucket("plain").await?;
-        // In the version's row, in the FAT, at vendors.
+        // These lengths cover data stored in the version's row, inline in the FAT, and on vendors.
         for length in [0, 1, 512, 513, 4096, 4097, 32_768, 40_000] {
             self.put("plain", &format!("lengths/{length}"), length, &[])
                 .await?;
@@ -174,10 +178,16 @@ impl Maker {
         for (algorithm, value) in CHECKSUMS {
             let name = format!("x-amz-checksum-{algorithm}");
             let value = BASE64_STANDARD.encode(hex::decode(value)?);
-            let place = ("plain", format!("checksums/{algorithm}"));
+            let target = ("plain", format!("checksums/{algorithm}"));
             let headers = [(name.as_str(), value.as_str())];
-            self.send("PUT", (place.0, &place.1), &[], &headers, Body::Bytes(CHECKED))
-                .await?;
+            self.send(
+                "PUT",
+                (target.0, &target.1),
+                &[],
+                &headers,
+                Body::Bytes(CHECK_INPUT),
+            )
+            .await?;
         }
         for name in ["fat", "vendors"] {
             let length = if name == "fat" { 700 } else { 6000 };
@@ -186,28 +196,29 @@ impl Maker {
         Ok(())
     }
 
-    /// Old versions and delete markers, with the `null` version behind and among them.
+    /// Creates noncurrent versions and delete markers, with the `null` version both older than them and
+    /// between them.
     async fn versions(&self) -> anyhow::Result<()> {
         self.s3.create_bucket("versions").await?;
         for key in ["null-behind", "null-replaced", "null-alone", "today/versions"] {
             self.put("versions", key, 300, &[]).await?;
         }
         self.versioning("versions", "Enabled").await?;
-        let mut named = Vec::new();
+        let mut version_ids = Vec::new();
         for length in [200, 5200, 5300] {
             for key in ["null-behind", "null-replaced", "marked", "today/versions"] {
-                let answer = self
+                let response = self
                     .put("versions", key, length, &[("x-amz-tagging", "at=first")])
                     .await?;
-                let version = answer
+                let version = response
                     .head
                     .header("x-amz-version-id")
-                    .context("no version")?
+                    .context("the response has no version ID")?
                     .to_owned();
-                named.push((key, version));
+                version_ids.push((key, version));
             }
         }
-        let (key, version) = &named[0];
+        let (key, version) = &version_ids[0];
         let tags =
             "<Tagging><TagSet><Tag><Key>of</Key><Value>an old version</Value></Tag></TagSet></Tagging>";
         let query = [("tagging", ""), ("versionId", version.as_str())];
@@ -223,7 +234,7 @@ impl Maker {
         Ok(())
     }
 
-    /// Every setting that a bucket has.
+    /// Configures every bucket setting.
     async fn settings(&self) -> anyhow::Result<()> {
         let owned = [
             ("x-amz-acl", "public-read"),
@@ -262,7 +273,7 @@ impl Maker {
         Ok(())
     }
 
-    /// Stores long policies, which pack well, until the log is long enough for a snapshot.
+    /// Stores long policies, which compress well, until the log is long enough to trigger a snapshot.
     async fn snapshot(&self, data: &Path) -> anyhow::Result<()> {
         let pointer = layout::metad(data).join("state/pointer");
         let long = policy(&" ".repeat(POLICY_BYTES - policy("").len()));
@@ -275,7 +286,7 @@ impl Maker {
         bail!("no snapshot after {POLICIES_MAX} policies")
     }
 
-    /// Classes, and objects of several chunks and pieces.
+    /// Creates classes, and objects with several chunks and pieces.
     async fn classes(&self) -> anyhow::Result<()> {
         self.admin
             .run(&["class", "set", "CHUNKS", "--copies", "1", "--chunk", "1048576"])?;
@@ -295,25 +306,25 @@ impl Maker {
         Ok(())
     }
 
-    /// Objects made of parts and by copying, which have their bytes in common.
-    async fn parts_and_copies(&self) -> anyhow::Result<Repeated> {
+    /// Creates multipart objects and copies that share their data.
+    async fn parts_and_copies(&self) -> anyhow::Result<CompletedUpload> {
         self.s3.create_bucket("parts").await?;
         let headers = [
             ("x-amz-checksum-algorithm", "SHA256"),
             ("x-amz-checksum-type", "COMPOSITE"),
             ("x-amz-meta-made", "of parts"),
         ];
-        let place = ("parts", "composite");
-        let begun = self
-            .send("POST", place, &[("uploads", "")], &headers, Body::Empty)
+        let target = ("parts", "composite");
+        let created = self
+            .send("POST", target, &[("uploads", "")], &headers, Body::Empty)
             .await?;
-        let upload = begun.element("UploadId").context("no UploadId")?;
+        let upload = created.element("UploadId").context("no UploadId")?;
         let part = content("composite", 7000);
         let sum = BASE64_STANDARD.encode(Sha256::digest(part.to_vec()));
         let query = [("partNumber", "1"), ("uploadId", upload.as_str())];
         let headers = [("x-amz-checksum-sha256", sum.as_str())];
         let sent = self
-            .send("PUT", place, &query, &headers, Body::Content(part))
+            .send("PUT", target, &query, &headers, Body::Content(part))
             .await?;
         let body = format!(
             "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag>\
@@ -321,17 +332,18 @@ impl Maker {
             sent.etag()
         );
         let query = [("uploadId", upload.as_str())];
-        let made = self
-            .send("POST", place, &query, &[], Body::Bytes(body.as_bytes()))
+        let completed = self
+            .send("POST", target, &query, &[], Body::Bytes(body.as_bytes()))
             .await?;
-        let repeated = Repeated {
-            key: place.1.to_owned(),
-            etag: made.element("ETag").context("no ETag")?,
+        let repeated = CompletedUpload {
+            key: target.1.to_owned(),
+            etag: completed.element("ETag").context("no ETag")?,
             upload,
             body,
         };
 
-        // Copies by reference, one of which is alone by now; a part that is a piece of another object.
+        // Create copies by reference, one of which outlives its source, and a part that is a range of another
+        // object.
         self.copy("parts/composite", ("parts", "copy-of-parts")).await?;
         self.copy("plain/lengths/40000", ("parts", "copy")).await?;
         self.put("parts", "source", 8000, &[]).await?;
@@ -357,7 +369,8 @@ impl Maker {
         Ok(repeated)
     }
 
-    /// Uploads that are to be completed by a later release: as they are, and with a part before those there.
+    /// Starts uploads for a later release to complete, either as they are or with a new part ahead of the
+    /// existing ones.
     async fn open_uploads(&self) -> anyhow::Result<()> {
         for (key, number) in [
             ("today/whole", 1),
@@ -369,7 +382,7 @@ impl Maker {
             self.s3
                 .put_part("parts", key, &upload, number, content(key, 9000))
                 .await?;
-            // Replaces the first.
+            // This replaces the part that was just uploaded.
             self.s3
                 .put_part("parts", key, &upload, number, content(key, 9100))
                 .await?;
@@ -377,8 +390,9 @@ impl Maker {
         Ok(())
     }
 
-    /// Objects at vendors and in the FAT, some of them shared: stored, and deleted right before the end.
-    async fn doomed(&self) -> anyhow::Result<()> {
+    /// Stores objects on vendors and inline, some with shared data, and deletes them just before the store is
+    /// killed.
+    async fn create_and_delete_objects(&self) -> anyhow::Result<()> {
         let mut list = String::from("<Delete><Quiet>true</Quiet>");
         for index in 0..8 {
             let key = format!("{index}");
@@ -390,16 +404,16 @@ impl Maker {
             ));
         }
         list.push_str("</Delete>");
-        // Its bytes are at vendors, and no object names them.
+        // The data of this rejected upload is on vendors, but no object refers to it.
         let wrong = [("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg==")];
-        let refused = Request::object("PUT", "doomed", "refused").headers(&wrong);
+        let rejected = Request::object("PUT", "doomed", "refused").headers(&wrong);
         let body = Body::Content(content("refused", 5500));
-        self.s3.send(&refused, body).await?.expect(400)?;
+        self.s3.send(&rejected, body).await?.expect(400)?;
         self.set(("doomed", ""), &[("delete", "")], &list).await
     }
 }
 
-/// A policy that lets users read under a prefix, with something that says nothing at its end.
+/// Returns a policy that allows reads under a prefix, with the padding `end` appended.
 fn policy(end: &str) -> String {
     format!(
         r#"{{"Version": "2012-10-17", "Id": "golden", "Statement": [{{"Sid": "a", "Effect": "Allow",
@@ -408,7 +422,7 @@ fn policy(end: &str) -> String {
     )
 }
 
-/// Leaves the new key alone in the file.
+/// Rotates the KEK, and leaves only the new key in the file.
 async fn restart_and_rotate_kek(store: &mut Standalone) -> anyhow::Result<()> {
     let file = layout::kek(store.data());
     let (old, new) = (
@@ -417,46 +431,48 @@ async fn restart_and_rotate_kek(store: &mut Standalone) -> anyhow::Result<()> {
     );
     std::fs::write(&file, format!("{old}\n{new}"))?;
     store.restart().await?;
-    Admin::of(store)?.run(&["kek", "rotate"])?;
+    Admin::for_standalone(store)?.run(&["kek", "rotate"])?;
     Ok(std::fs::write(&file, new)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "makes data of a release: integration/scripts/golden-data.sh runs it"]
+#[ignore = "generates the data of a release; run by integration/scripts/golden-data.sh"]
 async fn make() -> anyhow::Result<()> {
-    let out = PathBuf::from(std::env::var_os(OUT).with_context(|| format!("{OUT} names no directory"))?);
+    let out = PathBuf::from(
+        std::env::var_os(OUT).with_context(|| format!("{OUT} must name the output directory"))?,
+    );
     let data = out.join("data");
     let mut options = options(&data);
     options.device_capacity = Some(DEVICE_BYTES);
     let mut store = Standalone::start(options).await?;
-    let mut maker = Maker {
+    let mut generator = DataGenerator {
         s3: store.s3()?,
-        admin: Admin::of(&store)?,
+        admin: Admin::for_standalone(&store)?,
         out: out.clone(),
     };
-    let users = maker.users()?;
-    maker.plain().await?;
-    maker.versions().await?;
-    maker.settings().await?;
-    maker.snapshot(&data).await?;
-    // The release before the command knows level 1 only.
-    let format_level = run_upgrade(&maker.admin, "status").map_or(1, |upgrade| upgrade.format_level);
-    features(&store, format_level, "write").await?;
+    let users = generator.users()?;
+    generator.plain().await?;
+    generator.versions().await?;
+    generator.settings().await?;
+    generator.snapshot(&data).await?;
+    // The release that predates the `upgrade` command supports only level 1.
+    let format_level = run_upgrade(&generator.admin, "status").map_or(1, |upgrade| upgrade.format_level);
+    exercise_features(&store, format_level, "write").await?;
     store.stop().await?;
     if format_level >= FEATURES_LEVEL {
         restart_and_rotate_kek(&mut store).await?;
     } else {
         store.restart().await?;
     }
-    // Connections to the process that has ended are of no use.
-    maker.s3 = store.s3()?;
-    maker.classes().await?;
-    let repeated = maker.parts_and_copies().await?;
-    maker.open_uploads().await?;
-    maker.s3.create_bucket("doomed").await?;
+    // The connections to the previous process are dead.
+    generator.s3 = store.s3()?;
+    generator.classes().await?;
+    let repeated = generator.parts_and_copies().await?;
+    generator.open_uploads().await?;
+    generator.s3.create_bucket("doomed").await?;
     let inventory = Inventory::take(&store, &users).await?;
-    ensure!(maker.admin.status()?.leases > 0, "no lease is open");
-    maker.doomed().await?;
+    ensure!(generator.admin.status()?.leases > 0, "no lease is open");
+    generator.create_and_delete_objects().await?;
     store.kill()?;
     let golden = Golden {
         format_level,

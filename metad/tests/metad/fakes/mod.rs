@@ -1,5 +1,5 @@
-//! A real metadata node with a vendor and a gateway of the test's own: the vendor keeps names of copies
-//! instead of bytes, the gateway sends no bytes. Nothing here checks anything but replies it needs.
+//! A real metadata node with fake vendors and gateways. A fake vendor stores only the ids of its copies, and
+//! a fake gateway sends no data. The fakes check only the replies that they depend on.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -51,17 +51,17 @@ pub const ROOT: Actor = Actor {
 };
 pub const GIB: u64 = 1 << 30;
 pub const HDD: &str = "hdd";
-/// Slices of a long object under way at a time.
+/// Number of slices of a large object that are in flight at a time.
 const SLICES_AT_ONCE: usize = 16;
-/// Longest wait for what the leader does by itself.
-pub const PATIENCE: Duration = Duration::from_secs(120);
+/// Maximum time to wait for the leader's background tasks.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A clock that the test can put forward.
+/// A clock that a test can advance.
 #[derive(Debug)]
 pub struct TestClock {
     began: Instant,
     forward_ms: AtomicU64,
-    /// What it told people when it began.
+    /// The wall-clock time when the clock was created.
     wall: WallTime,
 }
 
@@ -76,7 +76,7 @@ impl Default for TestClock {
 }
 
 impl TestClock {
-    pub fn forward(&self, ms: u64) {
+    pub fn advance(&self, ms: u64) {
         self.forward_ms.fetch_add(ms, Ordering::SeqCst);
     }
 }
@@ -91,7 +91,6 @@ impl Clock for TestClock {
     }
 }
 
-/// A running node.
 pub struct Node {
     pub metad: Arc<Metad>,
     pub registry: Registry,
@@ -99,28 +98,33 @@ pub struct Node {
 }
 
 impl Node {
-    /// Starts the node in `home` with quick ticks.
-    pub async fn start(home: &Path) -> Self {
-        Self::start_with(home, |_| ()).await
+    /// Starts the node in `data_dir` with a short tick interval.
+    pub async fn start(data_dir: &Path) -> Self {
+        Self::start_with(data_dir, |_| ()).await
     }
 
-    pub async fn start_with(home: &Path, change: impl FnOnce(&mut MetadConfig)) -> Self {
-        Self::start_at(home, TestClock::default(), change).await
+    pub async fn start_with(data_dir: &Path, change: impl FnOnce(&mut MetadConfig)) -> Self {
+        Self::start_with_clock(data_dir, TestClock::default(), change).await
     }
 
-    /// Starts the node when it is `wall` for people.
-    pub async fn start_when(home: &Path, wall: WallTime) -> Self {
+    /// Starts the node with its wall clock set to `wall`.
+    pub async fn start_with_wall_time(data_dir: &Path, wall: WallTime) -> Self {
         let clock = TestClock {
             wall,
             ..TestClock::default()
         };
-        Self::start_at(home, clock, |_| ()).await
+        Self::start_with_clock(data_dir, clock, |_| ()).await
     }
 
-    async fn start_at(home: &Path, clock: TestClock, change: impl FnOnce(&mut MetadConfig)) -> Self {
-        let mut config = MetadConfig::new(home.to_path_buf());
+    async fn start_with_clock(
+        data_dir: &Path,
+        clock: TestClock,
+        change: impl FnOnce(&mut MetadConfig),
+    ) -> Self {
+        let mut config = MetadConfig::new(data_dir.to_path_buf());
         config.tick_ms = 20;
-        // These vendors report only when told to: they are silent by `TestClock::forward`, not by a slow machine.
+        // Fake vendors send heartbeats only when a test makes them. They must time out because of
+        // `TestClock::advance`, never because the machine is slow.
         (config.stale_ms, config.dead_ms) = (200_000, 400_000);
         config.free_mark_bytes = 0;
         config.ballast_bytes = 0;
@@ -139,7 +143,7 @@ impl Node {
             &mut random,
         )
         .await
-        .expect("the node starts");
+        .expect("the node should start");
         Self {
             metad,
             registry,
@@ -147,10 +151,10 @@ impl Node {
         }
     }
 
-    /// Stops the node, which nobody may hold any more, after a look at all that must hold.
-    pub async fn stop(self, home: &Path) {
+    /// Stops the node and checks all invariants. No other handle to the node may remain.
+    pub async fn stop(self, data_dir: &Path) {
         self.metad.shutdown().await;
-        check(home);
+        check_invariants(data_dir);
     }
 
     pub fn metric(&self, name: &str, labels: &[&str]) -> Option<f64> {
@@ -164,15 +168,15 @@ impl Node {
     }
 
     pub async fn vendors(&self) -> Vec<(VendorId, ullage_model::fat::rows::VendorState, SpaceRow)> {
-        match self.ask(Query::Rooms).await {
+        match self.query(Query::Rooms).await {
             QueryResponse::Rooms(vendors) => vendors
                 .into_iter()
-                .map(|(row, rooms)| {
-                    let room = rooms.into_iter().find(|(class, _)| class == HDD);
+                .map(|(row, spaces)| {
+                    let space = spaces.into_iter().find(|(class, _)| class == HDD);
                     (
                         row.vendor,
                         row.state,
-                        room.map(|(_, room)| room).unwrap_or_default(),
+                        space.map(|(_, space)| space).unwrap_or_default(),
                     )
                 })
                 .collect(),
@@ -180,24 +184,34 @@ impl Node {
         }
     }
 
-    pub async fn room(&self, vendor: VendorId) -> SpaceRow {
+    pub async fn space(&self, vendor: VendorId) -> SpaceRow {
         let vendors = self.vendors().await;
         vendors
             .into_iter()
             .find(|row| row.0 == vendor)
-            .expect("it is there")
+            .expect("the vendor should be registered")
             .2
     }
 
-    pub async fn ask(&self, query: Query) -> QueryResponse {
-        self.metad.query(query).await.expect("an answer").answer
+    pub async fn query(&self, query: Query) -> QueryResponse {
+        self.metad
+            .query(query)
+            .await
+            .expect("the query should succeed")
+            .answer
     }
 
-    /// Advances cluster time by so much at once.
-    pub async fn pass(&self, ms: u64) {
+    /// Advances cluster time by `ms` in a single tick.
+    pub async fn advance_time(&self, ms: u64) {
         let now = self.metad.status().expect("status").cluster_time;
         let tick = Command::Tick { to: now.plus(ms) };
-        assert_eq!(self.metad.propose(&tick).await.expect("a reply"), Reply::Done);
+        assert_eq!(
+            self.metad
+                .propose(&tick)
+                .await
+                .expect("the tick should be committed"),
+            Reply::Done
+        );
     }
 
     pub fn cluster_time(&self) -> ClusterTime {
@@ -205,33 +219,34 @@ impl Node {
     }
 }
 
-/// Waits until `holds`; the leader's duties need no asking.
-pub async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !holds().await {
-        assert!(Instant::now() < deadline, "still not: {what}");
+/// Polls until `condition` returns true, and panics on a timeout. Used to wait for the leader's background
+/// tasks.
+pub async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition().await {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 }
 
-/// Opens the state of a stopped node and checks everything that must hold of it.
-pub fn check(home: &Path) {
-    let rows = rows(home);
+/// Opens the state of a stopped node and checks all invariants.
+pub fn check_invariants(data_dir: &Path) {
+    let rows = rows(data_dir);
     if let Err(error) = invariants::check(&rows) {
         panic!("{error}");
     }
 }
 
-/// All rows of a stopped node.
-pub fn rows(home: &Path) -> Memory {
+/// Returns all rows of a stopped node.
+pub fn rows(data_dir: &Path) -> Memory {
     use ullage_metad::store::{States, Steps};
     let states = States::open(
-        &home.join("state"),
+        &data_dir.join("state"),
         &Budget::new(8 << 20, 8 << 20),
         Steps::default(),
         ullage_metad::raft::RAFT_ROWS,
     )
-    .expect("the state opens");
+    .expect("the state should open");
     let state = states.current();
     let mut rows = Memory::default();
     for column in Column::ALL {
@@ -244,22 +259,22 @@ pub fn rows(home: &Path) -> Memory {
                 }]);
                 std::ops::ControlFlow::Continue(())
             })
-            .expect("readable");
+            .expect("the scan should succeed");
     }
     rows
 }
 
-/// A vendor that keeps names of copies.
+/// A fake vendor that stores only the ids of its copies.
 pub struct Vendor {
     pub id: VendorId,
     pub capacity: u64,
     key: SigningKey,
-    pub held: Mutex<BTreeSet<CopyId>>,
+    pub stored_copies: Mutex<BTreeSet<CopyId>>,
     pub outcomes: Mutex<Vec<CommandOutcome>>,
     pub closed: Mutex<BTreeSet<LeaseId>>,
-    /// Another device of it is away.
-    pub is_short: AtomicBool,
-    /// What it shows in audits; nothing if it does not know them.
+    /// Whether the vendor reports an additional device that is offline.
+    pub has_offline_device: AtomicBool,
+    /// The audit responses for the next heartbeat, or `None` if the vendor does not support audits.
     pub audits: Mutex<Option<Vec<AuditResponse>>>,
     cluster: ullage_model::ids::ClusterId,
 }
@@ -275,21 +290,25 @@ impl Vendor {
             characteristics: Characteristics::default(),
             devices: vec![device(capacity)],
         };
-        let reply = node.metad.register(request).await.expect("registered");
+        let reply = node
+            .metad
+            .register(request)
+            .await
+            .expect("the vendor should register");
         Arc::new(Self {
             id: reply.vendor,
             capacity,
             key,
-            held: Mutex::default(),
+            stored_copies: Mutex::default(),
             outcomes: Mutex::default(),
             closed: Mutex::default(),
-            is_short: AtomicBool::new(false),
+            has_offline_device: AtomicBool::new(false),
             audits: Mutex::default(),
             cluster: reply.cluster,
         })
     }
 
-    /// Reports, with all outcomes not taken yet; does nothing of what is ordered.
+    /// Sends a heartbeat with all pending outcomes, but does not carry out the orders in the reply.
     pub async fn report(&self, node: &Node) -> Result<HeartbeatReply, MetadError> {
         let outcomes: Vec<CommandOutcome> = self.outcomes.lock().unwrap().clone();
         let taken = outcomes.len();
@@ -298,7 +317,7 @@ impl Vendor {
             state: DeviceState::Gone,
             ..device(0)
         };
-        let gone = self.is_short.load(Ordering::Relaxed).then_some(gone);
+        let gone = self.has_offline_device.load(Ordering::Relaxed).then_some(gone);
         let heartbeat = Heartbeat {
             outcomes,
             audits: self.audits.lock().unwrap().clone(),
@@ -309,30 +328,36 @@ impl Vendor {
         Ok(reply)
     }
 
-    /// Reports and does what is ordered; the outcomes go with the next report. How much there was to do.
+    /// Sends a heartbeat, carries out the orders in the reply, and returns their number. The outcomes are
+    /// sent with the next heartbeat.
     pub async fn heartbeat(&self, node: &Node) -> usize {
-        let reply = self.report(node).await.expect("a reply");
+        let reply = self.report(node).await.expect("the heartbeat should succeed");
         for lease in &reply.close {
             self.close(node, *lease).await;
         }
         if !reply.erase.is_empty() {
-            let mut held = self.held.lock().unwrap();
+            let mut stored = self.stored_copies.lock().unwrap();
             for copy in &reply.erase {
-                held.remove(copy);
+                stored.remove(copy);
             }
-            drop(held);
-            let signed = self.erased(reply.erase.clone());
+            drop(stored);
+            let signed = self.deletion_receipt(reply.erase.clone());
             self.outcomes.lock().unwrap().push(signed);
         }
         reply.close.len() + reply.erase.len()
     }
 
-    /// Closes a lease as an agent does: what is placed under it is judged first.
+    /// Closes a lease as an agent does: it first has the leader evaluate the copies that were stored under
+    /// the lease.
     async fn close(&self, node: &Node, lease: LeaseId) {
         self.closed.lock().unwrap().insert(lease);
         let copies: Vec<CopyId> = {
-            let held = self.held.lock().unwrap();
-            held.iter().filter(|copy| copy.lease == lease).copied().collect()
+            let stored = self.stored_copies.lock().unwrap();
+            stored
+                .iter()
+                .filter(|copy| copy.lease == lease)
+                .copied()
+                .collect()
         };
         for copies in copies.chunks(512) {
             let copies = copies.to_vec();
@@ -340,17 +365,21 @@ impl Vendor {
                 vendor: self.id,
                 copies: copies.clone(),
             };
-            let judged = node
+            let verdicts = node
                 .metad
                 .evaluate_copies(request)
                 .await
-                .expect("judged")
+                .expect("the copies should be evaluated")
                 .judgements;
-            let mut held = self.held.lock().unwrap();
-            for (copy, judgement) in copies.iter().zip(judged) {
-                assert_ne!(judgement, CopyVerdict::Undecided, "the lease is closed");
-                if judgement == CopyVerdict::Erase {
-                    held.remove(copy);
+            let mut stored = self.stored_copies.lock().unwrap();
+            for (copy, verdict) in copies.iter().zip(verdicts) {
+                assert_ne!(
+                    verdict,
+                    CopyVerdict::Undecided,
+                    "a copy under a closed lease must get a verdict"
+                );
+                if verdict == CopyVerdict::Erase {
+                    stored.remove(copy);
                 }
             }
         }
@@ -360,7 +389,7 @@ impl Vendor {
             .push(CommandOutcome::LeaseClosed { lease });
     }
 
-    pub fn erased(&self, copies: Vec<CopyId>) -> CommandOutcome {
+    pub fn deletion_receipt(&self, copies: Vec<CopyId>) -> CommandOutcome {
         let list = DeletedCopies {
             cluster: self.cluster,
             vendor: self.id,
@@ -382,7 +411,7 @@ pub fn device(capacity: u64) -> DeviceReport {
     }
 }
 
-/// A gateway's session.
+/// A fake gateway with one session.
 pub struct Gateway {
     pub session: SessionId,
     pub bucket: BucketRef,
@@ -391,7 +420,7 @@ pub struct Gateway {
     chunks: AtomicU64,
 }
 
-pub fn opening(kek: u64, value: &'static str) -> OpenSessionRequest {
+pub fn open_request(kek: u64, value: &'static str) -> OpenSessionRequest {
     OpenSessionRequest {
         gateway: "gateway".to_owned(),
         kek: KekId(kek),
@@ -400,13 +429,13 @@ pub fn opening(kek: u64, value: &'static str) -> OpenSessionRequest {
 }
 
 impl Gateway {
-    /// Opens a session; the bucket `first` is made if it is not there.
+    /// Opens a session, and creates the bucket `first` if it does not exist.
     pub async fn open(node: &Node) -> Arc<Self> {
         let opened = node
             .metad
-            .open_session(opening(1, "check"))
+            .open_session(open_request(1, "check"))
             .await
-            .expect("a session");
+            .expect("the session should open");
         let mut gateway = Self {
             session: opened.session,
             bucket: BucketRef {
@@ -425,12 +454,15 @@ impl Gateway {
             now: WallTime(1),
         };
         if !matches!(
-            node.ask(Query::Bucket("first".to_owned())).await,
+            node.query(Query::Bucket("first".to_owned())).await,
             QueryResponse::Bucket(Some(_))
         ) {
-            gateway.submit(node, create).await.expect("a bucket");
+            gateway
+                .submit(node, create)
+                .await
+                .expect("the bucket should be created");
         }
-        match node.ask(Query::Bucket("first".to_owned())).await {
+        match node.query(Query::Bucket("first".to_owned())).await {
             QueryResponse::Bucket(Some(found)) => {
                 gateway.bucket = BucketRef {
                     bucket: found.row.bucket,
@@ -446,7 +478,7 @@ impl Gateway {
         self.sequence.fetch_add(1, Ordering::SeqCst)
     }
 
-    /// Submits under the next sequence; answers the reply with its index.
+    /// Submits `command` under the next sequence number. Returns the log index and the reply.
     pub async fn submit_indexed(
         &self,
         node: &Node,
@@ -465,7 +497,7 @@ impl Gateway {
         Ok(self.submit_indexed(node, command).await?.1)
     }
 
-    pub fn asking(&self, bytes: u64) -> AllocateRequest {
+    pub fn allocate_request(&self, bytes: u64) -> AllocateRequest {
         AllocateRequest {
             session: self.session,
             sequence: self.next_sequence(),
@@ -477,10 +509,13 @@ impl Gateway {
     }
 
     pub async fn allocate(&self, node: &Node, bytes: u64) -> ProvisionalFat {
-        node.metad.allocate(self.asking(bytes)).await.expect("room")
+        node.metad
+            .allocate(self.allocate_request(bytes))
+            .await
+            .expect("space should be available")
     }
 
-    /// Says that the session lives and has seen everything up to `observed_index`.
+    /// Renews the session, and reports that it has observed everything up to `observed_index`.
     pub async fn renew(
         &self,
         node: &Node,
@@ -502,12 +537,17 @@ impl Gateway {
         }
     }
 
-    /// A chunk row with a copy at each of `vendors`, which hold it from now on.
+    /// Returns a chunk row with a copy on each of `vendors`, and adds the copies to those vendors.
     pub fn chunk(&self, lease: LeaseId, plaintext_bytes: u64, vendors: &[&Vendor]) -> ChunkRow {
-        let counter = u32::try_from(self.chunks.fetch_add(1, Ordering::SeqCst)).expect("few chunks");
+        let counter = u32::try_from(self.chunks.fetch_add(1, Ordering::SeqCst))
+            .expect("the chunk counter should fit in a u32");
         let chunk = ChunkId { lease, counter };
         let copy = |vendor: &&Vendor| {
-            vendor.held.lock().unwrap().insert(CopyId { chunk, lease });
+            vendor
+                .stored_copies
+                .lock()
+                .unwrap()
+                .insert(CopyId { chunk, lease });
             CopyRow {
                 vendor: vendor.id,
                 lease,
@@ -526,7 +566,7 @@ impl Gateway {
     }
 
     pub async fn class(&self, node: &Node) -> (String, u64) {
-        match node.ask(Query::Classes).await {
+        match node.query(Query::Classes).await {
             QueryResponse::Classes(classes) => (DEFAULT_CLASS.to_owned(), classes[0].settings_version),
             other => panic!("{other:?}"),
         }
@@ -558,7 +598,8 @@ impl Gateway {
         })
     }
 
-    /// The last chunks, from index `first` on, of a body of `bytes` in chunks of `chunk_bytes`.
+    /// Builds the end of a body that is `bytes` long and split into chunks of `chunk_bytes`. `chunks` are its
+    /// last chunks, starting at index `first`.
     pub fn body(
         blob: BlobId,
         (bytes, chunk_bytes): (u64, u64),
@@ -572,12 +613,12 @@ impl Gateway {
             chunk_bytes,
             first,
             chunks,
-            key: wrapped(),
+            key: wrapped_key(),
             class,
         }
     }
 
-    /// Stores an object of one chunk.
+    /// Stores a single-chunk object.
     pub async fn put(&self, node: &Node, key: &str, lease: LeaseId, vendors: &[&Vendor]) {
         let bytes = 1 << 20;
         let chunk = self.chunk(lease, bytes, vendors);
@@ -592,8 +633,8 @@ impl Gateway {
         assert!(matches!(reply, Ok(Reply::Stored { .. })), "{reply:?}");
     }
 
-    /// Stores an object of `count` chunks of `chunk_bytes`, slice by slice.
-    pub async fn put_long(
+    /// Stores an object of `count` chunks of `chunk_bytes` each, slice by slice.
+    pub async fn put_large(
         &self,
         node: &Node,
         key: &str,
@@ -611,7 +652,7 @@ impl Gateway {
         };
         let (mut first, last) = (0, count.saturating_sub(CHUNKS_PER_SLICE));
         while first < last {
-            // Slices of a blob come in order; several may wait in the queue.
+            // The slices of a blob must arrive in order, but several may be queued at once.
             let mut slices = Vec::new();
             while slices.len() < SLICES_AT_ONCE && first < last {
                 let end = last.min(first + CHUNKS_PER_SLICE);
@@ -638,13 +679,13 @@ impl Gateway {
         assert!(matches!(stored, Ok(Reply::Stored { .. })), "{stored:?}");
     }
 
-    /// Stores an inlined object.
+    /// Stores an inline object.
     pub async fn put_inline(&self, node: &Node, key: &str) -> Result<Reply, MetadError> {
         let body = Body::Inline {
             blob: self.blob(),
             plaintext_bytes: 100,
             sealed: Bytes::from(vec![1; 116]),
-            key: wrapped(),
+            key: wrapped_key(),
         };
         self.submit(node, self.finalize(key, body)).await
     }
@@ -661,18 +702,18 @@ impl Gateway {
         })
     }
 
-    /// Deletes an object; the index at which it went.
+    /// Deletes an object, and returns the log index of the deletion.
     pub async fn delete(&self, node: &Node, key: &str) -> u64 {
         let (index, reply) = self
             .submit_indexed(node, self.deletion(key))
             .await
-            .expect("deleted");
+            .expect("the delete should succeed");
         assert!(matches!(reply, Reply::Deleted { existed: true, .. }), "{reply:?}");
         index
     }
 }
 
-fn wrapped() -> WrappedKey {
+fn wrapped_key() -> WrappedKey {
     WrappedKey {
         kek: KekId(1),
         bytes: Bytes::from_static(b"wrapped"),

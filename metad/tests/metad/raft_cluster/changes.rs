@@ -1,6 +1,6 @@
-//! Changes of the members and of the leader.
+//! Membership changes and leadership transfers.
 
-use super::node::{Node, PATIENCE, World, eventually, free_address, leader};
+use super::node::{Node, TIMEOUT, World, eventually, free_address, leader};
 use crate::loopback::addresses;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,8 +10,8 @@ use ullage_metad::store::{Step, Steps};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
 fn change(nodes: &[Node], request: MembersRequest) -> Result<MembersReply, Error> {
-    let led = leader(nodes);
-    nodes[led].run(nodes[led].group.change_members(request, PATIENCE))
+    let leader_index = leader(nodes);
+    nodes[leader_index].run(nodes[leader_index].group.change_members(request, TIMEOUT))
 }
 
 fn voters(members: &MembersReply) -> Vec<u64> {
@@ -20,19 +20,19 @@ fn voters(members: &MembersReply) -> Vec<u64> {
 }
 
 #[test]
-fn a_lost_node_is_replaced_by_a_new_one_in_one_change() {
+fn replaces_lost_node_in_a_single_membership_change() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let lost = nodes.remove((led + 1) % 3);
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let lost = nodes.remove((leader_index + 1) % 3);
     let (old, number) = (lost.id(), lost.number);
-    // In good order: here a killed node's databases may still write to where they were.
+    // Shut down cleanly. In this harness, a killed node's databases may keep writing to their old directory.
     lost.shut_down();
-    std::fs::rename(world.path(number), world.home.path().join("moved-away")).unwrap();
-    // The same machine with an empty disk: another node.
-    let fresh = world.start(number, &first[number], &first);
+    std::fs::rename(world.path(number), world.root_dir.path().join("moved-away")).unwrap();
+    // The same machine with an empty disk is a different node.
+    let fresh = world.start(number, &peers[number], &peers);
     let new = fresh.id();
     assert_ne!(new, old);
     let request = MembersRequest::Add {
@@ -50,26 +50,26 @@ fn a_lost_node_is_replaced_by_a_new_one_in_one_change() {
     );
     fresh.ready();
     assert!(fresh.applied("before").is_some());
-    // It counts: with it, the group survives the loss of another.
+    // The new node counts towards the quorum, so the group survives the loss of another node.
     nodes.push(fresh);
-    let led = leader(&nodes);
-    nodes.remove((led + 1) % 3).kill();
-    let led = leader(&nodes);
-    nodes[led].put_soon("after", "x");
+    let leader_index = leader(&nodes);
+    nodes.remove((leader_index + 1) % 3).kill();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("after", "x");
 }
 
 #[test]
-fn a_removal_that_would_leave_no_live_majority_is_refused() {
+fn rejects_removal_that_would_leave_no_live_majority() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
-    let dead = nodes.remove((led + 1) % 3);
+    let leader_index = leader(&nodes);
+    let dead = nodes.remove((leader_index + 1) % 3);
     let dead_id = dead.id();
     dead.kill();
-    let led = leader(&nodes);
-    let live_id = nodes[1 - led].id();
-    let refused = change(&nodes, MembersRequest::Remove { node: live_id });
-    assert!(matches!(refused, Err(Error::Members { .. })), "{refused:?}");
+    let leader_index = leader(&nodes);
+    let live_id = nodes[1 - leader_index].id();
+    let rejected = change(&nodes, MembersRequest::Remove { node: live_id });
+    assert!(matches!(rejected, Err(Error::Members { .. })), "{rejected:?}");
     let unknown = change(&nodes, MembersRequest::Remove { node: 12345 });
     assert!(matches!(unknown, Err(Error::Members { .. })), "{unknown:?}");
     let members = change(&nodes, MembersRequest::Remove { node: dead_id }).unwrap();
@@ -77,19 +77,21 @@ fn a_removal_that_would_leave_no_live_majority_is_refused() {
 }
 
 #[test]
-fn a_leader_that_is_removed_goes_and_the_others_go_on() {
+fn removed_leader_steps_down_and_the_others_continue() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let gone = nodes[led].id();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let gone = nodes[leader_index].id();
     change(&nodes, MembersRequest::Remove { node: gone }).unwrap();
-    let removed = nodes.remove(led);
-    let led = leader(&nodes);
-    nodes[led].put_soon("after", "x");
-    assert_eq!(voters(&nodes[led].group.members()).len(), 2);
-    eventually("it leads no more", || !removed.group.leads());
-    // It does not come back by itself, not even after a while.
+    let removed = nodes.remove(leader_index);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("after", "x");
+    assert_eq!(voters(&nodes[leader_index].group.members()).len(), 2);
+    eventually("the removed node is no longer the leader", || {
+        !removed.group.leads()
+    });
+    // The removed node does not rejoin automatically, even after some time.
     std::thread::sleep(Duration::from_secs(4));
     let members = nodes[leader(&nodes)].group.members();
     assert!(
@@ -99,7 +101,7 @@ fn a_leader_that_is_removed_goes_and_the_others_go_on() {
 }
 
 #[test]
-fn a_change_left_half_done_is_finished_by_the_next_leader() {
+fn next_leader_completes_an_interrupted_membership_change() {
     let world = World::default();
     let slow = Arc::new(AtomicBool::new(false));
     let hook = Arc::clone(&slow);
@@ -109,133 +111,141 @@ fn a_change_left_half_done_is_finished_by_the_next_leader() {
         }
         Ok(())
     });
-    let first = addresses(3);
+    let peers = addresses(3);
     let mut nodes: Vec<Node> = (0..3)
         .map(|number| {
             world
-                .try_start(number, &first[number], &first, steps.clone())
+                .try_start(number, &peers[number], &peers, steps.clone())
                 .unwrap()
         })
         .collect();
     for node in &nodes {
         node.ready();
     }
-    let newcomer = world.start(3, &free_address(), &first);
+    let newcomer = world.start(3, &free_address(), &peers);
     newcomer.ready();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let removed = nodes[(led + 1) % 3].id();
-    // Slow syncs keep the change from being committed before its leader dies.
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let removed = nodes[(leader_index + 1) % 3].id();
+    // Slow syncs prevent the change from being committed before the leader is killed.
     slow.store(true, Ordering::SeqCst);
-    let group = Arc::clone(&nodes[led].group);
+    let group = Arc::clone(&nodes[leader_index].group);
     let request = MembersRequest::Add {
         address: newcomer.address.clone(),
         replaces: Some(removed),
     };
-    drop(nodes[led].spawn(async move { group.change_members(request, PATIENCE).await }));
-    let follower = &nodes[(led + 2) % 3];
-    eventually("a follower has the half-done change", || {
+    drop(nodes[leader_index].spawn(async move { group.change_members(request, TIMEOUT).await }));
+    let follower = &nodes[(leader_index + 2) % 3];
+    eventually("a follower has the joint configuration", || {
         follower.group.members().joint
     });
-    nodes.remove(led).kill();
+    nodes.remove(leader_index).kill();
     slow.store(false, Ordering::SeqCst);
     nodes.push(newcomer);
-    // The one that goes is still needed: without it, the old members have no majority to finish with.
+    // The node that is being removed must keep running. Without it, the old configuration has no majority to
+    // complete the change.
     let at = nodes.iter().position(|node| node.id() == removed).unwrap();
     let leaving = nodes.remove(at);
-    eventually("the change is finished", || {
+    eventually("the membership change is complete", || {
         nodes.iter().all(|node| {
             let members = node.group.members();
             !members.joint && !voters(&members).contains(&removed) && voters(&members).len() == 3
         })
     });
     leaving.kill();
-    let led = leader(&nodes);
-    nodes[led].put_soon("after", "x");
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("after", "x");
 }
 
 #[test]
-fn the_leadership_is_handed_to_a_voter_that_is_there_and_to_no_other() {
+fn transfers_leadership_only_to_a_reachable_voter() {
     let world = World::default();
     let nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let learner = world.start(3, &free_address(), &first);
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let learner = world.start(3, &free_address(), &peers);
     learner.ready();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let (leads, lags, fit) = (&nodes[led], &nodes[(led + 1) % 3], &nodes[(led + 2) % 3]);
-    world.cuts.cut(leads.number, lags.number);
-    world.cuts.cut(fit.number, lags.number);
-    let soon = Duration::from_millis(1500);
-    let hand_over = |to: Option<u64>, patience| leads.run(leads.group.hand_over(to, patience));
-    for (to, why) in [
-        (leads.id(), "itself"),
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let (old_leader, unreachable, reachable) = (
+        &nodes[leader_index],
+        &nodes[(leader_index + 1) % 3],
+        &nodes[(leader_index + 2) % 3],
+    );
+    world.faults.partition(old_leader.number, unreachable.number);
+    world.faults.partition(reachable.number, unreachable.number);
+    let short_timeout = Duration::from_millis(1500);
+    let hand_over = |to: Option<u64>, timeout| old_leader.run(old_leader.group.hand_over(to, timeout));
+    for (to, description) in [
+        (old_leader.id(), "itself"),
         (learner.id(), "a learner"),
-        (lags.id(), "a node that is away"),
-        (777, "nobody"),
+        (unreachable.id(), "an unreachable node"),
+        (777, "an unknown node"),
     ] {
-        let refused = hand_over(Some(to), soon);
+        let rejected = hand_over(Some(to), short_timeout);
         assert!(
-            matches!(refused, Err(Error::Members { .. })),
-            "{why}: {refused:?}"
+            matches!(rejected, Err(Error::Members { .. })),
+            "{description}: {rejected:?}"
         );
-        assert!(leads.group.leads(), "the leadership was given away to {why}");
+        assert!(
+            old_leader.group.leads(),
+            "leadership was transferred to {description}"
+        );
     }
-    let next = hand_over(None, PATIENCE).unwrap();
-    assert_eq!(next, fit.id());
-    eventually("it leads", || fit.group.leads());
-    fit.put_soon("after", "x");
-    let refused = leads.run(leads.group.hand_over(None, soon));
-    assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
+    let next = hand_over(None, TIMEOUT).unwrap();
+    assert_eq!(next, reachable.id());
+    eventually("the reachable voter is the leader", || reachable.group.leads());
+    reachable.put_with_retry("after", "x");
+    let rejected = old_leader.run(old_leader.group.hand_over(None, short_timeout));
+    assert!(matches!(rejected, Err(Error::NotLeader { .. })), "{rejected:?}");
 }
 
 #[test]
-fn two_operators_at_once_do_not_undo_each_other() {
+fn concurrent_membership_changes_do_not_undo_each_other() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let newcomers = addresses(2);
     let newcomers: Vec<Node> = (0..2)
-        .map(|at| world.start(3 + at, &newcomers[at], &first))
+        .map(|at| world.start(3 + at, &newcomers[at], &peers))
         .collect();
-    let led = leader(&nodes);
-    let group = &nodes[led].group;
+    let leader_index = leader(&nodes);
+    let group = &nodes[leader_index].group;
     let add = |address: &str| {
         let request = MembersRequest::Add {
             address: address.to_owned(),
             replaces: None,
         };
-        group.change_members(request, PATIENCE)
+        group.change_members(request, TIMEOUT)
     };
     let (one, other) = (add(&newcomers[0].address), add(&newcomers[1].address));
-    let (one, other) = nodes[led].run(async { tokio::join!(one, other) });
+    let (one, other) = nodes[leader_index].run(async { tokio::join!(one, other) });
     assert!(one.is_ok() && other.is_ok(), "{one:?} {other:?}");
     let members = group.members();
     assert!(!members.joint, "{members:?}");
     assert_eq!(voters(&members).len(), 5, "{members:?}");
-    // Five go on without two.
+    // A group of five survives the loss of two nodes.
     nodes.extend(newcomers);
-    let led = leader(&nodes);
-    let mut lost = vec![(led + 1) % 5, led];
+    let leader_index = leader(&nodes);
+    let mut lost = vec![(leader_index + 1) % 5, leader_index];
     lost.sort_unstable();
     for at in lost.into_iter().rev() {
         nodes.remove(at).kill();
     }
-    let led = leader(&nodes);
-    nodes[led].put_soon("after", "x");
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("after", "x");
 }
 
 #[test]
-fn nobody_waits_long_for_a_hand_over_to_nodes_that_stop_too() {
+fn leadership_transfer_fails_quickly_when_the_other_nodes_are_down() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
-    let leads = nodes.remove(led);
+    let leader_index = leader(&nodes);
+    let old_leader = nodes.remove(leader_index);
     for other in nodes {
         other.kill();
     }
     let began = std::time::Instant::now();
-    let refused = leads.run(leads.group.hand_over(None, 4 * PATIENCE));
-    assert!(refused.is_err(), "{refused:?}");
-    assert!(began.elapsed() < PATIENCE / 2, "{:?}", began.elapsed());
+    let rejected = old_leader.run(old_leader.group.hand_over(None, 4 * TIMEOUT));
+    assert!(rejected.is_err(), "{rejected:?}");
+    assert!(began.elapsed() < TIMEOUT / 2, "{:?}", began.elapsed());
 }

@@ -1,22 +1,25 @@
-//! How a group begins, who is let in and who is refused.
+//! Bootstrapping a group, and which nodes may join it.
 
-use super::node::{PATIENCE, World, eventually, free_address, leader};
+use super::node::{TIMEOUT, World, eventually, free_address, leader};
 use crate::loopback::addresses;
 use std::time::Duration;
 use ullage_metad::store::NO_CLUSTER;
 use ullage_protocol::members::MembersRequest;
 
 #[test]
-fn the_first_listed_node_makes_the_cluster_and_the_others_are_adopted() {
+fn first_listed_node_bootstraps_the_cluster_and_the_others_join() {
     let world = World::default();
-    let first = addresses(3);
-    let second = world.start(1, &first[1], &first);
-    let third = world.start(2, &first[2], &first);
-    // Two of three, the founder not among them: nothing begins.
+    let peers = addresses(3);
+    let second = world.start(1, &peers[1], &peers);
+    let third = world.start(2, &peers[2], &peers);
+    // Two of the three nodes are running, but the first peer is not, so no cluster is created.
     let early = second.run(second.group.ready(Duration::from_secs(2)));
-    assert!(early.is_err(), "a cluster began without its founder");
+    assert!(
+        early.is_err(),
+        "a cluster was bootstrapped without the first peer"
+    );
     assert_eq!(second.group.identity().cluster, NO_CLUSTER);
-    let founder = world.start(0, &first[0], &first);
+    let founder = world.start(0, &peers[0], &peers);
     let nodes = [founder, second, third];
     for node in &nodes {
         node.ready();
@@ -32,13 +35,13 @@ fn the_first_listed_node_makes_the_cluster_and_the_others_are_adopted() {
         assert_eq!(node.group.identity().cluster, cluster);
         assert_eq!(node.group.members().members.len(), 3);
     }
-    // All of it is remembered.
+    // The node ids and the cluster id survive a restart.
     let ids: Vec<u64> = nodes.iter().map(super::node::Node::id).collect();
     for node in nodes {
         node.shut_down();
     }
     let nodes: Vec<_> = (0..3)
-        .map(|number| world.start(number, &first[number], &first))
+        .map(|number| world.start(number, &peers[number], &peers))
         .collect();
     for (node, id) in nodes.iter().zip(ids) {
         node.ready();
@@ -47,26 +50,26 @@ fn the_first_listed_node_makes_the_cluster_and_the_others_are_adopted() {
 }
 
 #[test]
-fn an_empty_node_that_finds_a_cluster_learns_and_becomes_a_voter_by_an_operators_word_only() {
+fn unlisted_empty_node_joins_as_learner_until_an_operator_promotes_it() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let newcomer = world.start(3, &free_address(), &first);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let newcomer = world.start(3, &free_address(), &peers);
     newcomer.ready();
-    eventually("the newcomer has what was written", || {
+    eventually("the new node has the earlier write", || {
         newcomer.applied("before").is_some()
     });
-    let members = nodes[led].group.members();
+    let members = nodes[leader_index].group.members();
     let found = members.members.iter().find(|member| member.node == newcomer.id());
     assert!(found.is_some_and(|member| !member.voter), "{members:?}");
     let request = MembersRequest::Add {
         address: newcomer.address.clone(),
         replaces: None,
     };
-    let members = nodes[led]
-        .run(nodes[led].group.change_members(request, PATIENCE))
+    let members = nodes[leader_index]
+        .run(nodes[leader_index].group.change_members(request, TIMEOUT))
         .unwrap();
     assert_eq!(
         members.members.iter().filter(|member| member.voter).count(),
@@ -77,44 +80,47 @@ fn an_empty_node_that_finds_a_cluster_learns_and_becomes_a_voter_by_an_operators
 }
 
 #[test]
-fn a_node_that_comes_back_elsewhere_is_found_there() {
+fn node_that_restarts_at_a_new_address_is_reached_there() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    let follower = (led + 1) % 3;
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    let follower = (leader_index + 1) % 3;
     nodes.remove(follower).shut_down();
     let elsewhere = free_address();
-    let back = world.start(follower, &elsewhere, &first);
-    back.ready();
-    let id = back.id();
-    nodes.push(back);
-    eventually("everybody knows the new address", || {
+    let restarted = world.start(follower, &elsewhere, &peers);
+    restarted.ready();
+    let id = restarted.id();
+    nodes.push(restarted);
+    eventually("all nodes know the new address", || {
         nodes.iter().all(|node| {
             let members = node.group.members();
             let member = members.members.into_iter().find(|member| member.node == id);
             member.is_some_and(|member| member.address == elsewhere && member.voter)
         })
     });
-    let led = leader(&nodes);
-    nodes[led].put_soon("after", "x");
-    eventually("it is given entries there", || {
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("after", "x");
+    eventually("the node receives entries at its new address", || {
         nodes[2].applied("after").is_some()
     });
 }
 
 #[test]
-fn nodes_of_another_secret_do_not_meet() {
+fn nodes_with_different_secrets_do_not_form_a_cluster() {
     let world = World::default();
-    let first = addresses(2);
-    let founder = world.start(0, &first[0], &first);
-    let stranger = World {
+    let peers = addresses(2);
+    let founder = world.start(0, &peers[0], &peers);
+    let foreign = World {
         secret: [8; 32],
         ..World::default()
     };
-    let stranger = stranger.start(1, &first[1], &first);
+    let foreign = foreign.start(1, &peers[1], &peers);
     let waited = founder.run(founder.group.ready(Duration::from_secs(3)));
-    assert!(waited.is_err(), "a cluster began with a stranger");
+    assert!(
+        waited.is_err(),
+        "a cluster was bootstrapped with a node that has a different secret"
+    );
     assert_eq!(founder.group.identity().cluster, NO_CLUSTER);
-    assert_eq!(stranger.group.identity().cluster, NO_CLUSTER);
+    assert_eq!(foreign.group.identity().cluster, NO_CLUSTER);
 }

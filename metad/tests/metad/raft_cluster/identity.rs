@@ -1,16 +1,21 @@
-//! Peers of another cluster or group, and nodes that are not who they should be, are refused.
+//! Nodes with the wrong cluster id, group id or node id are rejected.
 
 use super::node::{Node, World, eventually, leader};
 use std::time::Duration;
 use ullage_metad::Error;
 
-/// A cluster one of whose members comes back with one line of its marker changed; it, and the others.
-fn came_back_changed(world: &World, change: impl Fn(&str) -> String, group: u64) -> (Vec<Node>, Node) {
+/// Starts a cluster, stops one follower, applies `change` to each line of its marker file, and restarts it.
+/// Returns the other nodes and the restarted one.
+fn restart_with_changed_marker(
+    world: &World,
+    change: impl Fn(&str) -> String,
+    group: u64,
+) -> (Vec<Node>, Node) {
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let changed = nodes.remove((led + 1) % 3);
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let changed = nodes.remove((leader_index + 1) % 3);
     let number = changed.number;
     changed.shut_down();
     let marker = world.path(number).join("ullage-metad");
@@ -19,65 +24,68 @@ fn came_back_changed(world: &World, change: impl Fn(&str) -> String, group: u64)
     let altered = lines.join("\n") + "\n";
     assert_ne!(altered, text);
     std::fs::write(&marker, altered).unwrap();
-    let led = leader(&nodes);
-    nodes[led].put_soon("meanwhile", "x");
-    let back = world.start_in_group(number, &first[number], &first, group);
-    (nodes, back)
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("meanwhile", "x");
+    let restarted = world.start_in_group(number, &peers[number], &peers, group);
+    (nodes, restarted)
 }
 
-fn check_refused(nodes: &[Node], back: &Node) {
-    let waited = back.run(back.group.ready(Duration::from_secs(4)));
-    assert!(waited.is_err(), "it was let in");
-    assert!(back.applied("meanwhile").is_none(), "it was given entries");
-    assert!(!back.group.leads());
-    let read = back.get("before");
-    assert!(read.is_err(), "it served a linearizable read: {read:?}");
-    // The others are not disturbed.
+fn assert_rejected(nodes: &[Node], restarted: &Node) {
+    let waited = restarted.run(restarted.group.ready(Duration::from_secs(4)));
+    assert!(waited.is_err(), "the node was admitted");
+    assert!(
+        restarted.applied("meanwhile").is_none(),
+        "the node received entries"
+    );
+    assert!(!restarted.group.leads());
+    let read = restarted.get("before");
+    assert!(read.is_err(), "the node served a linearizable read: {read:?}");
+    // The other nodes are not disrupted.
     let term = nodes[leader(nodes)].group.status().term;
-    nodes[leader(nodes)].put_soon("after", "x");
+    nodes[leader(nodes)].put_with_retry("after", "x");
     assert_eq!(nodes[leader(nodes)].group.status().term, term);
-    eventually("the others go on", || {
+    eventually("the other nodes apply a new write", || {
         nodes.iter().all(|node| node.applied("after").is_some())
     });
 }
 
 #[test]
-fn a_node_of_another_cluster_is_refused() {
+fn rejects_node_from_another_cluster() {
     let world = World::default();
     let other = |line: &str| match line.strip_prefix("cluster ") {
         Some(_) => format!("cluster {:032x}", 5),
         None => line.to_owned(),
     };
-    let (nodes, back) = came_back_changed(&world, other, 0);
-    assert_eq!(back.group.identity().cluster, 5);
-    check_refused(&nodes, &back);
+    let (nodes, restarted) = restart_with_changed_marker(&world, other, 0);
+    assert_eq!(restarted.group.identity().cluster, 5);
+    assert_rejected(&nodes, &restarted);
     assert_eq!(
-        back.group.identity().cluster,
+        restarted.group.identity().cluster,
         5,
-        "a node belongs to one cluster for good"
+        "a node's cluster id must never change"
     );
 }
 
 #[test]
-fn a_node_of_another_group_is_refused() {
+fn rejects_node_from_another_group() {
     let world = World::default();
     let other = |line: &str| match line.strip_prefix("group ") {
         Some(_) => "group 9".to_owned(),
         None => line.to_owned(),
     };
-    let (nodes, back) = came_back_changed(&world, other, 9);
-    check_refused(&nodes, &back);
+    let (nodes, restarted) = restart_with_changed_marker(&world, other, 9);
+    assert_rejected(&nodes, &restarted);
 }
 
 #[test]
-fn a_node_under_another_id_is_not_taken_for_the_old_one() {
+fn node_with_changed_id_is_not_mistaken_for_the_old_member() {
     let world = World::default();
     let other = |line: &str| match line.strip_prefix("node ") {
         Some(_) => format!("node {:016x}", 77),
         None => line.to_owned(),
     };
-    let (nodes, back) = came_back_changed(&world, other, 0);
-    check_refused(&nodes, &back);
+    let (nodes, restarted) = restart_with_changed_marker(&world, other, 0);
+    assert_rejected(&nodes, &restarted);
     let members = nodes[leader(&nodes)].group.members();
     assert!(
         members
@@ -89,7 +97,7 @@ fn a_node_under_another_id_is_not_taken_for_the_old_one() {
 }
 
 #[test]
-fn a_directory_of_another_group_is_not_opened() {
+fn refuses_to_open_data_directory_of_another_group() {
     let world = World::default();
     let nodes = world.cluster(1);
     let address = nodes[0].address.clone();

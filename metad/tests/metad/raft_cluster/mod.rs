@@ -1,6 +1,7 @@
-//! Groups of several nodes in one process: real databases, real TLS over real loopback sockets, each node on a runtime
-//! of its own, so that it can be killed between any two instructions.
+//! Multi-node Raft groups in one process, with real databases and real TLS over loopback sockets. Each node
+//! has its own runtime, so that it can be killed at any point.
 
+mod auto_promotion;
 mod changes;
 mod formation;
 mod identity;
@@ -8,5 +9,4 @@ mod network;
 mod node;
 mod quarantine;
 mod replication;
-mod seats;
 mod snapshots;

@@ -1,5 +1,5 @@
-//! A network whose nodes can be cut off: bytes of a node that is cut are swallowed, as by a black hole, until the
-//! connections die of it. Answers can be held back, or come late.
+//! A network with fault injection. On a partitioned link, bytes are silently dropped until the connections
+//! time out. Responses can also be paused or delayed.
 
 use futures::future::BoxFuture;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -13,36 +13,37 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Instant, Sleep};
 use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, TokioNetwork};
 
-/// Pairs (from, to) of node numbers between which nothing passes; the order does not matter.
+/// The injected faults, shared by all nodes. Nodes are identified by number, and a partition applies in both
+/// directions.
 #[derive(Clone, Debug, Default)]
-pub struct Cuts(Arc<Mutex<State>>);
+pub struct NetworkFaults(Arc<Mutex<FaultState>>);
 
 #[derive(Debug, Default)]
-struct State {
-    pairs: HashSet<(usize, usize)>,
-    /// Who does not hear whom: (listening, dialling).
-    deaf: HashSet<(usize, usize)>,
-    /// Whose answers wait on the connections of whom: (answering, dialling).
-    held: HashSet<(usize, usize)>,
-    /// How late answers come: (answering, dialling).
-    late: HashMap<(usize, usize), Duration>,
-    /// Connections whose answers are held.
-    waiting: Vec<Waker>,
-    /// Bytes that nobody heard, by (listening, dialling).
-    unheard: HashMap<(usize, usize), usize>,
-    /// Bytes that may still be sent to a node before their senders are cut off from it.
-    allowed: HashMap<usize, usize>,
-    /// Which node listens where.
+struct FaultState {
+    partitions: HashSet<(usize, usize)>,
+    /// Pairs of (server, client) for which the client's requests are dropped.
+    dropping_requests: HashSet<(usize, usize)>,
+    /// Pairs of (server, client) for which the server's responses are paused.
+    paused_responses: HashSet<(usize, usize)>,
+    /// Response delays, by (server, client).
+    response_delays: HashMap<(usize, usize), Duration>,
+    /// Wakers of the connections whose responses are paused.
+    paused_readers: Vec<Waker>,
+    /// Number of request bytes dropped so far, by (server, client).
+    dropped_bytes: HashMap<(usize, usize), usize>,
+    /// Number of bytes that may still be sent to each node before the senders are partitioned from it.
+    bytes_until_partition: HashMap<usize, usize>,
+    /// The listen address of each node.
     addresses: Vec<(String, usize)>,
-    /// What names mean, as a name server would say.
+    /// Simulated DNS records, from name to address.
     names: HashMap<String, String>,
-    /// Who was dialled, each time.
-    dialled: Vec<usize>,
+    /// The destination node of every connection attempt.
+    connect_attempts: Vec<usize>,
 }
 
-impl Cuts {
-    /// `node` listens at `address`.
-    pub fn listens(&self, address: &str, node: usize) {
+impl NetworkFaults {
+    /// Records that `node` listens at `address`.
+    pub fn register_listener(&self, address: &str, node: usize) {
         let mut state = self.0.lock().unwrap();
         let address = state
             .names
@@ -53,14 +54,14 @@ impl Cuts {
         state.addresses.push((address, node));
     }
 
-    /// `name` means `address` from now on.
-    pub fn name(&self, name: &str, address: &str) {
+    /// Makes the name `alias` resolve to `address` from now on.
+    pub fn alias(&self, alias: &str, address: &str) {
         let mut state = self.0.lock().unwrap();
-        state.names.insert(name.to_owned(), address.to_owned());
+        state.names.insert(alias.to_owned(), address.to_owned());
     }
 
-    /// What `address` means, which may have a name in it.
-    fn meant(&self, address: &str) -> String {
+    /// Resolves `address` if it is a registered name, and returns it unchanged otherwise.
+    fn resolve_name(&self, address: &str) -> String {
         let state = self.0.lock().unwrap();
         state
             .names
@@ -69,85 +70,89 @@ impl Cuts {
             .to_owned()
     }
 
-    /// Nothing passes between `one` and `other` any more.
-    pub fn cut(&self, one: usize, other: usize) {
+    /// Drops all further traffic between `one` and `other`.
+    pub fn partition(&self, one: usize, other: usize) {
         self.0
             .lock()
             .unwrap()
-            .pairs
+            .partitions
             .insert((one.min(other), one.max(other)));
     }
 
-    /// Once `bytes` more were sent to `node`, whoever sends to it is cut off from it.
-    pub fn cut_after(&self, node: usize, bytes: usize) {
-        self.0.lock().unwrap().allowed.insert(node, bytes);
+    /// After `bytes` more bytes have been sent to `node`, partitions it from every node that sends to it.
+    pub fn partition_after(&self, node: usize, bytes: usize) {
+        self.0.lock().unwrap().bytes_until_partition.insert(node, bytes);
     }
 
     fn count_sent(&self, (from, to): (usize, usize), bytes: usize) {
         let mut state = self.0.lock().unwrap();
-        if let Some(left) = state.allowed.get_mut(&to) {
+        if let Some(left) = state.bytes_until_partition.get_mut(&to) {
             *left = left.saturating_sub(bytes);
             if *left == 0 {
-                state.pairs.insert((from.min(to), from.max(to)));
+                state.partitions.insert((from.min(to), from.max(to)));
             }
         }
     }
 
-    /// `node` hears nothing any more of what `from` says on connections that `from` made. What it has answered
-    /// still arrives.
-    pub fn deafen(&self, node: usize, from: usize) {
-        self.0.lock().unwrap().deaf.insert((node, from));
+    /// Drops everything that `from` sends to `node` on connections that `from` opened. Responses from `node`
+    /// are still delivered.
+    pub fn drop_requests(&self, node: usize, from: usize) {
+        self.0.lock().unwrap().dropping_requests.insert((node, from));
     }
 
-    /// Bytes from `from` that `node` did not hear.
-    pub fn unheard(&self, node: usize, from: usize) -> usize {
+    /// Returns the number of request bytes from `from` to `node` that were dropped.
+    pub fn dropped_bytes(&self, node: usize, from: usize) -> usize {
         let state = self.0.lock().unwrap();
-        state.unheard.get(&(node, from)).copied().unwrap_or(0)
+        state.dropped_bytes.get(&(node, from)).copied().unwrap_or(0)
     }
 
-    /// Answers of `node` on the connections of `to` wait until they are let go.
-    pub fn hold_answers(&self, node: usize, to: usize) {
-        self.0.lock().unwrap().held.insert((node, to));
+    /// Pauses the responses from `node` on connections that `to` opened, until they are resumed.
+    pub fn pause_responses(&self, node: usize, to: usize) {
+        self.0.lock().unwrap().paused_responses.insert((node, to));
     }
 
-    /// What [`Cuts::hold_answers`] held arrives.
-    pub fn let_go(&self, node: usize, to: usize) {
+    /// Delivers the responses that [`NetworkFaults::pause_responses`] paused.
+    pub fn resume_responses(&self, node: usize, to: usize) {
         let mut state = self.0.lock().unwrap();
-        state.held.remove(&(node, to));
-        for waiting in state.waiting.drain(..) {
+        state.paused_responses.remove(&(node, to));
+        for waiting in state.paused_readers.drain(..) {
             waiting.wake();
         }
     }
 
-    /// Answers of `node` on the connections of `to` take so much longer.
-    pub fn delay_answers(&self, node: usize, to: usize, by: Duration) {
-        self.0.lock().unwrap().late.insert((node, to), by);
+    /// Delays the responses from `node` on connections that `to` opened.
+    pub fn delay_responses(&self, node: usize, to: usize, by: Duration) {
+        self.0.lock().unwrap().response_delays.insert((node, to), by);
     }
 
-    /// Everything passes again, on connections made from now on.
+    /// Removes all faults. Connections that have already lost bytes stay broken.
     pub fn heal(&self) {
         let mut state = self.0.lock().unwrap();
-        state.pairs.clear();
-        state.allowed.clear();
-        state.deaf.clear();
-        state.held.clear();
-        state.late.clear();
-        for waiting in state.waiting.drain(..) {
+        state.partitions.clear();
+        state.bytes_until_partition.clear();
+        state.dropping_requests.clear();
+        state.paused_responses.clear();
+        state.response_delays.clear();
+        for waiting in state.paused_readers.drain(..) {
             waiting.wake();
         }
     }
 
-    /// How often `node` was dialled so far.
-    pub fn dialled(&self, node: usize) -> usize {
+    /// Returns the number of connection attempts to `node` so far.
+    pub fn connect_attempts(&self, node: usize) -> usize {
         let state = self.0.lock().unwrap();
-        state.dialled.iter().filter(|dialled| **dialled == node).count()
+        state
+            .connect_attempts
+            .iter()
+            .filter(|connect_attempts| **connect_attempts == node)
+            .count()
     }
 
-    pub fn is_cut(&self, one: usize, other: usize) -> bool {
+    pub fn is_partitioned(&self, one: usize, other: usize) -> bool {
         self.0
             .lock()
             .unwrap()
-            .pairs
+            .partitions
             .contains(&(one.min(other), one.max(other)))
     }
 
@@ -158,41 +163,41 @@ impl Cuts {
     }
 }
 
-/// The network as one node sees it.
+/// One node's view of the network.
 #[derive(Clone, Debug)]
-pub struct CutNetwork {
+pub struct FaultyNetwork {
     pub node: usize,
-    pub cuts: Cuts,
+    pub faults: NetworkFaults,
 }
 
-impl Network for CutNetwork {
+impl Network for FaultyNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let address = &self.cuts.meant(address);
-            let Some(other) = self.cuts.node_at(address) else {
+            let address = &self.faults.resolve_name(address);
+            let Some(other) = self.faults.node_at(address) else {
                 return TokioNetwork.connect(address).await;
             };
-            self.cuts.0.lock().unwrap().dialled.push(other);
-            if self.cuts.is_cut(self.node, other) {
+            self.faults.0.lock().unwrap().connect_attempts.push(other);
+            if self.faults.is_partitioned(self.node, other) {
                 std::future::pending::<()>().await;
             }
             let inner = TokioNetwork.connect(address).await?;
             let link = (self.node, other);
-            let cuts = self.cuts.clone();
-            Ok(Box::new(CutStream {
+            let faults = self.faults.clone();
+            Ok(Box::new(FaultyStream {
                 inner,
                 link,
-                cuts,
+                faults,
                 dead: false,
-                unheard: false,
-                late: VecDeque::new(),
+                is_dropping: false,
+                delayed: VecDeque::new(),
                 due: Box::pin(tokio::time::sleep(Duration::ZERO)),
             }) as BoxStream)
         })
     }
 
     fn listen<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move { TokioNetwork.listen(&self.cuts.meant(address)).await })
+        Box::pin(async move { TokioNetwork.listen(&self.faults.resolve_name(address)).await })
     }
 
     fn datagrams<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Datagrams>>> {
@@ -204,43 +209,46 @@ impl Network for CutNetwork {
     }
 }
 
-/// The dialling side swallows for both directions: what is written goes nowhere, what is read never comes.
-struct CutStream {
+/// The client side of a connection, which injects the faults for both directions. During a partition, writes
+/// are discarded and reads never complete.
+struct FaultyStream {
     inner: BoxStream,
     link: (usize, usize),
-    cuts: Cuts,
+    faults: NetworkFaults,
     dead: bool,
-    /// Whether something that was written is lost, so that nothing behind it can be understood.
-    unheard: bool,
-    /// What has come and is not to arrive yet; nothing for the end.
-    late: VecDeque<(Instant, Vec<u8>)>,
+    /// Whether any written bytes were dropped. If so, later bytes are dropped too, because the peer could not
+    /// decode them.
+    is_dropping: bool,
+    /// Received bytes that are being delayed, with their delivery times. An empty buffer marks the end of the
+    /// stream.
+    delayed: VecDeque<(Instant, Vec<u8>)>,
     due: Pin<Box<Sleep>>,
 }
 
-impl CutStream {
-    /// How late answers are, unless they are held.
-    fn lateness(&self, context: &Context<'_>) -> Option<Duration> {
-        let answers = (self.link.1, self.link.0);
-        let mut state = self.cuts.0.lock().unwrap();
-        if state.held.contains(&answers) {
-            state.waiting.push(context.waker().clone());
+impl FaultyStream {
+    /// Returns the response delay, or `None` if responses are paused.
+    fn response_delay(&self, context: &Context<'_>) -> Option<Duration> {
+        let pair = (self.link.1, self.link.0);
+        let mut state = self.faults.0.lock().unwrap();
+        if state.paused_responses.contains(&pair) {
+            state.paused_readers.push(context.waker().clone());
             return None;
         }
-        Some(state.late.get(&answers).copied().unwrap_or_default())
+        Some(state.response_delays.get(&pair).copied().unwrap_or_default())
     }
 
-    /// Whether `bytes` more are not heard.
-    fn is_unheard(&mut self, bytes: usize) -> bool {
-        let words = (self.link.1, self.link.0);
-        let mut state = self.cuts.0.lock().unwrap();
-        self.unheard |= state.deaf.contains(&words);
-        if self.unheard {
-            *state.unheard.entry(words).or_default() += bytes;
+    /// Returns whether the next `bytes` bytes must be dropped, and counts them if so.
+    fn should_drop(&mut self, bytes: usize) -> bool {
+        let pair = (self.link.1, self.link.0);
+        let mut state = self.faults.0.lock().unwrap();
+        self.is_dropping |= state.dropping_requests.contains(&pair);
+        if self.is_dropping {
+            *state.dropped_bytes.entry(pair).or_default() += bytes;
         }
-        self.unheard
+        self.is_dropping
     }
 
-    fn poll_late(
+    fn poll_delayed(
         &mut self,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
@@ -248,7 +256,7 @@ impl CutStream {
     ) -> Poll<io::Result<()>> {
         let mut bytes = [0; 4096];
         loop {
-            let ended = self.late.back().is_some_and(|(_, bytes)| bytes.is_empty());
+            let ended = self.delayed.back().is_some_and(|(_, bytes)| bytes.is_empty());
             let mut read = ReadBuf::new(&mut bytes);
             if ended
                 || Pin::new(&mut self.inner)
@@ -257,9 +265,10 @@ impl CutStream {
             {
                 break;
             }
-            self.late.push_back((Instant::now() + by, read.filled().to_vec()));
+            self.delayed
+                .push_back((Instant::now() + by, read.filled().to_vec()));
         }
-        let Some((due, bytes)) = self.late.front_mut() else {
+        let Some((due, bytes)) = self.delayed.front_mut() else {
             return Poll::Pending;
         };
         self.due.as_mut().reset(*due);
@@ -268,31 +277,31 @@ impl CutStream {
         buffer.put_slice(&bytes[..fits]);
         bytes.drain(..fits);
         if bytes.is_empty() && fits > 0 {
-            self.late.pop_front();
+            self.delayed.pop_front();
         }
         Poll::Ready(Ok(()))
     }
 
     fn is_dead(&mut self) -> bool {
-        self.dead |= self.cuts.is_cut(self.link.0, self.link.1);
+        self.dead |= self.faults.is_partitioned(self.link.0, self.link.1);
         self.dead
     }
 }
 
-impl AsyncRead for CutStream {
+impl AsyncRead for FaultyStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Some(late) = self.lateness(context) else {
+        let Some(late) = self.response_delay(context) else {
             return Poll::Pending;
         };
         let before = buffer.filled().len();
-        let read = if late.is_zero() && self.late.is_empty() {
+        let read = if late.is_zero() && self.delayed.is_empty() {
             Pin::new(&mut self.inner).poll_read(context, buffer)
         } else {
-            self.poll_late(context, buffer, late)
+            self.poll_delayed(context, buffer, late)
         };
         if self.is_dead() {
             buffer.set_filled(before);
@@ -302,17 +311,17 @@ impl AsyncRead for CutStream {
     }
 }
 
-impl AsyncWrite for CutStream {
+impl AsyncWrite for FaultyStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.is_dead() || self.is_unheard(bytes.len()) {
+        if self.is_dead() || self.should_drop(bytes.len()) {
             return Poll::Ready(Ok(bytes.len()));
         }
         let written = std::task::ready!(Pin::new(&mut self.inner).poll_write(context, bytes))?;
-        self.cuts.count_sent(self.link, written);
+        self.faults.count_sent(self.link, written);
         Poll::Ready(Ok(written))
     }
 

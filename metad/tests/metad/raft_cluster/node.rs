@@ -1,8 +1,8 @@
-//! One node and a handful of them.
+//! The harness that starts, stops and kills nodes and clusters.
 
-use super::network::{CutNetwork, Cuts};
+use super::network::{FaultyNetwork, NetworkFaults};
 use crate::loopback::addresses;
-use crate::support::{Puts, put};
+use crate::support::{PutMachine, put};
 use bytes::Bytes;
 use prometheus::Registry;
 use std::collections::BTreeMap;
@@ -27,26 +27,26 @@ use ullage_transport::identity::Identity;
 use ullage_transport::network::{Listener, Network};
 use ullage_transport::server::{self, ServerLimits};
 
-/// How long anything may take that should take moments.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for operations that normally complete almost immediately.
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What nodes of a test have in common.
+/// The settings and the network that all nodes of a test share.
 pub struct World {
-    pub home: TempDir,
-    pub cuts: Cuts,
+    pub root_dir: TempDir,
+    pub faults: NetworkFaults,
     pub config: GroupConfig,
     pub secret: [u8; 32],
-    pub patience: Duration,
+    pub timeout: Duration,
     pub calls: ClientLimits,
-    /// Where nodes listen that say they are elsewhere.
-    pub places: BTreeMap<usize, String>,
+    /// The real listen addresses of nodes that advertise a different address.
+    pub listen_addresses: BTreeMap<usize, String>,
 }
 
 impl Default for World {
     fn default() -> Self {
         let config = GroupConfig {
             heartbeat_ms: 100,
-            // Tests count on the leader staying while others keep the disk busy.
+            // Tests rely on the leader not changing while other tests keep the disk busy.
             election_min_ms: 1_000,
             election_max_ms: 1_500,
             compare_every_ms: 200,
@@ -55,18 +55,18 @@ impl Default for World {
             ..GroupConfig::member(String::new())
         };
         Self {
-            home: tempfile::tempdir().unwrap(),
-            cuts: Cuts::default(),
+            root_dir: tempfile::tempdir().unwrap(),
+            faults: NetworkFaults::default(),
             config,
             secret: [7; 32],
-            patience: Duration::from_secs(5),
+            timeout: Duration::from_secs(5),
             calls: ClientLimits::default(),
-            places: BTreeMap::new(),
+            listen_addresses: BTreeMap::new(),
         }
     }
 }
 
-/// A node at work.
+/// A running node.
 pub struct Node {
     pub number: usize,
     pub address: String,
@@ -78,14 +78,14 @@ pub struct Node {
     runtime: Option<Runtime>,
 }
 
-/// An address that nobody uses.
+/// Returns an unused address.
 pub fn free_address() -> String {
     addresses(1).remove(0)
 }
 
-/// Listens at an address that a killed node may still hold for a moment.
+/// Listens at `address`. Retries, because a killed node may still hold the address for a moment.
 async fn listen(network: &dyn Network, address: &str) -> Box<dyn Listener> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         match network.listen(address).await {
             Ok(listener) => return listener,
@@ -99,16 +99,15 @@ async fn listen(network: &dyn Network, address: &str) -> Box<dyn Listener> {
 
 impl World {
     pub fn path(&self, number: usize) -> PathBuf {
-        self.home.path().join(format!("node-{number}"))
+        self.root_dir.path().join(format!("node-{number}"))
     }
 
-    /// Starts node `number` at `address`.
-    pub fn start(&self, number: usize, address: &str, first: &[String]) -> Node {
-        let deadline = Instant::now() + PATIENCE;
+    pub fn start(&self, number: usize, address: &str, peers: &[String]) -> Node {
+        let deadline = Instant::now() + TIMEOUT;
         loop {
-            match self.try_start(number, address, first, Steps::default()) {
+            match self.try_start(number, address, peers, Steps::default()) {
                 Ok(node) => return node,
-                Err(error) if is_held(&error) && Instant::now() < deadline => {
+                Err(error) if is_locked(&error) && Instant::now() < deadline => {
                     std::thread::sleep(Duration::from_millis(10));
                 }
                 Err(error) => panic!("node {number}: {error}"),
@@ -117,35 +116,35 @@ impl World {
     }
 
     /// Starts node `number` as a member of `group`.
-    pub fn start_in_group(&self, number: usize, address: &str, first: &[String], group: u64) -> Node {
-        self.try_start_in_group(number, address, first, group).unwrap()
+    pub fn start_in_group(&self, number: usize, address: &str, peers: &[String], group: u64) -> Node {
+        self.try_start_in_group(number, address, peers, group).unwrap()
     }
 
     pub fn try_start_in_group(
         &self,
         number: usize,
         address: &str,
-        first: &[String],
+        peers: &[String],
         group: u64,
     ) -> Result<Node, Error> {
-        self.try_start_as(number, address, first, (group, Steps::default()))
+        self.try_start_as(number, address, peers, (group, Steps::default()))
     }
 
     pub fn try_start(
         &self,
         number: usize,
         address: &str,
-        first: &[String],
+        peers: &[String],
         steps: Steps,
     ) -> Result<Node, Error> {
-        self.try_start_as(number, address, first, (0, steps))
+        self.try_start_as(number, address, peers, (0, steps))
     }
 
     fn try_start_as(
         &self,
         number: usize,
         address: &str,
-        first: &[String],
+        peers: &[String],
         how: (u64, Steps),
     ) -> Result<Node, Error> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -153,7 +152,7 @@ impl World {
             .enable_all()
             .build()
             .unwrap();
-        let started = runtime.block_on(self.start_here(number, address, first, how))?;
+        let started = runtime.block_on(self.start_here(number, address, peers, how))?;
         Ok(Node {
             runtime: Some(runtime),
             ..started
@@ -164,31 +163,30 @@ impl World {
         &self,
         number: usize,
         address: &str,
-        first: &[String],
+        peers: &[String],
         (group, steps): (u64, Steps),
     ) -> Result<Node, Error> {
         let path = self.path(number);
         let data = DataDirectory::open_member(&path, group, &mut random())?;
         let node = data.identity().node;
-        let authority = CertificateAuthority::derive(&ClusterSecret::new(self.secret)).unwrap();
-        let credentials =
-            Credentials::issued_by(&authority, Identity::Metad(node), SystemTime::now()).unwrap();
-        let network: Arc<dyn Network> = Arc::new(CutNetwork {
+        let ca = CertificateAuthority::derive(&ClusterSecret::new(self.secret)).unwrap();
+        let credentials = Credentials::issued_by(&ca, Identity::Metad(node), SystemTime::now()).unwrap();
+        let network: Arc<dyn Network> = Arc::new(FaultyNetwork {
             node: number,
-            cuts: self.cuts.clone(),
+            faults: self.faults.clone(),
         });
-        let place = self.places.get(&number).map_or(address, String::as_str);
-        self.cuts.listens(place, number);
+        let listen_address = self.listen_addresses.get(&number).map_or(address, String::as_str);
+        self.faults.register_listener(listen_address, number);
         let client = Client::new(Arc::clone(&network), credentials.clone(), self.calls);
         let parts = GroupParts {
             data,
             budget: Budget::new(8 << 20, 16 << 20).with_recent_rows(1 << 20),
-            machine: Arc::new(Puts),
+            machine: Arc::new(PutMachine),
             metrics: Metrics::new(&Registry::new())?,
             steps,
             peers: Some(Peers {
                 client,
-                first: first.to_vec(),
+                first: peers.to_vec(),
             }),
             seed: None,
         };
@@ -198,7 +196,7 @@ impl World {
         };
         let group = Arc::new(Group::start(&config, parts).await?);
         let api = peer_api(Api::new(Arc::clone(&group)), Arc::clone);
-        let listener = listen(network.as_ref(), place).await;
+        let listener = listen(network.as_ref(), listen_address).await;
         let stop = CancellationToken::new();
         let limits = ServerLimits {
             drain: Duration::from_secs(1),
@@ -211,11 +209,11 @@ impl World {
             proposer: Proposer::new(
                 Arc::clone(&group),
                 ProposalLimits {
-                    timeout: self.patience,
+                    timeout: self.timeout,
                     ..ProposalLimits::default()
                 },
             ),
-            reads: Reads::new(Arc::clone(&group), self.patience),
+            reads: Reads::new(Arc::clone(&group), self.timeout),
             group,
             server: tokio::spawn(serving),
             stop,
@@ -225,9 +223,9 @@ impl World {
 
     /// Starts a cluster of `count` nodes and waits until all of them are ready.
     pub fn cluster(&self, count: usize) -> Vec<Node> {
-        let first = addresses(count);
+        let peers = addresses(count);
         let nodes: Vec<Node> = (0..count)
-            .map(|number| self.start(number, &first[number], &first))
+            .map(|number| self.start(number, &peers[number], &peers))
             .collect();
         for node in &nodes {
             node.ready();
@@ -236,7 +234,7 @@ impl World {
     }
 }
 
-/// Bytes that differ in every run and node.
+/// Returns a source of random bytes that differ for every run and node.
 pub fn random() -> impl FnMut(&mut [u8]) {
     |bytes| {
         for chunk in bytes.chunks_mut(8) {
@@ -247,16 +245,17 @@ pub fn random() -> impl FnMut(&mut [u8]) {
     }
 }
 
-/// Whether a directory is in use: whoever was killed lets go of it soon.
-fn is_held(error: &Error) -> bool {
+/// Returns whether `error` means that the data directory is still locked. A killed node releases the lock
+/// shortly afterwards.
+fn is_locked(error: &Error) -> bool {
     matches!(error, Error::InUse { .. }) || error.to_string().contains("lock hold by current process")
 }
 
-/// Waits until `condition` holds, and says `what` it was when it never does.
+/// Polls until `condition` returns true. Panics with `what` on a timeout.
 pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }
@@ -279,7 +278,7 @@ impl Node {
     }
 
     pub fn ready(&self) {
-        let ready = self.run(self.group.ready(PATIENCE));
+        let ready = self.run(self.group.ready(TIMEOUT));
         ready.unwrap_or_else(|error| panic!("node {}: {error}: {:?}", self.number, self.group.status()));
     }
 
@@ -287,42 +286,44 @@ impl Node {
         self.run(self.proposer.propose_bytes(put(key.as_bytes(), value.as_bytes())))
     }
 
-    /// Writes as a client would: what was surely not done is tried again.
-    pub fn put_soon(&self, key: &str, value: &str) {
-        self.put_bytes_soon(key, value.as_bytes());
+    /// Writes as a client would, retrying after errors that guarantee that the write was not applied.
+    pub fn put_with_retry(&self, key: &str, value: &str) {
+        self.put_bytes_with_retry(key, value.as_bytes());
     }
 
-    /// As [`Node::put_soon`].
-    pub fn put_bytes_soon(&self, key: &str, value: &[u8]) {
+    /// Like [`Node::put_with_retry`], but with a binary value.
+    pub fn put_bytes_with_retry(&self, key: &str, value: &[u8]) {
         let write = || self.run(self.proposer.propose_bytes(put(key.as_bytes(), value)));
-        eventually("the leader writes", || match write() {
+        eventually("the leader accepts the write", || match write() {
             Ok(_) => true,
             Err(Error::NotLeader { .. } | Error::LeaderNotReady) => false,
             Err(error) => panic!("{key} was not written: {error}"),
         });
     }
 
-    /// What this node has applied.
+    /// Reads `key` from this node's applied state, without contacting the leader.
     pub fn applied(&self, key: &str) -> Option<Bytes> {
         self.group.state().get(Column::Versions, key.as_bytes()).unwrap()
     }
 
-    /// A linearizable read.
+    /// Performs a linearizable read.
     pub fn get(&self, key: &str) -> Result<Option<Bytes>, Error> {
         let state = self.run(self.reads.linearizable())?;
         Ok(state.get(Column::Versions, key.as_bytes()).unwrap())
     }
 
-    /// Dies as by a kill: nothing that it was doing is finished or flushed. Its locks go with it.
+    /// Simulates a kill: work in progress is neither finished nor flushed. The node's locks are released.
     pub fn kill(mut self) {
         let runtime = self.runtime.take().unwrap();
         let state = Arc::downgrade(&self.group.state());
         runtime.shutdown_background();
         drop(self);
-        eventually("a killed node lets go of its state", || state.strong_count() == 0);
+        eventually("the killed node has released its state", || {
+            state.strong_count() == 0
+        });
     }
 
-    /// Stops in an orderly way.
+    /// Shuts the node down cleanly.
     pub fn shut_down(mut self) {
         let runtime = self.runtime.take().unwrap();
         let Self {
@@ -350,12 +351,12 @@ impl Node {
     }
 }
 
-/// The node that leads, as all that are there agree.
+/// Waits until all of `nodes` agree on the leader, and returns its index.
 pub fn leader(nodes: &[Node]) -> usize {
     let mut found = None;
-    eventually("all agree who leads", || {
-        let led: Vec<_> = nodes.iter().filter(|node| node.group.leads()).collect();
-        let [leader] = led[..] else { return false };
+    eventually("all nodes agree on the leader", || {
+        let leader_index: Vec<_> = nodes.iter().filter(|node| node.group.leads()).collect();
+        let [leader] = leader_index[..] else { return false };
         found = nodes.iter().position(|node| node.id() == leader.id());
         nodes
             .iter()

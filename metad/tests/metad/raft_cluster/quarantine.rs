@@ -1,6 +1,7 @@
-//! Replicas whose data is not what the group agreed on: they stop, alone, stay stopped, and are replaced.
+//! A replica whose data is damaged or has diverged from the group stops without affecting the others. It
+//! stays quarantined until it is replaced.
 
-use super::node::{Node, PATIENCE, World, eventually, leader};
+use super::node::{Node, TIMEOUT, World, eventually, leader};
 use bytes::Bytes;
 use std::path::Path;
 use ullage_metad::Error;
@@ -13,9 +14,9 @@ fn budget() -> Budget {
     Budget::new(8 << 20, 16 << 20)
 }
 
-/// Changes a row behind everybody's back.
-fn tamper(home: &Path) {
-    let states = States::open(&home.join("state"), &budget(), Steps::default(), RAFT_ROWS).unwrap();
+/// Changes a row directly in the database, bypassing Raft.
+fn tamper(data_dir: &Path) {
+    let states = States::open(&data_dir.join("state"), &budget(), Steps::default(), RAFT_ROWS).unwrap();
     let state = states.current();
     let count = Change {
         column: Column::System,
@@ -30,44 +31,44 @@ fn tamper(home: &Path) {
     state.flush().unwrap();
 }
 
-/// Waits until `node` has stopped for good, and stops what is left of it.
-fn stopped(node: Node, why: &str) {
+/// Waits until `node` has failed permanently with an error that contains `reason`, and then shuts it down.
+fn assert_stops(node: Node, reason: &str) {
     eventually("the replica stops", || node.group.status().failure.is_some());
     let failure = node.group.status().failure.unwrap();
-    assert!(failure.contains(why), "{failure}");
-    eventually("it is out of the group", || {
+    assert!(failure.contains(reason), "{failure}");
+    eventually("the replica is no longer active in the group", || {
         node.put("no", "x").is_err() && !node.group.leads()
     });
     node.shut_down();
 }
 
-/// A quarantined node says what to do; done, it works.
-fn rejoins(world: &World, nodes: &mut Vec<Node>, number: usize, address: &str, old: u64) {
-    let first: Vec<String> = nodes
+/// Checks that a quarantined node's error gives recovery instructions, and that following them works.
+fn replace_quarantined_node(world: &World, nodes: &mut Vec<Node>, number: usize, address: &str, old: u64) {
+    let peers: Vec<String> = nodes
         .iter()
         .map(|node| node.address.clone())
         .chain([address.to_owned()])
         .collect();
-    let refused = match world.try_start(number, address, &first, Steps::default()) {
+    let rejected = match world.try_start(number, address, &peers, Steps::default()) {
         Err(error) => error,
         Ok(_) => panic!("a quarantined directory was opened"),
     };
     assert!(
-        matches!(refused, Error::Quarantined { node, .. } if node == old),
-        "{refused}"
+        matches!(rejected, Error::Quarantined { node, .. } if node == old),
+        "{rejected}"
     );
-    let words = format!("ullage admin metad add ADDRESS --replaces {old:016x}");
-    assert!(refused.to_string().contains(&words), "{refused}");
-    std::fs::rename(world.path(number), world.home.path().join("aside")).unwrap();
-    let fresh = world.start(number, address, &first);
+    let instructions = format!("ullage admin metad add ADDRESS --replaces {old:016x}");
+    assert!(rejected.to_string().contains(&instructions), "{rejected}");
+    std::fs::rename(world.path(number), world.root_dir.path().join("aside")).unwrap();
+    let fresh = world.start(number, address, &peers);
     assert_ne!(fresh.id(), old);
-    let led = leader(nodes);
+    let leader_index = leader(nodes);
     let request = MembersRequest::Add {
         address: address.to_owned(),
         replaces: Some(old),
     };
-    let members = nodes[led]
-        .run(nodes[led].group.change_members(request, PATIENCE))
+    let members = nodes[leader_index]
+        .run(nodes[leader_index].group.change_members(request, TIMEOUT))
         .unwrap();
     let voters: Vec<u64> = members
         .members
@@ -81,72 +82,76 @@ fn rejoins(world: &World, nodes: &mut Vec<Node>, number: usize, address: &str, o
     );
     fresh.ready();
     nodes.push(fresh);
-    let led = leader(nodes);
-    nodes[led].put_soon("rejoined", "x");
-    eventually("it is given entries", || {
+    let leader_index = leader(nodes);
+    nodes[leader_index].put_with_retry("rejoined", "x");
+    eventually("the replacement receives entries", || {
         nodes.iter().all(|node| node.applied("rejoined").is_some())
     });
 }
 
-fn one_of_three(world: &World) -> (Vec<Node>, usize, String, u64) {
+fn cluster_with_stopped_follower(world: &World) -> (Vec<Node>, usize, String, u64) {
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
+    let leader_index = leader(&nodes);
     for at in 0..40 {
-        nodes[led].put_soon(&format!("k{at}"), "x");
+        nodes[leader_index].put_with_retry(&format!("k{at}"), "x");
     }
-    let node = nodes.remove((led + 1) % 3);
+    let node = nodes.remove((leader_index + 1) % 3);
     let (number, address, id) = (node.number, node.address.clone(), node.id());
     node.shut_down();
     (nodes, number, address, id)
 }
 
 #[test]
-fn a_replica_that_differs_stops_alone_and_is_replaced() {
+fn diverged_replica_stops_alone_and_can_be_replaced() {
     let world = World::default();
-    let (mut nodes, number, address, id) = one_of_three(&world);
+    let (mut nodes, number, address, id) = cluster_with_stopped_follower(&world);
     tamper(&world.path(number));
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let odd = world.start(number, &address, &first);
-    let led = leader(&nodes);
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let corrupted = world.start(number, &address, &peers);
+    let leader_index = leader(&nodes);
     for at in 0..100 {
-        nodes[led].put_soon(&format!("l{at}"), "x");
+        nodes[leader_index].put_with_retry(&format!("l{at}"), "x");
     }
-    stopped(odd, "differs from the others'");
+    assert_stops(corrupted, "differs from the others'");
     for node in &nodes {
-        assert_eq!(node.group.status().failure, None, "the right replicas go on");
+        assert_eq!(
+            node.group.status().failure,
+            None,
+            "the healthy replicas must keep running"
+        );
     }
-    let led = leader(&nodes);
-    nodes[led].put_soon("meanwhile", "x");
-    rejoins(&world, &mut nodes, number, &address, id);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("meanwhile", "x");
+    replace_quarantined_node(&world, &mut nodes, number, &address, id);
 }
 
 #[test]
-fn a_leader_that_differs_stops_too() {
+fn diverged_leader_also_stops() {
     let world = World::default();
-    let (mut nodes, number, address, id) = one_of_three(&world);
+    let (mut nodes, number, address, id) = cluster_with_stopped_follower(&world);
     tamper(&world.path(number));
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let odd = world.start(number, &address, &first);
-    odd.ready();
-    let led = leader(&nodes);
-    nodes[led]
-        .run(nodes[led].group.hand_over(Some(id), PATIENCE))
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let corrupted = world.start(number, &address, &peers);
+    corrupted.ready();
+    let leader_index = leader(&nodes);
+    nodes[leader_index]
+        .run(nodes[leader_index].group.hand_over(Some(id), TIMEOUT))
         .unwrap();
-    eventually("the odd one leads", || odd.group.leads());
-    eventually("it is found out", || {
-        drop(odd.put("more", "x"));
-        odd.group.status().failure.is_some()
+    eventually("the diverged node is the leader", || corrupted.group.leads());
+    eventually("the divergence is detected", || {
+        drop(corrupted.put("more", "x"));
+        corrupted.group.status().failure.is_some()
     });
-    stopped(odd, "differs from the others'");
-    let led = leader(&nodes);
-    nodes[led].put_soon("meanwhile", "x");
-    rejoins(&world, &mut nodes, number, &address, id);
+    assert_stops(corrupted, "differs from the others'");
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("meanwhile", "x");
+    replace_quarantined_node(&world, &mut nodes, number, &address, id);
 }
 
 #[test]
-fn a_damaged_log_entry_sets_the_directory_aside() {
+fn damaged_log_entry_quarantines_the_data_directory() {
     let world = World::default();
-    let (mut nodes, number, address, id) = one_of_three(&world);
+    let (mut nodes, number, address, id) = cluster_with_stopped_follower(&world);
     let log = LogDatabase::open(&world.path(number).join("raft-log"), &budget(), Steps::default()).unwrap();
     let (last, _) = log.last().unwrap().unwrap();
     let entry = LogEntry {
@@ -160,13 +165,13 @@ fn a_damaged_log_entry_sets_the_directory_aside() {
     let opened = world.try_start(number, &address, &[], Steps::default());
     assert!(matches!(opened, Err(Error::Quarantined { .. })));
     drop(opened);
-    rejoins(&world, &mut nodes, number, &address, id);
+    replace_quarantined_node(&world, &mut nodes, number, &address, id);
 }
 
 #[test]
-fn a_damaged_table_sets_the_directory_aside() {
+fn damaged_sst_file_quarantines_the_data_directory() {
     let world = World::default();
-    let (mut nodes, number, address, id) = one_of_three(&world);
+    let (mut nodes, number, address, id) = cluster_with_stopped_follower(&world);
     let state = world.path(number).join("state");
     let mut tables = 0;
     for directory in std::fs::read_dir(&state).unwrap().flatten() {
@@ -179,7 +184,7 @@ fn a_damaged_table_sets_the_directory_aside() {
             .filter(|path| path.extension().is_some_and(|kind| kind == "sst"))
         {
             let mut bytes = std::fs::read(&file).unwrap();
-            // Only data blocks: what lies at the end tells where they are.
+            // Damage only data blocks. The index that locates them is at the end of the file.
             let middle = bytes.len() / 8;
             for byte in &mut bytes[..middle.max(16)] {
                 *byte ^= 0x55;
@@ -188,18 +193,18 @@ fn a_damaged_table_sets_the_directory_aside() {
             tables += 1;
         }
     }
-    assert!(tables > 0, "there are tables to damage");
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    match world.try_start(number, &address, &first, Steps::default()) {
-        Ok(odd) => {
-            let led = leader(&nodes);
+    assert!(tables > 0, "found no SST files to damage");
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    match world.try_start(number, &address, &peers, Steps::default()) {
+        Ok(corrupted) => {
+            let leader_index = leader(&nodes);
             for at in 0..40 {
-                nodes[led].put_soon(&format!("k{at}"), "again");
+                nodes[leader_index].put_with_retry(&format!("k{at}"), "again");
             }
-            stopped(odd, "Corruption");
+            assert_stops(corrupted, "Corruption");
         }
         Err(Error::Quarantined { .. }) => (),
         Err(error) => panic!("{error}"),
     }
-    rejoins(&world, &mut nodes, number, &address, id);
+    replace_quarantined_node(&world, &mut nodes, number, &address, id);
 }

@@ -1,6 +1,6 @@
-//! Elections, replication and reads: what a majority goes on with, and what a minority must not.
+//! Elections, replication and reads. A majority keeps serving requests, and a minority must not.
 
-use super::node::{Node, PATIENCE, World, eventually, leader};
+use super::node::{Node, TIMEOUT, World, eventually, leader};
 use crate::loopback::addresses;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,13 +12,13 @@ use ullage_model::store::{Column, Read};
 use ullage_transport::client::ClientLimits;
 
 #[test]
-fn what_is_acknowledged_is_on_all_nodes_and_read_on_any() {
+fn acknowledged_write_is_readable_on_every_node() {
     let world = World::default();
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
+    let leader_index = leader(&nodes);
     for round in 0..20 {
         let text = format!("value {round}");
-        nodes[led].put_soon("key", &text);
+        nodes[leader_index].put_with_retry("key", &text);
         for node in &nodes {
             let found = node.get("key").unwrap();
             assert_eq!(
@@ -29,22 +29,25 @@ fn what_is_acknowledged_is_on_all_nodes_and_read_on_any() {
             );
         }
     }
-    let follower = &nodes[(led + 1) % 3];
-    let refused = follower.put("key", "elsewhere");
-    let Err(Error::NotLeader { leader: Some(told) }) = refused else {
-        panic!("a follower took a proposal: {refused:?}");
+    let follower = &nodes[(leader_index + 1) % 3];
+    let rejected = follower.put("key", "elsewhere");
+    let Err(Error::NotLeader {
+        leader: Some(leader_address),
+    }) = rejected
+    else {
+        panic!("a follower accepted a proposal: {rejected:?}");
     };
-    assert_eq!(told, nodes[led].address);
+    assert_eq!(leader_address, nodes[leader_index].address);
 }
 
 #[test]
-fn elects_a_leader_when_syncing_a_vote_takes_longer_than_the_election_timeout() {
+fn elects_leader_when_vote_sync_exceeds_election_timeout() {
     fail_over_with_slow_vote_syncs(3);
 }
 
 /// With five nodes, the other voters are a majority without the winner, so one of them can win a pre-vote while the winner syncs.
 #[test]
-fn five_nodes_elect_a_leader_when_syncing_a_vote_takes_longer_than_the_election_timeout() {
+fn five_nodes_elect_leader_when_vote_sync_exceeds_election_timeout() {
     fail_over_with_slow_vote_syncs(5);
 }
 
@@ -63,300 +66,318 @@ fn fail_over_with_slow_vote_syncs(node_count: usize) {
         }
         Ok(())
     });
-    let first = addresses(node_count);
-    let start = |number: usize| world.try_start(number, &first[number], &first, steps.clone());
+    let peers = addresses(node_count);
+    let start = |number: usize| world.try_start(number, &peers[number], &peers, steps.clone());
     let mut nodes: Vec<Node> = (0..node_count).map(|number| start(number).unwrap()).collect();
     nodes.iter().for_each(Node::ready);
     let lost = nodes.remove(leader(&nodes));
     is_slow.store(true, Ordering::Relaxed);
     lost.kill();
     let elected = leader(&nodes);
-    nodes[elected].put_soon("key", "written after the failover");
+    nodes[elected].put_with_retry("key", "written after the failover");
 }
 
 #[test]
-fn a_lost_leader_is_replaced_and_nothing_acknowledged_is_lost() {
-    // Elections are timed here, so they are as quick as operators have them.
-    let (mut world, usual) = (World::default(), GroupConfig::default());
-    world.config.election_min_ms = usual.election_min_ms;
-    world.config.election_max_ms = usual.election_max_ms;
+fn leader_failover_loses_no_acknowledged_write() {
+    // This test times elections, so it uses the production timeouts.
+    let (mut world, defaults) = (World::default(), GroupConfig::default());
+    world.config.election_min_ms = defaults.election_min_ms;
+    world.config.election_max_ms = defaults.election_max_ms;
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
     let mut written = 0;
     let mut took = Vec::new();
     for round in 0..3 {
         for _ in 0..20 {
-            nodes[leader(&nodes)].put_soon(&format!("k{written}"), "x");
+            nodes[leader(&nodes)].put_with_retry(&format!("k{written}"), "x");
             written += 1;
         }
         let lost = nodes.remove(leader(&nodes));
         let number = lost.number;
         let since = Instant::now();
         lost.kill();
-        let led = leader(&nodes);
-        nodes[led].put_soon("after", &format!("round {round}"));
+        let leader_index = leader(&nodes);
+        nodes[leader_index].put_with_retry("after", &format!("round {round}"));
         took.push(since.elapsed());
         for at in 0..written {
             assert!(
-                nodes[led].applied(&format!("k{at}")).is_some(),
-                "k{at} is lost in round {round}"
+                nodes[leader_index].applied(&format!("k{at}")).is_some(),
+                "k{at} was lost in round {round}"
             );
         }
-        nodes.push(world.start(number, &first[number], &first));
+        nodes.push(world.start(number, &peers[number], &peers));
         nodes.last().unwrap().ready();
     }
-    // The middle one: a machine that stands still itself moves one of them.
+    // The tight limit applies to the median, because a stall of the test machine can inflate one sample.
     took.sort();
     assert!(took[1] < Duration::from_secs(5), "writes resumed after {took:?}");
     assert!(took[2] < Duration::from_secs(15), "writes resumed after {took:?}");
     for node in &nodes {
-        eventually("the returned nodes have everything", || {
+        eventually("the restarted nodes have caught up", || {
             (0..written).all(|at| node.applied(&format!("k{at}")).is_some())
         });
     }
 }
 
 #[test]
-fn a_minority_serves_no_read_and_no_write() {
+fn minority_serves_no_reads_or_writes() {
     let world = World {
-        patience: Duration::from_secs(2),
+        timeout: Duration::from_secs(2),
         ..World::default()
     };
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("key", "old");
-    let others: Vec<usize> = (0..3).filter(|number| *number != led).collect();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("key", "old");
+    let others: Vec<usize> = (0..3).filter(|number| *number != leader_index).collect();
     for other in &others {
-        world.cuts.cut(led, *other);
+        world.faults.partition(leader_index, *other);
     }
-    // The old leader may still believe that it leads, but nobody confirms it.
-    let unread = nodes[led].get("key");
+    // The old leader may still believe that it is the leader, but no other node confirms that.
+    let read_result = nodes[leader_index].get("key");
     assert!(
-        unread.is_err(),
-        "a minority answered a linearizable read: {unread:?}"
+        read_result.is_err(),
+        "a minority served a linearizable read: {read_result:?}"
     );
-    let unwritten = nodes[led].put("key", "lost?");
+    let write_result = nodes[leader_index].put("key", "lost?");
     let unknown = matches!(
-        unwritten,
+        write_result,
         Err(Error::OutcomeUnknown { .. } | Error::NotLeader { .. } | Error::LeaderNotReady)
     );
-    assert!(unknown, "a minority took a write: {unwritten:?}");
+    assert!(unknown, "a minority accepted a write: {write_result:?}");
     let majority: Vec<&Node> = others.iter().map(|number| &nodes[*number]).collect();
-    eventually("the majority elects a leader and writes", || {
+    eventually("the majority elects a leader and accepts a write", || {
         majority
             .iter()
             .any(|node| node.group.leads() && node.put("key", "new").is_ok())
     });
     for node in &majority {
-        eventually("the majority reads it", || {
+        eventually("the majority returns the new value", || {
             node.get("key")
                 .is_ok_and(|found| found.as_deref() == Some(b"new"))
         });
     }
-    let stale = nodes[led].get("key");
+    let stale = nodes[leader_index].get("key");
     assert!(stale.is_err(), "the deposed leader served {stale:?}");
-    world.cuts.heal();
-    eventually("the old leader follows", || {
-        nodes[led]
+    world.faults.heal();
+    eventually("the old leader has rejoined as a follower", || {
+        nodes[leader_index]
             .get("key")
             .is_ok_and(|found| found.as_deref() == Some(b"new"))
     });
 }
 
-/// The follower that confirmed the last read is asked first. From the second turn on, that is the one which is silent.
+/// The leader first contacts the follower that confirmed the previous read. From the second iteration on,
+/// that is the unresponsive follower.
 #[test]
-fn no_read_fails_when_the_follower_that_confirmed_the_last_one_falls_silent() {
+fn read_succeeds_when_last_confirming_follower_becomes_unresponsive() {
     let world = World::default();
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("key", "value");
-    for silent in [1, 2, 1].map(|step| (led + step) % 3) {
-        world.cuts.hold_answers(silent, led);
-        assert_eq!(nodes[led].get("key").unwrap().unwrap(), "value");
-        world.cuts.let_go(silent, led);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("key", "value");
+    for unresponsive in [1, 2, 1].map(|step| (leader_index + step) % 3) {
+        world.faults.pause_responses(unresponsive, leader_index);
+        assert_eq!(nodes[leader_index].get("key").unwrap().unwrap(), "value");
+        world.faults.resume_responses(unresponsive, leader_index);
     }
 }
 
-/// An answer that was under way when the others chose another leader says nothing of what holds now, whatever else has
-/// been sent to them since.
+/// A response that was in flight while the other nodes elected a new leader must not confirm the old leader's
+/// leadership, regardless of what it has sent them since.
 #[test]
-fn a_deposed_leader_takes_no_old_answer_for_a_new_one() {
-    let usual = World::default();
-    // Connections on which answers are held stay until the others have chosen a leader, however busy the machine is.
+fn deposed_leader_does_not_mistake_stale_response_for_a_new_one() {
+    let defaults = World::default();
+    // Connections with paused responses must stay open until the other nodes have elected a leader, however
+    // busy the machine is.
     let world = World {
         config: GroupConfig {
             idle_ms: 60_000,
-            ..usual.config
+            ..defaults.config
         },
         calls: ClientLimits {
             keep_alive: Duration::from_secs(60),
-            ..usual.calls
+            ..defaults.calls
         },
-        ..usual
+        ..defaults
     };
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("key", "old");
-    let others = [(led + 1) % 3, (led + 2) % 3];
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("key", "old");
+    let others = [(leader_index + 1) % 3, (leader_index + 2) % 3];
     for other in others {
-        world.cuts.hold_answers(other, led);
+        world.faults.pause_responses(other, leader_index);
     }
-    let last = nodes[led].group.status().last_index.unwrap();
-    let proposer = nodes[led].proposer.clone();
-    let written = nodes[led].spawn(async move {
+    let last = nodes[leader_index].group.status().last_index.unwrap();
+    let proposer = nodes[leader_index].proposer.clone();
+    let written = nodes[leader_index].spawn(async move {
         let command = crate::support::put(b"more", b"x");
         proposer.propose_bytes(command).await
     });
     for other in others {
-        eventually("the others have it, and have said so", || {
+        eventually("the followers have received and acknowledged the entry", || {
             nodes[other].group.status().last_index > Some(last)
         });
     }
     for other in others {
-        world.cuts.deafen(other, led);
-        world.cuts.deafen(led, other);
+        world.faults.drop_requests(other, leader_index);
+        world.faults.drop_requests(leader_index, other);
     }
-    eventually("the others choose a leader and write", || {
+    eventually("the followers elect a new leader and accept a write", || {
         others
             .iter()
             .any(|other| nodes[*other].group.leads() && nodes[*other].put("key", "new").is_ok())
     });
 
-    let rounds = || nodes[led].group.metrics().read_rounds.get();
+    let rounds = || nodes[leader_index].group.metrics().read_rounds.get();
     let before = rounds();
-    let (reads, state) = (nodes[led].reads.clone(), Arc::clone(&nodes[led].group));
-    let read = nodes[led].spawn(async move {
+    let (reads, state) = (
+        nodes[leader_index].reads.clone(),
+        Arc::clone(&nodes[leader_index].group),
+    );
+    let read = nodes[leader_index].spawn(async move {
         reads.linearizable().await?;
         Ok::<_, Error>(state.state().get(Column::Versions, b"key").unwrap())
     });
-    eventually("the read has begun", || rounds() > before);
-    // The first answer commits the entry, of which the deposed leader tells the other one; the other's answer to the
-    // entry comes behind that.
-    world.cuts.let_go(others[0], led);
+    eventually("the read has started", || rounds() > before);
+    // The first follower's response commits the entry, and the deposed leader notifies the second follower of
+    // the commit. Only then does the second follower's response to the entry arrive.
+    world.faults.resume_responses(others[0], leader_index);
     eventually("the entry is committed", || {
-        nodes[led].group.applied_index() > last
+        nodes[leader_index].group.applied_index() > last
     });
-    let unheard = world.cuts.unheard(others[1], led);
-    eventually("the other is told", || {
-        world.cuts.unheard(others[1], led) > unheard
+    let dropped_before = world.faults.dropped_bytes(others[1], leader_index);
+    eventually("the commit notification is sent to the second follower", || {
+        world.faults.dropped_bytes(others[1], leader_index) > dropped_before
     });
-    world.cuts.let_go(others[1], led);
-    let read = nodes[led].run(read).unwrap();
+    world.faults.resume_responses(others[1], leader_index);
+    let read = nodes[leader_index].run(read).unwrap();
     assert!(read.is_err(), "the deposed leader served {read:?}");
-    drop(nodes[led].run(written));
+    drop(nodes[leader_index].run(written));
 }
 
 #[test]
-fn entries_go_out_before_earlier_ones_are_answered() {
+fn pipelines_entries_without_waiting_for_earlier_responses() {
     let world = World::default();
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
+    let leader_index = leader(&nodes);
     let commands: Vec<_> = (0..2000)
         .map(|at| crate::support::put(format!("k{at}").as_bytes(), &[1; 200]))
         .collect();
-    // Where the leader's own disk is the slowest, all that waits goes out at once.
-    eventually("a second request goes out before the first is answered", || {
-        let before = nodes[led].group.metrics().entries.get();
-        let answers = nodes[led].run(nodes[led].proposer.propose_many(commands.clone()));
-        assert!(answers.iter().all(Result::is_ok));
-        assert!(nodes[led].group.metrics().entries.get() - before >= 2000);
-        nodes[led].group.metrics().appends_in_flight_most.get() > 1
-    });
+    // Retry, because if the leader's own disk is the slowest, all pending entries are sent in a single
+    // request.
+    eventually(
+        "a second request is sent before the response to the first arrives",
+        || {
+            let before = nodes[leader_index].group.metrics().entries.get();
+            let results =
+                nodes[leader_index].run(nodes[leader_index].proposer.propose_many(commands.clone()));
+            assert!(results.iter().all(Result::is_ok));
+            assert!(nodes[leader_index].group.metrics().entries.get() - before >= 2000);
+            nodes[leader_index].group.metrics().appends_in_flight_most.get() > 1
+        },
+    );
     for node in &nodes {
-        eventually("every node has them", || node.applied("k1999").is_some());
+        eventually("every node has applied the entries", || {
+            node.applied("k1999").is_some()
+        });
     }
 }
 
 #[test]
-fn a_follower_in_a_black_hole_holds_up_nobody() {
-    // Nobody calls an election for want of a processor or a disk, and the lost one has the time to call some.
-    let patient = World::default();
+fn partitioned_follower_does_not_delay_writes_or_disrupt_the_leader() {
+    // The election timeout is long enough that CPU or disk contention triggers no election, but short enough
+    // that the partitioned node starts a few.
+    let defaults = World::default();
     let world = World {
         config: GroupConfig {
             election_min_ms: 1_500,
             election_max_ms: 2_000,
-            ..patient.config
+            ..defaults.config
         },
-        patience: PATIENCE,
-        ..patient
+        timeout: TIMEOUT,
+        ..defaults
     };
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let term = nodes[led].group.status().term;
-    let lost = &nodes[(led + 1) % 3];
-    let other = &nodes[(led + 2) % 3];
-    world.cuts.cut(led, lost.number);
-    world.cuts.cut(other.number, lost.number);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let term = nodes[leader_index].group.status().term;
+    let lost = &nodes[(leader_index + 1) % 3];
+    let other = &nodes[(leader_index + 2) % 3];
+    world.faults.partition(leader_index, lost.number);
+    world.faults.partition(other.number, lost.number);
     let mut took = Vec::new();
     for at in 0..40 {
         let since = Instant::now();
-        nodes[led].put(&format!("k{at}"), "x").unwrap();
+        nodes[leader_index].put(&format!("k{at}"), "x").unwrap();
         took.push(since.elapsed());
         std::thread::sleep(Duration::from_millis(100));
     }
     took.sort();
     assert!(took[37] < Duration::from_secs(2), "writes took {took:?}");
-    assert!(took[39] < Duration::from_secs(5), "a write was held up: {took:?}");
+    assert!(took[39] < Duration::from_secs(5), "a write was delayed: {took:?}");
     assert_eq!(
-        nodes[led].group.status().term,
+        nodes[leader_index].group.status().term,
         term,
-        "the lost one disturbed the others"
+        "the partitioned node disrupted the others"
     );
-    assert!(lost.get("before").is_err(), "the lost one serves reads");
-    world.cuts.heal();
-    eventually("it catches up", || lost.applied("k39").is_some());
+    assert!(lost.get("before").is_err(), "the partitioned node served a read");
+    world.faults.heal();
+    eventually("the partitioned node has caught up", || {
+        lost.applied("k39").is_some()
+    });
     assert_eq!(
-        nodes[led].group.status().term,
+        nodes[leader_index].group.status().term,
         term,
-        "the lost one came back and disturbed the others"
+        "the partitioned node disrupted the others when it rejoined"
     );
 }
 
 #[test]
-fn a_dead_member_is_tried_now_and_then_but_not_hammered() {
+fn dead_member_is_retried_at_a_limited_rate() {
     let world = World::default();
     let mut nodes = world.cluster(3);
-    let led = leader(&nodes);
-    let dead = nodes.remove((led + 1) % 3);
+    let leader_index = leader(&nodes);
+    let dead = nodes.remove((leader_index + 1) % 3);
     let number = dead.number;
     dead.kill();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let before = world.cuts.dialled(number);
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let before = world.faults.connect_attempts(number);
     let since = Instant::now();
     while since.elapsed() < Duration::from_secs(3) {
-        nodes[led].put_soon("meanwhile", "x");
+        nodes[leader_index].put_with_retry("meanwhile", "x");
         std::thread::sleep(Duration::from_millis(20));
     }
-    let dialled = world.cuts.dialled(number) - before;
-    // Heartbeats ten times a second, each call with a few tries; entries four times a second.
+    let dialled = world.faults.connect_attempts(number) - before;
+    // Expect ten heartbeats and four appends per second, with a few connection attempts per call.
     assert!(
         (2..300).contains(&dialled),
-        "dialled {dialled} times in three seconds"
+        "{dialled} connection attempts in three seconds"
     );
 }
 
-/// How long a follower may take to answer a heartbeat, its syncs included, is what the setting says.
+/// The configured heartbeat interval is the time that a follower has to respond to a heartbeat, including its
+/// syncs.
 #[test]
-fn a_heartbeat_may_be_answered_until_the_next_one_is_due() {
-    let usual = World::default();
+fn accepts_heartbeat_response_until_the_next_heartbeat_is_due() {
+    let defaults = World::default();
     let world = World {
         config: GroupConfig {
             heartbeat_ms: 1_000,
             election_min_ms: 4_000,
             election_max_ms: 5_000,
-            ..usual.config
+            ..defaults.config
         },
-        ..usual
+        ..defaults
     };
     let nodes = world.cluster(3);
-    let led = leader(&nodes);
-    let slow = (led + 1) % 3;
+    let leader_index = leader(&nodes);
+    let slow = (leader_index + 1) % 3;
     let since = Instant::now();
-    world.cuts.delay_answers(slow, led, Duration::from_millis(850));
-    eventually("a slow answer counts", || {
-        let members = nodes[led].group.members().members;
+    world
+        .faults
+        .delay_responses(slow, leader_index, Duration::from_millis(850));
+    eventually("the leader accepts a slow response", || {
+        let members = nodes[leader_index].group.members().members;
         let member = members.iter().find(|member| member.node == nodes[slow].id());
         let silent = member.and_then(|member| member.silent_ms).unwrap_or(u64::MAX);
         Duration::from_millis(silent.saturating_add(100)) < since.elapsed()

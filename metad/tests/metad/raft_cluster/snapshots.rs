@@ -1,6 +1,7 @@
-//! Snapshots over the wire: to a node whose entries are gone, in pieces, and while the members change.
+//! Snapshot transfers: to a node whose log entries have been purged, resumed after an interruption, and
+//! during a membership change.
 
-use super::node::{Node, PATIENCE, World, eventually, leader};
+use super::node::{Node, TIMEOUT, World, eventually, leader};
 use crate::loopback::addresses;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -8,8 +9,8 @@ use ullage_metad::raft::GroupConfig;
 use ullage_model::store::{Column, Read};
 use ullage_protocol::members::MembersRequest;
 
-/// A world that keeps little log.
-fn forgetful() -> World {
+/// Returns a test environment whose nodes retain very little log.
+fn world_with_short_log() -> World {
     let world = World::default();
     World {
         config: GroupConfig {
@@ -17,7 +18,7 @@ fn forgetful() -> World {
             keep_log_bytes: 50_000,
             ..world.config
         },
-        patience: PATIENCE,
+        timeout: TIMEOUT,
         ..world
     }
 }
@@ -28,12 +29,12 @@ fn fill(node: &Node, from: usize, count: usize, bytes: usize) {
         .map(|at| crate::support::put(format!("k{at}").as_bytes(), &value))
         .collect();
     for batch in commands.chunks(200) {
-        let answers = node.run(node.proposer.propose_many(batch.to_vec()));
-        assert!(answers.iter().all(Result::is_ok), "{answers:?}");
+        let results = node.run(node.proposer.propose_many(batch.to_vec()));
+        assert!(results.iter().all(Result::is_ok), "{results:?}");
     }
 }
 
-/// Writes until the leader has purged more than `index`.
+/// Writes until the leader has purged its log beyond `index`.
 fn purge_beyond(node: &Node, index: u64, from: usize) -> usize {
     let mut written = from;
     eventually("the log is purged", || {
@@ -57,77 +58,85 @@ fn count(node: &Node) -> Option<bytes::Bytes> {
 }
 
 #[test]
-fn a_node_whose_entries_are_gone_gets_a_snapshot() {
-    let world = forgetful();
+fn lagging_node_receives_snapshot_when_its_entries_are_purged() {
+    let world = world_with_short_log();
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    nodes[led].put_soon("before", "x");
-    let away = nodes.remove((led + 1) % 3);
-    let number = away.number;
-    let had = away.group.status().last_index.unwrap();
-    away.kill();
-    let led = leader(&nodes);
-    let written = purge_beyond(&nodes[led], had, 0);
-    // What lies in the way must not matter.
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("before", "x");
+    let stopped = nodes.remove((leader_index + 1) % 3);
+    let number = stopped.number;
+    let old_last_index = stopped.group.status().last_index.unwrap();
+    stopped.kill();
+    let leader_index = leader(&nodes);
+    let written = purge_beyond(&nodes[leader_index], old_last_index, 0);
+    // Leftover files in the incoming directory must not affect the transfer.
     let incoming = world.path(number).join("state/incoming");
     std::fs::create_dir_all(&incoming).unwrap();
     std::fs::write(incoming.join("junk.sst"), b"junk").unwrap();
     std::fs::write(incoming.join("CURRENT"), b"MANIFEST-0000junk\n").unwrap();
 
-    let back = world.start(number, &first[number], &first);
-    back.ready();
-    eventually("it tells of its snapshot", || {
-        back.group.status().snapshot_index > Some(had)
+    let restarted = world.start(number, &peers[number], &peers);
+    restarted.ready();
+    eventually("the node reports the new snapshot", || {
+        restarted.group.status().snapshot_index > Some(old_last_index)
     });
-    assert!(back.group.metrics().snapshot_bytes_received.get() > 0);
+    assert!(restarted.group.metrics().snapshot_bytes_received.get() > 0);
     for at in 0..written {
         assert!(
-            back.applied(&format!("k{at}")).is_some(),
+            restarted.applied(&format!("k{at}")).is_some(),
             "k{at} of {written} is missing"
         );
     }
-    nodes[led].put_soon("after", "x");
-    eventually("it goes on with entries", || back.applied("after").is_some());
-    assert_eq!(count(&back), count(&nodes[led]), "each command is applied once");
-    // What it installed is durable.
-    back.kill();
-    let back = world.start(number, &first[number], &first);
-    back.ready();
-    assert!(back.applied("k0").is_some() && back.applied("after").is_some());
+    nodes[leader_index].put_with_retry("after", "x");
+    eventually("the node receives entries after the snapshot", || {
+        restarted.applied("after").is_some()
+    });
+    assert_eq!(
+        count(&restarted),
+        count(&nodes[leader_index]),
+        "each command must be applied exactly once"
+    );
+    // The installed snapshot is durable.
+    restarted.kill();
+    let restarted = world.start(number, &peers[number], &peers);
+    restarted.ready();
+    assert!(restarted.applied("k0").is_some() && restarted.applied("after").is_some());
 }
 
 #[test]
-fn a_transfer_that_breaks_goes_on_where_it_stopped() {
-    let world = forgetful();
+fn interrupted_snapshot_transfer_resumes_where_it_stopped() {
+    let world = world_with_short_log();
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    let away = nodes.remove((led + 1) % 3);
-    let number = away.number;
-    let had = away.group.status().last_index.unwrap_or(0);
-    away.kill();
-    let led = leader(&nodes);
-    // Twice what passes before the line is cut: bytes that do not compress.
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    let stopped = nodes.remove((leader_index + 1) % 3);
+    let number = stopped.number;
+    let old_last_index = stopped.group.status().last_index.unwrap_or(0);
+    stopped.kill();
+    let leader_index = leader(&nodes);
+    // Write incompressible data, twice as much as is transferred before the partition.
     for at in 0..24 {
-        nodes[led].put_bytes_soon(&format!("n{at}"), &noise(at, 500_000));
+        nodes[leader_index].put_bytes_with_retry(&format!("n{at}"), &noise(at, 500_000));
     }
-    purge_beyond(&nodes[led], had, 0);
-    // From here on there is one snapshot and no newer one.
-    eventually("the snapshot covers everything", || {
+    purge_beyond(&nodes[leader_index], old_last_index, 0);
+    // From here on, the snapshot does not change.
+    eventually("the snapshot covers the whole log", || {
         let covers = || {
-            let status = nodes[led].group.status();
+            let status = nodes[leader_index].group.status();
             status.snapshot_index == status.last_index
         };
         if !covers() {
-            nodes[led].run(nodes[led].group.trigger_snapshot()).unwrap();
+            nodes[leader_index]
+                .run(nodes[leader_index].group.trigger_snapshot())
+                .unwrap();
             std::thread::sleep(Duration::from_millis(200));
         }
         covers()
     });
 
-    world.cuts.cut_after(number, 6_000_000);
-    let back = world.start(number, &first[number], &first);
+    world.faults.partition_after(number, 6_000_000);
+    let restarted = world.start(number, &peers[number], &peers);
     let incoming = world.path(number).join("state/incoming");
     let arrived = || {
         let files = std::fs::read_dir(&incoming).into_iter().flatten();
@@ -137,30 +146,32 @@ fn a_transfer_that_breaks_goes_on_where_it_stopped() {
             .map(|file| file.len())
             .sum::<u64>()
     };
-    eventually("a part has arrived", || arrived() > 2_000_000);
-    eventually("the line is cut", || {
-        nodes.iter().any(|node| world.cuts.is_cut(node.number, number))
+    eventually("part of the snapshot has arrived", || arrived() > 2_000_000);
+    eventually("the link is partitioned", || {
+        nodes
+            .iter()
+            .any(|node| world.faults.is_partitioned(node.number, number))
     });
     let (mut before, mut since) = (arrived(), Instant::now());
-    eventually("nothing comes any more", || {
+    eventually("no more bytes arrive", || {
         let now = arrived();
         if now != before {
             (before, since) = (now, Instant::now());
         }
         since.elapsed() > Duration::from_millis(500)
     });
-    world.cuts.heal();
-    back.ready();
-    assert!(back.applied("n23").is_some());
-    let metrics = back.group.metrics();
+    world.faults.heal();
+    restarted.ready();
+    assert!(restarted.applied("n23").is_some());
+    let metrics = restarted.group.metrics();
     assert!(
         metrics.snapshot_bytes_resumed.get() > 0,
-        "nothing of {before} bytes was used; {} came",
+        "none of the {before} bytes already transferred were reused; {} bytes were received",
         metrics.snapshot_bytes_received.get()
     );
 }
 
-/// Bytes that look random and are the same each time.
+/// Returns deterministic pseudo-random bytes.
 fn noise(seed: u64, bytes: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = std::iter::repeat_with(move || {
@@ -173,54 +184,54 @@ fn noise(seed: u64, bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn members_change_while_a_snapshot_is_installed() {
-    let world = forgetful();
+fn membership_can_change_while_a_snapshot_is_being_installed() {
+    let world = world_with_short_log();
     let mut nodes = world.cluster(3);
-    let mut first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    let away = nodes.remove((led + 1) % 3);
-    let (number, id) = (away.number, away.id());
-    let had = away.group.status().last_index.unwrap_or(0);
-    away.kill();
-    let led = leader(&nodes);
-    let written = purge_beyond(&nodes[led], had, 0);
-    first.extend(addresses(1));
-    let newcomer = world.start(3, &first[3], &first[..3]);
-    let back = world.start(number, &first[number], &first[..3]);
+    let mut peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    let stopped = nodes.remove((leader_index + 1) % 3);
+    let (number, id) = (stopped.number, stopped.id());
+    let old_last_index = stopped.group.status().last_index.unwrap_or(0);
+    stopped.kill();
+    let leader_index = leader(&nodes);
+    let written = purge_beyond(&nodes[leader_index], old_last_index, 0);
+    peers.extend(addresses(1));
+    let newcomer = world.start(3, &peers[3], &peers[..3]);
+    let restarted = world.start(number, &peers[number], &peers[..3]);
     let request = MembersRequest::Add {
         address: newcomer.address.clone(),
         replaces: None,
     };
-    let added = nodes[led]
-        .run(nodes[led].group.change_members(request, PATIENCE))
+    let added = nodes[leader_index]
+        .run(nodes[leader_index].group.change_members(request, TIMEOUT))
         .unwrap();
     assert_eq!(
         added.members.iter().filter(|member| member.voter).count(),
         4,
         "{added:?}"
     );
-    nodes.extend([newcomer, back]);
+    nodes.extend([newcomer, restarted]);
     for node in &nodes {
         node.ready();
-        eventually("all know the members", || {
+        eventually("the node knows all four voters", || {
             let members = node.group.members();
             !members.joint && members.members.iter().filter(|member| member.voter).count() == 4
         });
         assert!(node.applied(&format!("k{}", written - 1)).is_some());
     }
-    let led = leader(&nodes);
+    let leader_index = leader(&nodes);
     let gone = nodes
         .iter()
         .map(Node::id)
-        .find(|other| *other != id && *other != nodes[led].id());
+        .find(|other| *other != id && *other != nodes[leader_index].id());
     let request = MembersRequest::Remove { node: gone.unwrap() };
-    let left = nodes[led]
-        .run(nodes[led].group.change_members(request, PATIENCE))
+    let left = nodes[leader_index]
+        .run(nodes[leader_index].group.change_members(request, TIMEOUT))
         .unwrap();
     assert_eq!(left.members.len(), 3, "{left:?}");
 }
 
-/// Copies a directory of files.
+/// Copies the files in a directory, without recursing.
 fn copy(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for file in std::fs::read_dir(from).unwrap() {
@@ -229,61 +240,71 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What a majority has synced is applied, and may reach the disk with the state before this node has synced it in its
-/// log. If the power fails then, the log lacks what the state has: it counts as purged.
+/// An entry is applied once a majority has synced it, so it can reach this node's state on disk before this
+/// node has synced it to its own log. After a power failure at that point, the state contains entries that
+/// the log does not. Those entries count as purged.
 #[test]
-fn a_leader_whose_log_lost_its_end_with_the_power_still_takes_others_in() {
-    let usual = World::default();
-    // A busy machine must not make another one lead before the newcomer is there.
+fn leader_that_lost_its_log_tail_in_a_power_failure_can_still_add_members() {
+    let defaults = World::default();
+    // A busy machine must not cause a leader change before the new node has joined.
     let world = World {
         config: GroupConfig {
             heartbeat_ms: 300,
             election_min_ms: 3_000,
             election_max_ms: 4_000,
-            ..usual.config
+            ..defaults.config
         },
-        ..usual
+        ..defaults
     };
     let mut nodes = world.cluster(3);
-    let first: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
-    let led = leader(&nodes);
-    nodes[led].put_soon("in the snapshot", "x");
-    nodes[led].run(nodes[led].group.trigger_snapshot()).unwrap();
-    eventually("there is a snapshot", || {
-        nodes[led].group.status().snapshot_index.is_some()
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let leader_index = leader(&nodes);
+    nodes[leader_index].put_with_retry("in the snapshot", "x");
+    nodes[leader_index]
+        .run(nodes[leader_index].group.trigger_snapshot())
+        .unwrap();
+    eventually("a snapshot exists", || {
+        nodes[leader_index].group.status().snapshot_index.is_some()
     });
-    nodes[led].put_soon("in the log", "x");
-    let log = world.path(nodes[led].number).join("raft-log");
-    let synced = world.home.path().join("synced");
+    nodes[leader_index].put_with_retry("in the log", "x");
+    let log = world.path(nodes[leader_index].number).join("raft-log");
+    let synced = world.root_dir.path().join("synced");
     copy(&log, &synced);
-    nodes[led].put_soon("in the state", "x");
-    let unlucky = nodes.remove(led);
-    let number = unlucky.number;
-    // In good order, so that nobody writes there any more.
-    unlucky.shut_down();
+    nodes[leader_index].put_with_retry("in the state", "x");
+    let crashed = nodes.remove(leader_index);
+    let number = crashed.number;
+    // Shut down cleanly, so that nothing writes to the directory afterwards.
+    crashed.shut_down();
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(&synced, &log).unwrap();
 
-    let back = world.start(number, &first[number], &first);
-    back.ready();
-    assert!(back.applied("in the state").is_some());
-    let status = back.group.status();
-    assert!(status.purged_index.is_some(), "the log lacks nothing: {status:?}");
-    nodes.push(back);
-    eventually("it leads", || {
-        let led = leader(&nodes);
+    let restarted = world.start(number, &peers[number], &peers);
+    restarted.ready();
+    assert!(restarted.applied("in the state").is_some());
+    let status = restarted.group.status();
+    assert!(
+        status.purged_index.is_some(),
+        "the missing entries should count as purged: {status:?}"
+    );
+    nodes.push(restarted);
+    eventually("the restarted node is the leader", || {
+        let leader_index = leader(&nodes);
         let request = MembersRequest::Transfer {
             to: nodes.last().map(Node::id),
         };
-        nodes[led].number == number
-            || nodes[led]
-                .run(nodes[led].group.change_members(request, PATIENCE))
+        nodes[leader_index].number == number
+            || nodes[leader_index]
+                .run(nodes[leader_index].group.change_members(request, TIMEOUT))
                 .is_ok()
     });
-    let newcomer = world.start(3, &addresses(1)[0], &first);
+    let newcomer = world.start(3, &addresses(1)[0], &peers);
     newcomer.ready();
     for key in ["in the snapshot", "in the log", "in the state"] {
         assert!(newcomer.applied(key).is_some(), "{key}");
     }
-    assert_eq!(nodes[leader(&nodes)].number, number, "another one took it in");
+    assert_eq!(
+        nodes[leader(&nodes)].number,
+        number,
+        "a different leader added the new node"
+    );
 }

@@ -1,4 +1,5 @@
-//! Vendors that are audited: each is told apart by what it shows, and only who lies or fails again and again is emptied.
+//! Storage audits classify each vendor by its responses. Only vendors that send false proofs or fail
+//! repeatedly are drained.
 
 use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,33 +15,33 @@ use ullage_model::units::stored_bytes;
 use ullage_protocol::agent::HeartbeatReply;
 use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 
-/// Plaintext of each chunk: several parts of a digest tree.
+/// Plaintext size of each chunk. It spans several leaves of the digest tree.
 const BYTES: u64 = 100_000;
-/// A copy of each vendor is asked for a hundred times a second.
+/// Each vendor is audited 100 times per second.
 const PER_DAY: u32 = 8_640_000;
 
-/// What a vendor does when it is to show something.
+/// How a vendor responds to an audit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Shows {
-    /// What it has.
-    All,
-    /// The right digests, and zeros instead of the bytes: it has thrown them away.
+enum AuditBehaviour {
+    /// Sends a correct proof.
+    Honest,
+    /// Sends the correct digests with zeros in place of the data, as if it had discarded the data.
     DigestsOnly,
-    /// Another part than it was asked for.
-    AnotherPart,
-    /// What it was asked for the first time, whatever it is asked.
-    TheFirstAgain,
-    /// That it has no such copy.
-    Loss,
-    /// An excuse.
-    Excuses,
-    /// Nothing, though it reports.
-    Nothing,
-    /// That it knows no audits.
-    NoPart,
+    /// Sends a different part than the one requested.
+    WrongPart,
+    /// Replays its first proof for every request.
+    ReplayFirst,
+    /// Reports that it does not have the copy.
+    CopyMissing,
+    /// Reports that it cannot read the copy at the moment.
+    Unavailable,
+    /// Sends heartbeats but no audit responses.
+    NoResponse,
+    /// Reports that it does not support audits.
+    Unsupported,
 }
 
-/// The stored bytes of a chunk.
+/// Returns the stored bytes of a chunk.
 fn bytes(chunk: ChunkId) -> Vec<u8> {
     let length = stored_bytes(BYTES);
     (0..length)
@@ -54,23 +55,23 @@ fn excerpt(order: &AuditOrder, at: u64) -> Excerpt {
     excerpting.finish().unwrap()
 }
 
-impl Shows {
-    fn answer(self, order: &AuditOrder, first: &mut Option<Excerpt>) -> Option<AuditResponse> {
+impl AuditBehaviour {
+    fn respond(self, order: &AuditOrder, first: &mut Option<Excerpt>) -> Option<AuditResponse> {
         let whole = excerpt(order, order.at);
         let result = match self {
-            Self::All => Ok(whole),
+            Self::Honest => Ok(whole),
             Self::DigestsOnly => Ok(Excerpt {
                 bytes: vec![0; whole.bytes.len()].into(),
                 ..whole
             }),
-            Self::AnotherPart => Ok(excerpt(
+            Self::WrongPart => Ok(excerpt(
                 order,
                 (order.at + order.stored_bytes / 2) % order.stored_bytes,
             )),
-            Self::TheFirstAgain => Ok(first.get_or_insert(whole).clone()),
-            Self::Loss => Err(AuditReadError::NotHere),
-            Self::Excuses => Err(AuditReadError::NotNow),
-            Self::Nothing | Self::NoPart => return None,
+            Self::ReplayFirst => Ok(first.get_or_insert(whole).clone()),
+            Self::CopyMissing => Err(AuditReadError::NotHere),
+            Self::Unavailable => Err(AuditReadError::NotNow),
+            Self::NoResponse | Self::Unsupported => return None,
         };
         Some(AuditResponse {
             nonce: order.nonce,
@@ -79,55 +80,73 @@ impl Shows {
     }
 }
 
-/// A vendor with what it shows.
-struct Audited {
+struct AuditedVendor {
     vendor: Arc<Vendor>,
-    shows: Shows,
+    behaviour: AuditBehaviour,
     first: Option<Excerpt>,
 }
 
-impl Audited {
-    /// Reports, and answers with the next report what it is asked, which is returned.
+impl AuditedVendor {
+    /// Sends a heartbeat and returns the audit orders in the reply. The responses are sent with the next
+    /// heartbeat.
     async fn report(&mut self, node: &Node) -> Vec<AuditOrder> {
-        let reply: HeartbeatReply = self.vendor.report(node).await.expect("a reply");
-        let answers = reply.audits.iter();
-        let answers = answers.filter_map(|order| self.shows.answer(order, &mut self.first));
-        let answers = (self.shows != Shows::NoPart).then(|| answers.collect());
-        *self.vendor.audits.lock().unwrap() = answers;
+        let reply: HeartbeatReply = self
+            .vendor
+            .report(node)
+            .await
+            .expect("the heartbeat should succeed");
+        let responses = reply.audits.iter();
+        let responses = responses.filter_map(|order| self.behaviour.respond(order, &mut self.first));
+        let responses = (self.behaviour != AuditBehaviour::Unsupported).then(|| responses.collect());
+        *self.vendor.audits.lock().unwrap() = responses;
         reply.audits
     }
 }
 
-/// A node that audits and waits so long for answers, with vendors of which each two have copies of the same chunks.
-async fn audited(home: &Path, answer_ms: u64, all: &[Shows]) -> (Node, Vec<Audited>, Arc<Gateway>) {
-    let node = Node::start_with(home, |config| {
+/// Starts a node with the given audit timeout, and one vendor for each behaviour. Each consecutive pair of
+/// vendors stores copies of the same chunks.
+async fn start_audited_cluster(
+    data_dir: &Path,
+    timeout_ms: u64,
+    behaviours: &[AuditBehaviour],
+) -> (Node, Vec<AuditedVendor>, Arc<Gateway>) {
+    let node = Node::start_with(data_dir, |config| {
         config.audits_per_day = PER_DAY;
-        config.audit_timeout_ms = answer_ms;
+        config.audit_timeout_ms = timeout_ms;
     })
     .await;
     let mut vendors = Vec::new();
-    for (number, shows) in all.iter().enumerate() {
+    for (number, behaviour) in behaviours.iter().enumerate() {
         let vendor = Vendor::register(&node, &format!("v{number}"), GIB).await;
         vendor.heartbeat(&node).await;
-        vendors.push(Audited {
+        vendors.push(AuditedVendor {
             vendor,
-            shows: *shows,
+            behaviour: *behaviour,
             first: None,
         });
     }
     let gateway = Gateway::open(&node).await;
     for pair in vendors.chunks(2) {
-        let pair: Vec<&Vendor> = pair.iter().map(|audited| &*audited.vendor).collect();
+        let pair: Vec<&Vendor> = pair
+            .iter()
+            .map(|start_audited_cluster| &*start_audited_cluster.vendor)
+            .collect();
         for number in 0..20 {
-            let avoid = vendors.iter().map(|audited| audited.vendor.id);
+            let avoid = vendors
+                .iter()
+                .map(|start_audited_cluster| start_audited_cluster.vendor.id);
             let avoid = avoid
                 .filter(|id| pair.iter().all(|vendor| vendor.id != *id))
                 .collect();
-            let asking = ullage_protocol::metad::AllocateRequest {
+            let request = ullage_protocol::metad::AllocateRequest {
                 avoid,
-                ..gateway.asking(1 << 20)
+                ..gateway.allocate_request(1 << 20)
             };
-            let fat = node.metad.allocate(asking).await.expect("room");
+            let fat = node
+                .metad
+                .allocate(request)
+                .await
+                .expect("space should be available");
             let mut chunk = gateway.chunk(fat.lease, BYTES, &pair);
             chunk.digest = Digest::of(&bytes(chunk.chunk));
             let class = gateway.class(&node).await;
@@ -136,42 +155,43 @@ async fn audited(home: &Path, answer_ms: u64, all: &[Shows]) -> (Node, Vec<Audit
             gateway
                 .submit(&node, gateway.finalize(&key, body))
                 .await
-                .expect("stored");
+                .expect("the object should be stored");
         }
     }
     (node, vendors, gateway)
 }
 
 async fn standings(node: &Node) -> BTreeMap<VendorId, StandingRow> {
-    match node.ask(Query::Standings).await {
+    match node.query(Query::Standings).await {
         QueryResponse::Standings(rows) => rows.into_iter().collect(),
         other => panic!("{other:?}"),
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_lacks_the_bytes_fails_whatever_it_says_and_the_others_do_not() {
-    let home = TempDir::new().unwrap();
-    let all = [
-        Shows::All,
-        Shows::DigestsOnly,
-        Shows::All,
-        Shows::AnotherPart,
-        Shows::All,
-        Shows::TheFirstAgain,
-        Shows::All,
-        Shows::Loss,
+async fn only_vendors_without_the_data_fail_audits_whatever_they_send() {
+    let data_dir = TempDir::new().unwrap();
+    let behaviours = [
+        AuditBehaviour::Honest,
+        AuditBehaviour::DigestsOnly,
+        AuditBehaviour::Honest,
+        AuditBehaviour::WrongPart,
+        AuditBehaviour::Honest,
+        AuditBehaviour::ReplayFirst,
+        AuditBehaviour::Honest,
+        AuditBehaviour::CopyMissing,
     ];
-    let (node, mut vendors, _gateway) = audited(home.path(), 60_000, &all).await;
-    eventually("liars are distrusted", async || {
+    let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 60_000, &behaviours).await;
+    eventually("the dishonest vendors are distrusted", async || {
         for vendor in &mut vendors {
             vendor.report(&node).await;
         }
         let standings = standings(&node).await;
-        let of = |audited: &Audited| standings.get(&audited.vendor.id).copied().unwrap_or_default();
-        vendors.iter().all(|audited| match audited.shows {
-            Shows::All => of(audited).audits.passed >= 20,
-            _ => of(audited).distrusted.is_some(),
+        let standing_of =
+            |audited: &AuditedVendor| standings.get(&audited.vendor.id).copied().unwrap_or_default();
+        vendors.iter().all(|audited| match audited.behaviour {
+            AuditBehaviour::Honest => standing_of(audited).audits.passed >= 20,
+            _ => standing_of(audited).distrusted.is_some(),
         })
     })
     .await;
@@ -183,38 +203,48 @@ async fn who_lacks_the_bytes_fails_whatever_it_says_and_the_others_do_not() {
             .unwrap();
         let audits = standing.audits;
         let is_drained = query::vendor_plan(&**rows, vendor).unwrap().drain.is_some();
-        let is_honest = audited.shows == Shows::All;
-        assert_eq!(is_drained, !is_honest, "{:?}: {standing:?}", audited.shows);
+        let is_honest = audited.behaviour == AuditBehaviour::Honest;
+        assert_eq!(is_drained, !is_honest, "{:?}: {standing:?}", audited.behaviour);
         let failed = audits.wrong + audits.slow + audits.cannot_tell + audits.offline;
-        assert_eq!(failed == 0, is_honest, "{:?}: {standing:?}", audited.shows);
+        assert_eq!(failed == 0, is_honest, "{:?}: {standing:?}", audited.behaviour);
     }
     drop(rows);
-    node.stop(home.path()).await;
+    node.stop(data_dir.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offline_slow_and_excuses_are_told_apart_and_harm_no_copy() {
-    let home = TempDir::new().unwrap();
-    let all = [Shows::All, Shows::Nothing, Shows::All, Shows::Excuses];
-    let (node, mut vendors, _gateway) = audited(home.path(), 400, &all).await;
-    eventually("each has failed in its way", async || {
+async fn distinguishes_offline_slow_and_inconclusive_audits_and_keeps_the_copies() {
+    let data_dir = TempDir::new().unwrap();
+    let behaviours = [
+        AuditBehaviour::Honest,
+        AuditBehaviour::NoResponse,
+        AuditBehaviour::Honest,
+        AuditBehaviour::Unavailable,
+    ];
+    let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 400, &behaviours).await;
+    eventually("each vendor has its expected audit result", async || {
         for vendor in &mut vendors {
             vendor.report(&node).await;
         }
         let standings = standings(&node).await;
-        let of = |at: usize| standings.get(&vendors[at].vendor.id).copied().unwrap_or_default();
-        of(1).audits.slow > 0 && of(3).audits.cannot_tell > 0 && of(0).audits.passed > 0
+        let standing_of = |at: usize| standings.get(&vendors[at].vendor.id).copied().unwrap_or_default();
+        standing_of(1).audits.slow > 0
+            && standing_of(3).audits.cannot_tell > 0
+            && standing_of(0).audits.passed > 0
     })
     .await;
-    let silent = vendors.remove(2);
-    // Its clock goes on by more than a vendor may be silent; the others go on reporting.
-    node.clock.forward(node.metad.config().stale_ms + 1);
-    eventually("the silent one counts as offline", async || {
+    let unresponsive = vendors.remove(2);
+    // Advance the clock past the heartbeat timeout. The other vendors keep sending heartbeats.
+    node.clock.advance(node.metad.config().stale_ms + 1);
+    eventually("the unresponsive vendor is counted as offline", async || {
         for vendor in &mut vendors {
             vendor.report(&node).await;
         }
         let standings = standings(&node).await;
-        let standing = standings.get(&silent.vendor.id).copied().unwrap_or_default();
+        let standing = standings
+            .get(&unresponsive.vendor.id)
+            .copied()
+            .unwrap_or_default();
         standing.audits.offline > 0
     })
     .await;
@@ -223,66 +253,73 @@ async fn offline_slow_and_excuses_are_told_apart_and_harm_no_copy() {
     }
     let counts = query::chunk_counts(&**node.metad.rows()).unwrap();
     assert_eq!((counts.last, counts.lost), (0, 0), "{counts:?}");
-    node.stop(home.path()).await;
+    node.stop(data_dir.path()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_show_a_copy_is_asked_for_it_until_it_does() {
-    let home = TempDir::new().unwrap();
-    for excuse in [Shows::Excuses, Shows::Nothing] {
-        let home = home.path().join(format!("{excuse:?}"));
-        let (node, mut vendors, _gateway) = audited(&home, 50, &[Shows::All, excuse]).await;
-        // Orders in the order that they came in. What became of the very first may be unknown, and then another copy is asked for.
-        let mut asked: Vec<(u64, CopyId)> = Vec::new();
-        let again = |asked: &[(u64, CopyId)]| {
-            let last: BTreeSet<CopyId> = asked.iter().rev().take(4).map(|(_, copy)| *copy).collect();
-            (asked.len() >= 4 && last.len() == 1)
+async fn audit_of_a_copy_is_repeated_until_the_vendor_proves_it() {
+    let data_dir = TempDir::new().unwrap();
+    for behaviour in [AuditBehaviour::Unavailable, AuditBehaviour::NoResponse] {
+        let data_dir = data_dir.path().join(format!("{behaviour:?}"));
+        let (node, mut vendors, _gateway) =
+            start_audited_cluster(&data_dir, 50, &[AuditBehaviour::Honest, behaviour]).await;
+        // The audit orders, as they arrived. The outcome of the very first may be unknown, in which case the
+        // leader audits a different copy next.
+        let mut audited_copies: Vec<(u64, CopyId)> = Vec::new();
+        let repeated_copy = |audited_copies: &[(u64, CopyId)]| {
+            let last: BTreeSet<CopyId> = audited_copies
+                .iter()
+                .rev()
+                .take(4)
+                .map(|(_, copy)| *copy)
+                .collect();
+            (audited_copies.len() >= 4 && last.len() == 1)
                 .then(|| last.into_iter().next())
                 .flatten()
         };
-        eventually("it is asked for one copy again and again", async || {
+        eventually("the same copy is audited repeatedly", async || {
             vendors[0].report(&node).await;
             let orders = vendors[1].report(&node).await;
-            let known = |nonce| asked.iter().any(|(known, _)| *known == nonce);
+            let known = |nonce| audited_copies.iter().any(|(known, _)| *known == nonce);
             let new: Vec<_> = orders.iter().filter(|order| !known(order.nonce)).collect();
-            asked.extend(new.iter().map(|order| (order.nonce, order.copy)));
-            again(&asked).is_some()
+            audited_copies.extend(new.iter().map(|order| (order.nonce, order.copy)));
+            repeated_copy(&audited_copies).is_some()
         })
         .await;
-        let owed = again(&asked);
-        vendors[1].shows = Shows::All;
-        eventually("it is asked for others", async || {
+        let owed = repeated_copy(&audited_copies);
+        vendors[1].behaviour = AuditBehaviour::Honest;
+        eventually("other copies are audited", async || {
             vendors[0].report(&node).await;
             let orders = vendors[1].report(&node).await;
             orders.iter().any(|order| Some(order.copy) != owed)
         })
         .await;
-        node.stop(&home).await;
+        node.stop(&data_dir).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_knows_no_audits_is_named() {
-    let home = TempDir::new().unwrap();
-    let all = [Shows::All, Shows::NoPart];
-    let (node, mut vendors, _gateway) = audited(home.path(), 60_000, &all).await;
-    for answers_now in [false, true] {
-        if answers_now {
-            vendors[1].shows = Shows::All;
+async fn records_which_vendors_do_not_support_audits() {
+    let data_dir = TempDir::new().unwrap();
+    let behaviours = [AuditBehaviour::Honest, AuditBehaviour::Unsupported];
+    let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 60_000, &behaviours).await;
+    for supports_audits in [false, true] {
+        if supports_audits {
+            vendors[1].behaviour = AuditBehaviour::Honest;
         }
-        eventually("it is known who takes part", async || {
+        eventually("the leader knows which vendors support audits", async || {
             for vendor in &mut vendors {
                 vendor.report(&node).await;
             }
             let standings = standings(&node).await;
-            let of = |at: usize| standings.get(&vendors[at].vendor.id).copied().unwrap_or_default();
-            let (first, second) = (of(0), of(1));
+            let standing_of = |at: usize| standings.get(&vendors[at].vendor.id).copied().unwrap_or_default();
+            let (first, second) = (standing_of(0), standing_of(1));
             first.no_part.is_none()
-                && second.no_part.is_none() == answers_now
+                && second.no_part.is_none() == supports_audits
                 && first.audits.passed > 0
-                && (second.audits.passed > 0) == answers_now
+                && (second.audits.passed > 0) == supports_audits
         })
         .await;
     }
-    node.stop(home.path()).await;
+    node.stop(data_dir.path()).await;
 }

@@ -1,4 +1,4 @@
-//! Room that is reserved where gateways have leased what there is.
+//! Reserving space when gateways have already leased all of it.
 
 use super::cluster;
 use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
@@ -15,7 +15,7 @@ use ullage_protocol::metad::{AllocateReservedRequest, MetadError, ReserveRequest
 
 const USER: UserId = UserId(7);
 
-fn asking(gateway: &Gateway, bytes: u64) -> ReserveRequest {
+fn reserve_request(gateway: &Gateway, bytes: u64) -> ReserveRequest {
     ReserveRequest {
         session: gateway.session,
         sequence: gateway.next_sequence(),
@@ -32,12 +32,16 @@ fn asking(gateway: &Gateway, bytes: u64) -> ReserveRequest {
     }
 }
 
-/// Gives back what it has not used of its only lease when that is recalled, as gateways do.
-async fn give_back(node: &Node, gateway: &Gateway, vendors: &[Arc<Vendor>], bytes: u64) {
+/// Waits until the gateway's only lease is recalled, and then returns `bytes` of it on each vendor, as a real
+/// gateway does with unused space.
+async fn shrink_when_recalled(node: &Node, gateway: &Gateway, vendors: &[Arc<Vendor>], bytes: u64) {
     let mut lease = None;
     eventually("the lease is recalled", async || {
-        let told = gateway.renew(node, 0).await.unwrap().leases;
-        lease = told.iter().find(|lease| lease.recalled).map(|lease| lease.lease);
+        let leases = gateway.renew(node, 0).await.unwrap().leases;
+        lease = leases
+            .iter()
+            .find(|lease| lease.recalled)
+            .map(|lease| lease.lease);
         lease.is_some()
     })
     .await;
@@ -49,10 +53,10 @@ async fn give_back(node: &Node, gateway: &Gateway, vendors: &[Arc<Vendor>], byte
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leases_are_recalled_for_a_reservation_and_those_of_reservations_for_nobody() {
-    let home = TempDir::new().unwrap();
-    let (node, vendors, gateway) = cluster(&home).await;
-    eventually("room can be reserved", async || {
+async fn recalls_leases_for_a_reservation_but_never_recalls_reserved_leases() {
+    let data_dir = TempDir::new().unwrap();
+    let (node, vendors, gateway) = cluster(&data_dir).await;
+    eventually("the format level allows reservations", async || {
         let member = node
             .metad
             .members(ullage_protocol::members::MembersRequest::List)
@@ -63,31 +67,34 @@ async fn leases_are_recalled_for_a_reservation_and_those_of_reservations_for_nob
     gateway.allocate(&node, GIB - (4 << 20)).await;
     let other = Gateway::open(&node).await;
     let began = Instant::now();
-    let too_much = node.metad.reserve(asking(&other, 2 * GIB)).await;
+    let too_much = node.metad.reserve(reserve_request(&other, 2 * GIB)).await;
     assert!(matches!(too_much, Err(MetadError::NoRoom(_))), "{too_much:?}");
     assert!(
         began.elapsed() < Duration::from_secs(1),
-        "no lease has what is missing"
+        "the request must fail immediately, because no recall could free enough space"
     );
-    let reserve = node.metad.reserve(asking(&other, 512 << 20));
-    let (made, ()) = tokio::join!(reserve, give_back(&node, &gateway, &vendors, 600 << 20));
-    let Reply::Reservation(reservation) = made.unwrap().reply else {
-        panic!("no reservation");
+    let reserve = node.metad.reserve(reserve_request(&other, 512 << 20));
+    let (reserved, ()) = tokio::join!(
+        reserve,
+        shrink_when_recalled(&node, &gateway, &vendors, 600 << 20)
+    );
+    let Reply::Reservation(reservation) = reserved.unwrap().reply else {
+        panic!("expected a reservation");
     };
-    // What is leased of it goes back to it alone: nobody waits for that.
-    let room = other.asking(512 << 20);
+    // Space leased from a reservation returns only to that reservation, so other requests do not wait for it.
+    let space = other.allocate_request(512 << 20);
     let request = AllocateReservedRequest {
-        room,
+        room: space,
         reservation,
         user: USER,
     };
     let fat = node.metad.allocate_reserved(request).await.unwrap();
     let began = Instant::now();
-    let full = node.metad.allocate(gateway.asking(700 << 20)).await;
+    let full = node.metad.allocate(gateway.allocate_request(700 << 20)).await;
     assert!(matches!(full, Err(MetadError::NoRoom(_))), "{full:?}");
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
-    let told = other.renew(&node, 0).await.unwrap().leases;
-    let lease = told.iter().find(|lease| lease.lease == fat.lease).unwrap();
+    let leases = other.renew(&node, 0).await.unwrap().leases;
+    let lease = leases.iter().find(|lease| lease.lease == fat.lease).unwrap();
     assert!(!lease.recalled);
-    node.stop(home.path()).await;
+    node.stop(data_dir.path()).await;
 }

@@ -1,6 +1,7 @@
-//! Metadata nodes as the process runs them, on sockets of their own, and callers with certificates of their own.
+//! Runs metadata nodes as the real process does, each on its own sockets, and provides clients with their own
+//! certificates.
 
-use crate::fakes::{self, PATIENCE, TestClock};
+use crate::fakes::{self, TIMEOUT, TestClock};
 use crate::loopback::addresses;
 use bytes::Bytes;
 use ed25519_dalek::{Signer, SigningKey};
@@ -31,28 +32,28 @@ use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::join_key::{Binding, Proof};
 use ullage_transport::network::TokioNetwork;
 
-/// How long a call may take.
-pub const WITHIN: Duration = Duration::from_secs(20);
+/// Timeout for a single call.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
-pub fn authority() -> Arc<CertificateAuthority> {
+pub fn certificate_authority() -> Arc<CertificateAuthority> {
     Arc::new(CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap())
 }
 
-/// Nodes with their directories.
+/// The nodes and their data directories.
 pub struct Cluster {
-    pub home: TempDir,
+    pub root_dir: TempDir,
     pub addresses: Vec<String>,
     pub nodes: Vec<Option<Node>>,
-    /// File of the join key of nodes that are started from now on; see [`Cluster::set_join_key`].
+    /// The join key file for nodes that are started from now on. See [`Cluster::set_join_key`].
     pub join_key: Option<PathBuf>,
     registries: Vec<Registry>,
 }
 
 impl Cluster {
-    /// So many nodes, all of which serve.
+    /// Starts `count` nodes and waits until all of them are ready.
     pub async fn start(count: usize) -> Self {
         let mut cluster = Self {
-            home: TempDir::new().unwrap(),
+            root_dir: TempDir::new().unwrap(),
             addresses: addresses(count),
             nodes: (0..count).map(|_| None).collect(),
             join_key: None,
@@ -63,22 +64,21 @@ impl Cluster {
         for at in 0..count {
             cluster.start_node(at).await;
         }
-        cluster.until_ready().await;
+        cluster.wait_until_ready().await;
         cluster
     }
 
     pub fn join_key_file(&self) -> PathBuf {
-        self.home.path().join("join-key")
+        self.root_dir.path().join("join-key")
     }
 
-    /// Writes the file of the join key.
     pub fn set_join_key(&self, text: &str) {
         let path = self.join_key_file();
         std::fs::write(&path, text).unwrap();
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
     }
 
-    /// Starts node `at` again, or for the first time.
+    /// Starts or restarts node `at`.
     pub async fn start_node(&mut self, at: usize) {
         let file = MetadFile {
             data: self.path(at),
@@ -90,7 +90,7 @@ impl Cluster {
             join_key_file: self.join_key.clone(),
             restore_from: None,
             lifecycle_day_ms: None,
-            // Tests count on the leader staying, also when a sync takes seconds.
+            // Tests rely on the leader not changing, even if a sync takes seconds.
             raft: RaftSection {
                 election_min_ms: Some(2_000),
                 election_max_ms: Some(2_500),
@@ -116,32 +116,32 @@ impl Cluster {
             data: None,
             registry: self.registries[at].clone(),
         };
-        let node = Node::start_with_ca(&file, authority(), environment)
+        let node = Node::start_with_ca(&file, certificate_authority(), environment)
             .await
             .unwrap();
         self.nodes[at] = Some(node);
     }
 
     pub fn path(&self, at: usize) -> PathBuf {
-        self.home.path().join(format!("node-{at}"))
+        self.root_dir.path().join(format!("node-{at}"))
     }
 
-    /// The nodes that are at work.
+    /// Returns the running nodes with their indexes.
     pub fn running(&self) -> impl Iterator<Item = (usize, &Node)> {
         let nodes = self.nodes.iter().enumerate();
         nodes.filter_map(|(at, node)| Some((at, node.as_ref()?)))
     }
 
-    pub async fn until_ready(&self) {
-        fakes::eventually("all nodes serve", async || {
+    pub async fn wait_until_ready(&self) {
+        fakes::eventually("all nodes are ready", async || {
             self.running().all(|(_, node)| node.is_ready())
         })
         .await;
     }
 
-    /// Which node leads, as it says itself.
+    /// Waits for a node that considers itself the leader, and returns its index.
     pub async fn leader(&self) -> usize {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             for (at, node) in self.running() {
                 let status = node.metad().status().unwrap();
@@ -149,18 +149,18 @@ impl Cluster {
                     return at;
                 }
             }
-            assert!(Instant::now() < deadline, "nobody leads");
+            assert!(Instant::now() < deadline, "timed out waiting for a leader");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }
 
-    /// A node that follows.
+    /// Returns the index of a follower.
     pub async fn follower(&self) -> usize {
         let leader = self.leader().await;
         self.running().map(|(at, _)| at).find(|at| *at != leader).unwrap()
     }
 
-    /// The leader with the test's own vendors and gateways in its process.
+    /// Wraps the leader, so that fake vendors and gateways can call it in-process.
     pub async fn leader_as_fake(&self) -> fakes::Node {
         let at = self.leader().await;
         fakes::Node {
@@ -186,38 +186,38 @@ impl Cluster {
         self.nodes[at].take().unwrap().stop().await;
     }
 
-    /// Cuts a node off without a word.
+    /// Stops a node abruptly, without notifying the others.
     pub async fn kill_node(&mut self, at: usize) {
         self.nodes[at].take().unwrap().abandon().await;
     }
 
-    /// Stops all and checks what they leave.
+    /// Stops all nodes and checks the invariants of their stored state.
     pub async fn stop(mut self) {
         for at in 0..self.nodes.len() {
             if self.nodes[at].is_some() {
-                // Told to stop, a follower would wait ten seconds for its leader's stream to end.
+                // In a clean shutdown, a follower would wait ten seconds for the leader's stream to end.
                 self.kill_node(at).await;
             }
-            check(&self.path(at));
+            check_invariants(&self.path(at));
         }
     }
 }
 
-fn check(path: &Path) {
-    fakes::check(path);
+fn check_invariants(path: &Path) {
+    fakes::check_invariants(path);
 }
 
-/// Somebody who calls metadata nodes.
+/// A client of the metadata nodes.
 #[derive(Clone, Debug)]
 pub struct Caller(Client);
 
 impl Caller {
-    pub fn known(identity: Identity) -> Self {
-        Self::with(Credentials::issued_by(&authority(), identity, SystemTime::now()).unwrap())
+    pub fn with_identity(identity: Identity) -> Self {
+        Self::with(Credentials::issued_by(&certificate_authority(), identity, SystemTime::now()).unwrap())
     }
 
     pub fn anonymous() -> Self {
-        Self::with(Credentials::anonymous(authority().fingerprint()).unwrap())
+        Self::with(Credentials::anonymous(certificate_authority().fingerprint()).unwrap())
     }
 
     pub fn with(credentials: Credentials) -> Self {
@@ -234,10 +234,11 @@ impl Caller {
         path: &str,
         request: &Req,
     ) -> Result<Resp, CallError<MetadError>> {
-        self.0.call(&target(address), path, request, WITHIN).await
+        self.0.call(&target(address), path, request, CALL_TIMEOUT).await
     }
 
-    /// Shows what `proof` makes for the connection, as whoever holds the join key, or says so.
+    /// Sends a join request with the proof that `proof` computes for this connection. The proof may be valid
+    /// or not.
     pub async fn join(
         &self,
         address: &str,
@@ -247,46 +248,52 @@ impl Caller {
             proof: proof(binding),
         };
         self.0
-            .call_bound(&target(address), routes::JOIN, request, WITHIN)
+            .call_bound(&target(address), routes::JOIN, request, CALL_TIMEOUT)
             .await
     }
 
-    /// Calls as a metadata node does for somebody else.
+    /// Makes a call on behalf of another identity, as a forwarding metadata node does.
     pub async fn call_for<Req: Versioned, Resp: Versioned>(
         &self,
         address: &str,
         path: &str,
         request: &Req,
-        whom: Identity,
+        on_behalf_of: Identity,
     ) -> Result<Resp, CallError<MetadError>> {
         let mut headers = http::HeaderMap::new();
-        headers.insert(routes::FORWARDED_FOR, whom.to_string().parse().unwrap());
+        headers.insert(routes::FORWARDED_FOR, on_behalf_of.to_string().parse().unwrap());
         self.0
-            .call_with(&target(address), path, headers, request, WITHIN)
+            .call_with(&target(address), path, headers, request, CALL_TIMEOUT)
             .await
     }
 
-    /// Calls `path` with a body that is no message.
-    pub async fn knock(&self, address: &str, path: &str, headers: http::HeaderMap) -> CallError<Bytes> {
+    /// Calls `path` with a malformed body, and returns the error.
+    pub async fn call_malformed(
+        &self,
+        address: &str,
+        path: &str,
+        headers: http::HeaderMap,
+    ) -> CallError<Bytes> {
         let body = Bytes::from_static(b"?");
-        let answer = self
+        let response = self
             .0
-            .call_bytes(&target(address), path, headers, body, WITHIN)
+            .call_bytes(&target(address), path, headers, body, CALL_TIMEOUT)
             .await;
-        answer.expect_err("this is no message")
+        response.expect_err("a malformed body must be rejected")
     }
 
-    /// A call that succeeds, at last: what surely was not done, or may be repeated, is.
-    pub async fn surely<Req: Versioned, Resp: Versioned>(
+    /// Retries a call until it succeeds. Use it only for calls that are safe to repeat. Panics on a rejection
+    /// or a timeout.
+    pub async fn call_with_retry<Req: Versioned, Resp: Versioned>(
         &self,
         address: &str,
         path: &str,
         request: &Req,
     ) -> Resp {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.call(address, path, request).await {
-                Ok(answer) => return answer,
+                Ok(response) => return response,
                 Err(CallError::Application(error @ (MetadError::Refused(_) | MetadError::NoRoom(_)))) => {
                     panic!("{path}: {error}")
                 }
@@ -305,7 +312,7 @@ fn target(address: &str) -> Target {
     }
 }
 
-/// A gateway's process.
+/// A simulated gateway process.
 pub struct Gateway {
     pub caller: Caller,
 }
@@ -313,26 +320,29 @@ pub struct Gateway {
 impl Gateway {
     pub fn new(instance: u64) -> Self {
         Self {
-            caller: Caller::known(Identity::Gateway(instance)),
+            caller: Caller::with_identity(Identity::Gateway(instance)),
         }
     }
 
     pub async fn open(&self, address: &str) -> SessionId {
         let opened: OpenSessionReply = self
             .caller
-            .surely(address, routes::SESSION_OPEN, &fakes::opening(1, "check"))
+            .call_with_retry(address, routes::SESSION_OPEN, &fakes::open_request(1, "check"))
             .await;
         opened.session
     }
 
-    pub async fn invite(&self, address: &str, life_ms: u64) -> JoinToken {
-        let request = InviteRequest { life_ms };
-        let reply: InviteReply = self.caller.surely(address, routes::INVITE, &request).await;
+    pub async fn invite(&self, address: &str, ttl_ms: u64) -> JoinToken {
+        let request = InviteRequest { life_ms: ttl_ms };
+        let reply: InviteReply = self
+            .caller
+            .call_with_retry(address, routes::INVITE, &request)
+            .await;
         reply.token
     }
 }
 
-/// A vendor's operator and agent.
+/// A simulated vendor, acting as both operator and agent.
 pub struct Vendor {
     key: SigningKey,
     name: String,
@@ -356,11 +366,11 @@ impl Vendor {
         }
     }
 
-    /// What the agent says to be let in, with the TLS key that it wants certified.
+    /// Returns an enrolment request, and the TLS key for which it requests a certificate.
     pub fn enrolment(&self, secret: Option<[u8; 32]>) -> (EnrolRequest, TlsKey) {
         let key = TlsKey::generate().unwrap();
         let tls_key = Bytes::from(key.spki());
-        let signed = EnrolRequest::signed_bytes(&authority().fingerprint().0, &tls_key);
+        let signed = EnrolRequest::signed_bytes(&certificate_authority().fingerprint().0, &tls_key);
         let signature = Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes());
         let request = EnrolRequest {
             secret,
@@ -387,7 +397,7 @@ impl Vendor {
             "{:?}",
             reply.metad
         );
-        let pinned = Fingerprint(authority().fingerprint().0);
+        let pinned = Fingerprint(certificate_authority().fingerprint().0);
         let credentials = Credentials::enrolled(key, &chain, pinned).unwrap();
         let vendor = reply.registered.vendor;
         assert_eq!(credentials.identity(), Some(Identity::Vendor(vendor)));

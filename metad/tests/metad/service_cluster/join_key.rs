@@ -1,7 +1,7 @@
-//! Whoever holds the join key becomes a vendor, and nothing else; whoever does not learns nothing.
+//! A client with the join key can become a vendor and nothing else. A client without it learns nothing.
 
+use super::expect_rejection;
 use super::harness::{Caller, Cluster, Gateway, Vendor};
-use super::is_refused;
 use http::HeaderMap;
 use std::collections::BTreeSet;
 use ullage_model::codec;
@@ -14,7 +14,7 @@ use ullage_transport::credentials::Credentials;
 use ullage_transport::identity::Identity;
 use ullage_transport::join_key::{JoinKey, Proof};
 
-fn stranger() -> Caller {
+fn unauthenticated_client() -> Caller {
     Caller::with(Credentials::without_server_verification().unwrap())
 }
 
@@ -26,28 +26,31 @@ fn status(error: CallError<impl std::fmt::Debug>) -> u16 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn holders_of_the_key_are_invited_by_any_node_and_become_vendors_only() {
+async fn join_key_works_on_any_node_and_gives_only_vendor_access() {
     let cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let addresses = [&cluster.addresses[leader], &cluster.addresses[follower]];
     let key = JoinKey::read(&cluster.join_key_file()).unwrap();
     let gateway = Gateway::new(1);
-    crate::fakes::eventually("every node has told its address", async || {
+    crate::fakes::eventually("every node has published its address", async || {
         gateway.invite(addresses[0], 1000).await.metad.len() == 3
     })
     .await;
     let all = (0..12).map(|number| {
         let (address, key) = (addresses[number % 2], &key);
         async move {
-            let caller = stranger();
-            let joined = caller.join(address, |binding| key.vendor_proof(binding));
-            let (reply, binding) = joined.await.unwrap();
+            let caller = unauthenticated_client();
+            let client = caller.join(address, |binding| key.vendor_proof(binding));
+            let (reply, binding) = client.await.unwrap();
             let token = codec::encode(&reply.token);
             assert!(
                 key.verify_metad_proof(&binding, &token, &reply.proof),
-                "the node has the key too"
+                "the node must prove that it has the key too"
             );
-            assert_eq!(reply.token.authority, super::harness::authority().fingerprint().0);
+            assert_eq!(
+                reply.token.authority,
+                super::harness::certificate_authority().fingerprint().0
+            );
             let vendor = Vendor::new(&format!("vendor-{number}"));
             vendor.try_enrol(address, Some(reply.token.secret)).await.unwrap()
         }
@@ -55,93 +58,105 @@ async fn holders_of_the_key_are_invited_by_any_node_and_become_vendors_only() {
     let vendors = futures::future::join_all(all).await;
     let ids: BTreeSet<_> = vendors.iter().map(|(vendor, _)| *vendor).collect();
     assert_eq!(ids.len(), 12);
-    // Neither the key nor what it brought opens any other door.
+    // Neither the key nor the vendor certificate obtained with it gives access to other routes.
     let (_, vendor) = &vendors[0];
-    let of_others = [
+    let forbidden_routes = [
         routes::INVITE,
         routes::OPERATE,
         routes::SESSION_OPEN,
         routes::QUERY,
         routes::MEMBERS,
     ];
-    for path in of_others {
+    for path in forbidden_routes {
         for address in addresses {
-            let (joined, asked) = (stranger(), HeaderMap::new());
-            joined
+            let (client, headers) = (unauthenticated_client(), HeaderMap::new());
+            client
                 .join(address, |binding| key.vendor_proof(binding))
                 .await
                 .unwrap();
             assert_eq!(
-                status(joined.knock(address, path, asked.clone()).await),
+                status(client.call_malformed(address, path, headers.clone()).await),
                 401,
                 "{path}"
             );
-            assert_eq!(status(vendor.knock(address, path, asked).await), 403, "{path}");
+            assert_eq!(
+                status(vendor.call_malformed(address, path, headers).await),
+                403,
+                "{path}"
+            );
         }
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_does_not_hold_the_key_is_refused_whatever_he_shows() {
+async fn rejects_join_without_the_key_whatever_proof_is_sent() {
     let mut cluster = Cluster::start(1).await;
     let address = cluster.addresses[0].clone();
     let key = JoinKey::read(&cluster.join_key_file()).unwrap();
-    // What was shown on one connection is worth nothing on another, and no node's proof is a vendor's.
-    let (mut shown, mut answered) = (Proof::default(), Proof::default());
-    let caller = stranger();
+    // A proof from one connection is invalid on another, and a node's proof is not accepted as a vendor's.
+    let (mut vendor_proof, mut node_proof) = (Proof::default(), Proof::default());
+    let caller = unauthenticated_client();
     let joined = caller.join(&address, |binding| {
-        shown = key.vendor_proof(binding);
-        shown
+        vendor_proof = key.vendor_proof(binding);
+        vendor_proof
     });
-    answered.copy_from_slice(&joined.await.unwrap().0.proof);
-    for proof in [shown, answered, Proof::default()] {
-        let refused = stranger().join(&address, |_| proof).await;
-        assert_eq!(is_refused(refused), Rejection::NotInvited);
+    node_proof.copy_from_slice(&joined.await.unwrap().0.proof);
+    for proof in [vendor_proof, node_proof, Proof::default()] {
+        let rejected = unauthenticated_client().join(&address, |_| proof).await;
+        assert_eq!(expect_rejection(rejected), Rejection::NotInvited);
     }
-    // No certificate stands for the key.
-    let request = JoinRequest { proof: shown };
-    let gateway = Caller::known(Identity::Gateway(1));
-    let metad = Caller::known(Identity::Metad(9));
+    // No certificate is a substitute for the key.
+    let request = JoinRequest { proof: vendor_proof };
+    let gateway = Caller::with_identity(Identity::Gateway(1));
+    let metad = Caller::with_identity(Identity::Metad(9));
     for caller in [&gateway, &metad] {
-        let refused = caller.call::<_, ullage_protocol::enrol::JoinReply>(&address, routes::JOIN, &request);
-        is_refused(refused.await);
+        let rejected = caller.call::<_, ullage_protocol::enrol::JoinReply>(&address, routes::JOIN, &request);
+        expect_rejection(rejected.await);
     }
 
     cluster.set_join_key(&"02".repeat(32));
-    let old = stranger()
+    let old = unauthenticated_client()
         .join(&address, |binding| key.vendor_proof(binding))
         .await;
-    assert_eq!(is_refused(old), Rejection::NotInvited, "the key was replaced");
+    assert_eq!(
+        expect_rejection(old),
+        Rejection::NotInvited,
+        "the key was replaced"
+    );
     let new = JoinKey::read(&cluster.join_key_file()).unwrap();
-    let joined = stranger()
+    let joined = unauthenticated_client()
         .join(&address, |binding| new.vendor_proof(binding))
         .await;
-    joined.expect("no restart is needed");
+    joined.expect("the new key should work without a restart");
     for unusable in ["", "02", &"07".repeat(32)] {
         cluster.set_join_key(unusable);
-        let answer = stranger()
+        let response = unauthenticated_client()
             .join(&address, |binding| new.vendor_proof(binding))
             .await;
-        let unavailable = matches!(&answer, Err(CallError::Application(MetadError::Unavailable(_))));
-        assert!(unavailable, "{unusable}: {answer:?}");
+        let unavailable = matches!(&response, Err(CallError::Application(MetadError::Unavailable(_))));
+        assert!(unavailable, "{unusable}: {response:?}");
     }
     cluster.join_key = None;
     cluster.stop_node(0).await;
     cluster.start_node(0).await;
-    cluster.until_ready().await;
-    let none = stranger()
+    cluster.wait_until_ready().await;
+    let none = unauthenticated_client()
         .join(&address, |binding| new.vendor_proof(binding))
         .await;
-    assert_eq!(is_refused(none), Rejection::NotInvited, "this node takes no key");
-    // As many tries at once as there never are: some are turned away.
-    // On one connection: handshakes would spread them over time.
-    let caller = stranger();
+    assert_eq!(
+        expect_rejection(none),
+        Rejection::NotInvited,
+        "this node has no join key"
+    );
+    // In an unrealistically large burst of attempts, some are rejected as overload. The burst uses one
+    // connection, because handshakes would spread it over time.
+    let caller = unauthenticated_client();
     let burst = (0..200).map(|_| caller.join(&address, |_| Proof::default()));
-    let answers = futures::future::join_all(burst).await;
-    let turned_away = answers
+    let responses = futures::future::join_all(burst).await;
+    let overloaded = responses
         .iter()
-        .filter(|answer| matches!(answer, Err(CallError::Application(MetadError::Overloaded))));
-    assert!(turned_away.count() > 0);
+        .filter(|response| matches!(response, Err(CallError::Application(MetadError::Overloaded))));
+    assert!(overloaded.count() > 0);
     cluster.stop().await;
 }

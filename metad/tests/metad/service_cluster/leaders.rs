@@ -1,4 +1,4 @@
-//! What a change of the leader leaves as it was, and what it makes a new leader ask for again.
+//! Which state survives a leader change, and which state a new leader must collect again.
 
 use super::harness::{Cluster, Gateway as Remote};
 use super::{bucket, renewal};
@@ -15,12 +15,12 @@ use ullage_protocol::routes;
 use ullage_transport::client::CallError;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_is_replaced_and_sessions_go_on() {
+async fn sessions_survive_leader_failover() {
     let mut cluster = Cluster::start(3).await;
     let gateway = Remote::new(1);
     let first = cluster.leader().await;
     let session = gateway.open(&cluster.addresses[first]).await;
-    let made: SubmitReply = gateway
+    let created: SubmitReply = gateway
         .caller
         .call(
             &cluster.addresses[first],
@@ -29,39 +29,46 @@ async fn a_leader_that_is_cut_off_is_replaced_and_sessions_go_on() {
         )
         .await
         .unwrap();
-    assert!(matches!(made.reply, Reply::Bucket(_)));
+    assert!(matches!(created.reply, Reply::Bucket(_)));
     let survivor = cluster.follower().await;
     let changes = |cluster: &Cluster| cluster.metric(survivor, "ullage_metad_raft_leader_changes_total", "");
     let before = changes(&cluster);
     cluster.kill_node(first).await;
     let began = Instant::now();
     let address = cluster.addresses[survivor].clone();
-    // A sequence is decided once, whoever leads and however often it is asked for.
+    // A sequence number is decided only once, regardless of which node is the leader and how often it is
+    // submitted.
     let after: SubmitReply = gateway
         .caller
-        .surely(&address, routes::SUBMIT, &bucket(session, 1, "after"))
+        .call_with_retry(&address, routes::SUBMIT, &bucket(session, 1, "after"))
         .await;
     assert!(matches!(after.reply, Reply::Bucket(_)), "{after:?}");
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     let second = cluster.leader().await;
     assert_ne!(second, first);
-    eventually("the change is counted", async || changes(&cluster) > before).await;
+    eventually("the leader change is counted", async || {
+        changes(&cluster) > before
+    })
+    .await;
     let spare = |cluster: &Cluster| cluster.metric(second, "ullage_metad_raft_spare_voters", "");
-    eventually("one of three is seen to be away", async || spare(&cluster) == 0.0).await;
+    eventually("the leader reports no spare voters", async || {
+        spare(&cluster) == 0.0
+    })
+    .await;
     let again: SubmitReply = gateway
         .caller
-        .surely(&address, routes::SUBMIT, &bucket(session, 0, "before"))
+        .call_with_retry(&address, routes::SUBMIT, &bucket(session, 0, "before"))
         .await;
-    assert_eq!(again.reply, made.reply, "stored");
+    assert_eq!(again.reply, created.reply, "the stored outcome must be returned");
     let _: RenewSessionReply = gateway
         .caller
-        .surely(&address, routes::SESSION_RENEW, &renewal(session))
+        .call_with_retry(&address, routes::SESSION_RENEW, &renewal(session))
         .await;
     cluster.start_node(first).await;
-    cluster.until_ready().await;
+    cluster.wait_until_ready().await;
     let found: QueryReply = gateway
         .caller
-        .surely(
+        .call_with_retry(
             &cluster.addresses[first],
             routes::QUERY,
             &Query::Bucket("after".to_owned()),
@@ -69,16 +76,19 @@ async fn a_leader_that_is_cut_off_is_replaced_and_sessions_go_on() {
         .await;
     assert!(
         matches!(found.answer, QueryResponse::Bucket(Some(_))),
-        "written while it was away"
+        "the node must see the write made while it was offline"
     );
     if cluster.leader().await == second {
-        eventually("it counts again", async || spare(&cluster) == 1.0).await;
+        eventually("the restarted node counts as a spare voter", async || {
+            spare(&cluster) == 1.0
+        })
+        .await;
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_quorum_answers_nothing() {
+async fn node_without_a_quorum_serves_no_requests() {
     let mut cluster = Cluster::start(3).await;
     let gateway = Remote::new(1);
     let leader = cluster.leader().await;
@@ -92,13 +102,13 @@ async fn a_node_without_a_quorum_answers_nothing() {
         cluster.kill_node(*at).await;
     }
     let address = &cluster.addresses[leader].clone();
-    let asked: Result<QueryReply, _> = gateway
+    let queried: Result<QueryReply, _> = gateway
         .caller
         .call(address, routes::QUERY, &Query::Bucket("none".to_owned()))
         .await;
     assert!(
-        matches!(asked, Err(CallError::Application(MetadError::Unavailable(_)))),
-        "{asked:?}"
+        matches!(queried, Err(CallError::Application(MetadError::Unavailable(_)))),
+        "{queried:?}"
     );
     let renewed: Result<RenewSessionReply, _> = gateway
         .caller
@@ -121,10 +131,10 @@ async fn a_node_without_a_quorum_answers_nothing() {
     for at in others {
         cluster.start_node(at).await;
     }
-    cluster.until_ready().await;
+    cluster.wait_until_ready().await;
     let resolved: SubmitReply = gateway
         .caller
-        .surely(
+        .call_with_retry(
             address,
             routes::RESOLVE,
             &ullage_protocol::metad::ResolveRequest { session, sequence: 0 },
@@ -136,7 +146,7 @@ async fn a_node_without_a_quorum_answers_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_orders_nothing_erased_until_sessions_have_reported_to_it() {
+async fn new_leader_orders_no_deletions_until_sessions_have_reported() {
     let cluster = Cluster::start(3).await;
     let node = cluster.leader_as_fake().await;
     let vendors = [
@@ -152,9 +162,9 @@ async fn a_new_leader_orders_nothing_erased_until_sessions_have_reported_to_it()
     gateway
         .put(&node, "key", fat.lease, &[&vendors[0], &vendors[1]])
         .await;
-    let released_at = gateway.delete(&node, "key").await;
-    gateway.renew(&node, released_at + 1).await.unwrap();
-    eventually("the first leader orders the erase", async || {
+    let deleted_at = gateway.delete(&node, "key").await;
+    gateway.renew(&node, deleted_at + 1).await.unwrap();
+    eventually("the first leader orders the deletion", async || {
         !vendors[0].report(&node).await.unwrap().erase.is_empty()
     })
     .await;
@@ -164,55 +174,60 @@ async fn a_new_leader_orders_nothing_erased_until_sessions_have_reported_to_it()
     let deposed = vendors[0].report(&node).await;
     assert!(
         matches!(deposed, Err(MetadError::NotLeader { .. })),
-        "it orders nothing any more: {deposed:?}"
+        "a deposed leader must not issue orders: {deposed:?}"
     );
     drop(node);
 
     let node = cluster.leader_as_fake().await;
     let mut reply = None;
-    eventually("the new leader answers", async || {
+    eventually("the new leader responds", async || {
         reply = vendors[0].report(&node).await.ok();
         reply.is_some()
     })
     .await;
     let reply = reply.unwrap();
     assert!(reply.term > term);
-    assert_eq!(reply.erase, [], "it was told nothing of readers");
+    assert_eq!(
+        reply.erase,
+        [],
+        "the new leader does not know yet which reads are in progress"
+    );
     assert!(reply.cluster_time >= before);
-    // Other vendors have not told it yet what they have free: there may be room, so it is not full.
-    let waits = node.metad.allocate(gateway.asking(1 << 20));
-    let (fat, _) = tokio::join!(waits, vendors[1].report(&node));
+    // The other vendor has not reported its free space to the new leader yet. There may be enough, so the
+    // request waits instead of failing.
+    let allocation = node.metad.allocate(gateway.allocate_request(1 << 20));
+    let (fat, _) = tokio::join!(allocation, vendors[1].report(&node));
     let fat = fat.unwrap();
     assert!(
         !issuers.contains(&fat.rows[0].grant.issuer),
-        "it has a key of its own"
+        "the new leader must sign with its own key"
     );
     let reply = vendors[0].report(&node).await.unwrap();
     assert!(
         reply.issuers.contains(&fat.rows[0].grant.issuer)
             && issuers.iter().all(|key| reply.issuers.contains(key))
     );
-    gateway.renew(&node, released_at).await.unwrap();
+    gateway.renew(&node, deleted_at).await.unwrap();
     assert_eq!(vendors[0].report(&node).await.unwrap().erase, []);
-    gateway.renew(&node, released_at + 1).await.unwrap();
+    gateway.renew(&node, deleted_at + 1).await.unwrap();
     assert_eq!(vendors[0].report(&node).await.unwrap().erase.len(), 1);
     for vendor in &vendors {
         vendor.heartbeat(&node).await;
         vendor.heartbeat(&node).await;
-        assert!(vendor.held.lock().unwrap().is_empty());
+        assert!(vendor.stored_copies.lock().unwrap().is_empty());
     }
     drop(node);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_is_removed_is_told_of_no_more_and_its_grants_stay_good() {
+async fn removed_member_is_no_longer_advertised_but_its_access_tokens_stay_valid() {
     let mut cluster = Cluster::start(3).await;
     let gateway = Remote::new(1);
     let follower = cluster.follower().await;
     let node = cluster.nodes[follower].as_ref().unwrap().metad().node();
     let address = cluster.addresses[cluster.leader().await].clone();
-    eventually("every node has told its address", async || {
+    eventually("every node has published its address", async || {
         gateway.invite(&address, 1000).await.metad.len() == 3
     })
     .await;
@@ -224,7 +239,7 @@ async fn a_member_that_is_removed_is_told_of_no_more_and_its_grants_stay_good() 
         .await
         .unwrap();
     assert!(left.members.iter().all(|member| member.node != node) && left.members.len() == 2);
-    eventually("its address is told no more", async || {
+    eventually("the removed node's address is no longer advertised", async || {
         gateway.invite(&address, 1000).await.metad.len() == 2
     })
     .await;
@@ -236,13 +251,13 @@ async fn a_member_that_is_removed_is_told_of_no_more_and_its_grants_stay_good() 
     assert_eq!(
         status.issuers.len(),
         3,
-        "what it granted is good until it has run out"
+        "the removed node's access tokens must stay valid until they expire"
     );
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_stops_hands_over_and_its_row_stays_as_long_as_it_is_a_member() {
+async fn stopping_leader_transfers_leadership_and_keeps_its_member_row() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let term = |cluster: &Cluster| {
@@ -256,14 +271,14 @@ async fn a_leader_that_stops_hands_over_and_its_row_stays_as_long_as_it_is_a_mem
     assert_eq!(
         term(&cluster),
         before + 1,
-        "one election, and nobody waited for silence"
+        "the transfer must take one election, without waiting for a timeout"
     );
-    eventually("the new leader keeps all rows", async || {
+    eventually("the new leader has all member rows", async || {
         let node = cluster.nodes[next].as_ref().unwrap();
         node.metad().status().unwrap().issuers.len() == 3
     })
     .await;
     cluster.start_node(leader).await;
-    cluster.until_ready().await;
+    cluster.wait_until_ready().await;
     cluster.stop().await;
 }

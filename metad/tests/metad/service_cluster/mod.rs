@@ -1,5 +1,5 @@
-//! The service on the network: nodes on sockets, with certificates. Who may call what, which node answers, and
-//! what a change of the leader leaves as it was.
+//! Tests the service over the network, with sockets and certificates: which callers may use which routes,
+//! which node responds, and what survives a leader change.
 
 mod harness;
 mod join_key;
@@ -30,8 +30,8 @@ use ullage_transport::client::CallError;
 use ullage_transport::identity::{Identity, Peer};
 
 #[track_caller]
-fn is_refused<T: std::fmt::Debug>(answer: Result<T, CallError<MetadError>>) -> Rejection {
-    match answer {
+fn expect_rejection<T: std::fmt::Debug>(result: Result<T, CallError<MetadError>>) -> Rejection {
+    match result {
         Err(CallError::Application(MetadError::Refused(rejection))) => rejection,
         other => panic!("{other:?}"),
     }
@@ -60,24 +60,24 @@ fn bucket(session: SessionId, sequence: u64, name: &str) -> SubmitRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_node_takes_any_call_and_answers_what_was_written_through_another() {
+async fn any_node_accepts_calls_and_sees_writes_made_through_other_nodes() {
     let cluster = Cluster::start(3).await;
     let gateway = Gateway::new(1);
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let session = gateway.open(&cluster.addresses[follower]).await;
     assert!(
         cluster.metric(follower, "ullage_metad_calls_forwarded_total", "") >= 1.0,
-        "it does not lead"
+        "a follower must forward the call"
     );
     for number in 0..30 {
         let through = &cluster.addresses[number % 3];
         let name = format!("bucket-{number}");
-        let made: SubmitReply = gateway
+        let created: SubmitReply = gateway
             .caller
             .call(through, routes::SUBMIT, &bucket(session, number as u64, &name))
             .await
             .unwrap();
-        assert!(matches!(made.reply, Reply::Bucket(_)), "{made:?}");
+        assert!(matches!(created.reply, Reply::Bucket(_)), "{created:?}");
         for address in &cluster.addresses {
             let found: QueryReply = gateway
                 .caller
@@ -109,7 +109,7 @@ async fn any_node_takes_any_call_and_answers_what_was_written_through_another() 
             Some(cluster.nodes[leader].as_ref().unwrap().metad().node())
         );
         assert!(cluster.metric(at, "ullage_metad_calls_total", "done") > 30.0);
-        // Nodes call each other too, to publish their rows.
+        // Nodes also call each other, to publish their member rows.
         fakes::eventually("no call is in flight", async || {
             cluster.metric(at, "ullage_metad_calls_in_flight", "") == 0.0
         })
@@ -118,8 +118,8 @@ async fn any_node_takes_any_call_and_answers_what_was_written_through_another() 
     cluster.stop().await;
 }
 
-/// The commands of `requests` as they travel together.
-fn together(requests: impl IntoIterator<Item = SubmitRequest>) -> SubmitManyRequest {
+/// Combines `requests` into one batch.
+fn batch(requests: impl IntoIterator<Item = SubmitRequest>) -> SubmitManyRequest {
     let command = |request: SubmitRequest| {
         codec::encode(&Command::InSession {
             session: request.session,
@@ -133,42 +133,45 @@ fn together(requests: impl IntoIterator<Item = SubmitRequest>) -> SubmitManyRequ
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn commands_and_questions_that_came_together_are_each_answered_by_themselves() {
+async fn each_command_and_query_in_a_batch_gets_its_own_response() {
     let cluster = Cluster::start(3).await;
     let (owner, other) = (Gateway::new(1), Gateway::new(2));
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let leads = cluster.addresses[leader].clone();
     let session = owner.open(&leads).await;
     let foreign = other.open(&leads).await;
-    let mut request = together([
+    let mut request = batch([
         bucket(session, 0, "one"),
         bucket(foreign, 0, "stolen"),
         bucket(session, 1, "two"),
         bucket(session, 2, "one"),
     ]);
-    // Not a session's, and nothing at all.
+    // Add a command that does not belong to a session, and bytes that are not a command at all.
     request.commands.push(codec::encode(&Command::DrainReleases {
         permit: DeletionPermit::ALL,
     }));
     request.commands.push(bytes::Bytes::from_static(b"?"));
-    for (through, said) in [(follower, Some(leads.clone())), (leader, None)] {
+    for (through, expected_leader) in [(follower, Some(leads.clone())), (leader, None)] {
         let reply: SubmitManyReply = owner
             .caller
             .call(&cluster.addresses[through], routes::SUBMIT_MANY, &request)
             .await
             .unwrap();
-        assert_eq!(reply.leader, said, "whoever passed it on says to whom");
+        assert_eq!(
+            reply.leader, expected_leader,
+            "a node that forwards the batch must name the leader"
+        );
         let replies: Vec<Option<Reply>> = reply
             .answers
             .iter()
-            .map(|answer| Some(codec::decode(&answer.as_ref().ok()?.reply).unwrap()))
+            .map(|response| Some(codec::decode(&response.as_ref().ok()?.reply).unwrap()))
             .collect();
-        // The second time round they are the stored outcomes.
+        // In the second iteration, these are the stored outcomes.
         assert!(matches!(replies[0], Some(Reply::Bucket(_))), "{replies:?}");
         assert!(matches!(replies[2], Some(Reply::Bucket(_))), "{replies:?}");
         assert!(
             matches!(replies[3], Some(Reply::Refused(Rejection::BucketExists { .. }))),
-            "a refusal is an answer, and only of its own command: {replies:?}"
+            "a rejection is a normal reply and affects only its own command: {replies:?}"
         );
         for at in [1, 4, 5] {
             assert!(
@@ -182,13 +185,13 @@ async fn commands_and_questions_that_came_together_are_each_answered_by_themselv
             .to_vec();
         assert!(
             indexes.windows(2).all(|pair| pair[0] < pair[1]),
-            "in their order: {indexes:?}"
+            "the commands must be applied in order: {indexes:?}"
         );
     }
     let many = SubmitManyRequest {
         commands: vec![bytes::Bytes::new(); COMMANDS_PER_BATCH + 1],
     };
-    is_refused(
+    expect_rejection(
         owner
             .caller
             .call::<_, SubmitManyReply>(&leads, routes::SUBMIT_MANY, &many)
@@ -230,50 +233,51 @@ async fn commands_and_questions_that_came_together_are_each_answered_by_themselv
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_tells_its_key_and_address_and_the_members_are_told_by_each() {
+async fn every_node_publishes_its_key_and_address_and_can_list_the_members() {
     let cluster = Cluster::start(3).await;
     let gateway = Gateway::new(1);
     let metad = |at: usize| cluster.nodes[at].as_ref().unwrap().metad();
-    fakes::eventually("all keys are known to all", async || {
+    fakes::eventually("every node knows all keys", async || {
         (0..3).all(|at| metad(at).status().unwrap().issuers.len() == 3)
     })
     .await;
     for address in &cluster.addresses {
-        let told: MembersReply = gateway
+        let reply: MembersReply = gateway
             .caller
             .call(address, routes::MEMBERS, &MembersRequest::List)
             .await
             .unwrap();
-        let addresses: BTreeSet<&str> = told
+        let addresses: BTreeSet<&str> = reply
             .members
             .iter()
             .map(|member| member.address.as_str())
             .collect();
         assert_eq!(addresses, cluster.addresses.iter().map(String::as_str).collect());
-        assert_eq!(told.members.iter().filter(|member| member.leads).count(), 1);
+        assert_eq!(reply.members.iter().filter(|member| member.leads).count(), 1);
         assert!(
-            told.members
+            reply
+                .members
                 .iter()
                 .all(|member| member.voter && member.issuer.is_some())
         );
         assert!(
-            told.members.iter().all(|member| member.matched_index.is_some()),
-            "the leader knows, whoever is asked"
+            reply.members.iter().all(|member| member.matched_index.is_some()),
+            "the list must come from the leader, whichever node is queried"
         );
-        assert!(!told.joint);
+        assert!(!reply.joint);
     }
-    // An operator's mistake is refused and changes nothing.
-    let nobody = MembersRequest::Remove { node: 1 };
-    let refused = gateway
+    // An invalid request from an operator is rejected and changes nothing.
+    let remove_unknown = MembersRequest::Remove { node: 1 };
+    let rejected = gateway
         .caller
-        .call::<_, MembersReply>(&cluster.addresses[0], routes::MEMBERS, &nobody)
+        .call::<_, MembersReply>(&cluster.addresses[0], routes::MEMBERS, &remove_unknown)
         .await;
-    is_refused(refused);
+    expect_rejection(rejected);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_is_its_openers() {
+async fn only_the_gateway_that_opened_a_session_can_use_it() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.addresses[0];
     let (owner, thief) = (Gateway::new(1), Gateway::new(2));
@@ -281,37 +285,37 @@ async fn a_session_is_its_openers() {
     let caller = &thief.caller;
     let submit = bucket(session, 0, "stolen");
     let sequence = 0;
-    is_refused(
+    expect_rejection(
         caller
             .call::<_, SubmitReply>(address, routes::SUBMIT, &submit)
             .await,
     );
     let renewal = renewal(session);
     let renew = caller.call::<_, RenewSessionReply>(address, routes::SESSION_RENEW, &renewal);
-    is_refused(renew.await);
+    expect_rejection(renew.await);
     let resolve = ResolveRequest { session, sequence };
-    is_refused(
+    expect_rejection(
         caller
             .call::<_, SubmitReply>(address, routes::RESOLVE, &resolve)
             .await,
     );
     let end = EndSessionRequest { session };
-    is_refused(
+    expect_rejection(
         caller
             .call::<_, EmptyMessage>(address, routes::SESSION_END, &end)
             .await,
     );
-    let made: SubmitReply = owner.caller.call(address, routes::SUBMIT, &submit).await.unwrap();
+    let created: SubmitReply = owner.caller.call(address, routes::SUBMIT, &submit).await.unwrap();
     assert!(
-        matches!(made.reply, Reply::Bucket(_)),
-        "nobody has used its sequence"
+        matches!(created.reply, Reply::Bucket(_)),
+        "the sequence number must still be unused"
     );
     let _: EmptyMessage = owner
         .caller
         .call(address, routes::SESSION_END, &end)
         .await
         .unwrap();
-    // One that was never opened reports nothing either.
+    // A session that was never opened cannot report damage either.
     let report = ReportDamagedRequest {
         session: SessionId(u64::MAX),
         vendor: VendorId(1),
@@ -320,12 +324,12 @@ async fn a_session_is_its_openers() {
     let reported = caller
         .call::<_, EmptyMessage>(address, routes::REPORT_DAMAGED, &report)
         .await;
-    assert_eq!(is_refused(reported), Rejection::SessionGone);
-    // What is the service's own is no operator's.
+    assert_eq!(expect_rejection(reported), Rejection::SessionGone);
+    // An operator cannot submit the service's internal commands.
     let tick = Command::Tick {
         to: ullage_model::cluster_time::ClusterTime(u64::MAX),
     };
-    is_refused(
+    expect_rejection(
         owner
             .caller
             .call::<_, Reply>(address, routes::OPERATE, &tick)
@@ -335,25 +339,26 @@ async fn a_session_is_its_openers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_goes_to_the_newest_format_level_and_its_directories_tell_it() {
+async fn new_cluster_moves_to_newest_format_level_and_records_it_in_marker_files() {
     let cluster = Cluster::start(3).await;
     for at in 0..3 {
         let marker = cluster.path(at).join("ullage-metad");
-        fakes::eventually("the marker names the level", async || {
+        fakes::eventually("the marker file records the format level", async || {
             let text = std::fs::read_to_string(&marker).unwrap();
             text.contains(&format!("\nformat {FORMAT_LEVEL}\n"))
         })
         .await;
     }
-    // The rows of the first moments were of the first level, which had no place for the release.
+    // The member rows were first written at format level 1, which has no field for the software release.
     let gateway = Gateway::new(1);
-    fakes::eventually("every node's release is told", async || {
-        let told: MembersReply = gateway
+    fakes::eventually("every node's release is reported", async || {
+        let reply: MembersReply = gateway
             .caller
             .call(&cluster.addresses[0], routes::MEMBERS, &MembersRequest::List)
             .await
             .unwrap();
-        told.members
+        reply
+            .members
             .iter()
             .all(|member| member.release == env!("CARGO_PKG_VERSION"))
     })
@@ -362,7 +367,7 @@ async fn a_new_cluster_goes_to_the_newest_format_level_and_its_directories_tell_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_route_is_shut_to_those_it_does_not_name() {
+async fn every_route_rejects_callers_that_it_does_not_list() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.addresses[0];
     let peers = [
@@ -374,15 +379,15 @@ async fn every_route_is_shut_to_those_it_does_not_name() {
     for peer in peers {
         let caller = match peer {
             Peer::Anonymous => Caller::anonymous(),
-            Peer::Authenticated(identity) => Caller::known(identity),
+            Peer::Authenticated(identity) => Caller::with_identity(identity),
         };
         for route in routes_served() {
-            // Raft's streams answer before they read.
+            // Raft's streaming routes respond before they read the request.
             let streams = route.body_bytes == 0;
             if streams && route.callers.admit(&peer) {
                 continue;
             }
-            let status = match caller.knock(address, route.path, HeaderMap::new()).await {
+            let status = match caller.call_malformed(address, route.path, HeaderMap::new()).await {
                 CallError::Status { status, .. } => status,
                 other => panic!("{} by {peer}: {other:?}", route.path),
             };
@@ -391,24 +396,24 @@ async fn every_route_is_shut_to_those_it_does_not_name() {
                 (false, Peer::Anonymous) => 401,
                 (false, Peer::Authenticated(_)) => 403,
             };
-            assert_eq!(status, expected, "{} by {peer}", route.path);
+            assert_eq!(status, expected, "{} called by {peer}", route.path);
         }
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_metadata_node_may_ask_for_others_only_and_others_may_not_ask_for_anybody() {
+async fn metadata_node_cannot_use_a_session_itself_or_publish_a_false_member_row() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.addresses[0];
     let session = Gateway::new(1).open(address).await;
-    let metad = Caller::known(Identity::Metad(99));
-    is_refused(
+    let metad = Caller::with_identity(Identity::Metad(99));
+    expect_rejection(
         metad
             .call::<_, RenewSessionReply>(address, routes::SESSION_RENEW, &renewal(session))
             .await,
     );
-    // Only members tell of themselves, and of themselves only.
+    // Only a member may publish a member row, and only its own.
     let row = |node| Command::SetMember {
         node,
         address: "elsewhere:9310".to_owned(),
@@ -417,7 +422,7 @@ async fn a_metadata_node_may_ask_for_others_only_and_others_may_not_ask_for_anyb
     };
     let own = cluster.nodes[0].as_ref().unwrap().metad().node();
     for node in [99, own] {
-        is_refused(
+        expect_rejection(
             metad
                 .call::<_, EmptyMessage>(address, "/v1/member/publish", &row(node))
                 .await,
@@ -431,32 +436,32 @@ async fn a_metadata_node_may_ask_for_others_only_and_others_may_not_ask_for_anyb
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_call_is_passed_on_once_and_who_it_is_for_is_believed_of_metadata_nodes_only() {
+async fn call_is_forwarded_once_and_only_metadata_nodes_may_name_the_original_caller() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.addresses[cluster.leader().await].clone();
     let follower = &cluster.addresses[cluster.follower().await];
     let session = Gateway::new(1).open(&leader).await;
     let (owner, renewal) = (Identity::Gateway(1), renewal(session));
-    let metad = Caller::known(Identity::Metad(99));
-    let passed = metad.call_for::<_, RenewSessionReply>(&leader, routes::SESSION_RENEW, &renewal, owner);
-    passed.await.unwrap();
-    let passed = metad.call_for::<_, RenewSessionReply>(follower, routes::SESSION_RENEW, &renewal, owner);
-    match passed.await {
+    let metad = Caller::with_identity(Identity::Metad(99));
+    let forwarded = metad.call_for::<_, RenewSessionReply>(&leader, routes::SESSION_RENEW, &renewal, owner);
+    forwarded.await.unwrap();
+    let forwarded = metad.call_for::<_, RenewSessionReply>(follower, routes::SESSION_RENEW, &renewal, owner);
+    match forwarded.await {
         Err(CallError::Application(MetadError::NotLeader { leader: named })) => {
             assert_eq!(named.as_ref(), Some(&leader));
         }
         other => panic!("{other:?}"),
     }
-    let thief = Caller::known(Identity::Gateway(2));
+    let thief = Caller::with_identity(Identity::Gateway(2));
     for address in [&leader, follower] {
         let forged = thief.call_for::<_, RenewSessionReply>(address, routes::SESSION_RENEW, &renewal, owner);
-        is_refused(forged.await);
+        expect_rejection(forged.await);
     }
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn health_and_metrics_are_told_to_anybody() {
+async fn health_and_metrics_need_no_authentication() {
     let cluster = Cluster::start(1).await;
     let admin = cluster.addresses[0].replace(":9310", ":9311");
     let get = async |path: &str| {
@@ -464,18 +469,18 @@ async fn health_and_metrics_are_told_to_anybody() {
         let mut stream = tokio::net::TcpStream::connect(&admin).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
-        answer
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        response
     };
     for path in ["/health/live", "/health/ready", "/metrics"] {
-        let answer = get(path).await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{path}: {answer}");
+        let response = get(path).await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{path}: {response}");
     }
     assert!(get("/metrics").await.contains("ullage_metad_vendors"));
     for path in ["/", "/v1/query", "/metrics/"] {
-        let answer = get(path).await;
-        assert!(answer.starts_with("HTTP/1.1 404 "), "{path}: {answer}");
+        let response = get(path).await;
+        assert!(response.starts_with("HTTP/1.1 404 "), "{path}: {response}");
     }
     cluster.stop().await;
 }

@@ -1,7 +1,7 @@
-//! How vendors come in, speak, and are shut out.
+//! Vendor enrolment, authorization of vendors' calls, and revocation.
 
+use super::expect_rejection;
 use super::harness::{Caller, Cluster, Gateway, Vendor};
-use super::is_refused;
 use crate::fakes::{self, eventually};
 use ullage_model::command::Command;
 use ullage_model::fat::damage::DamagedCopy;
@@ -17,25 +17,28 @@ use ullage_protocol::routes;
 use ullage_transport::client::CallError;
 use ullage_transport::identity::Identity;
 
-fn report(vendor: VendorId) -> Heartbeat {
+fn heartbeat(vendor: VendorId) -> Heartbeat {
     Heartbeat::new(vendor, vec![fakes::device(1 << 30)])
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vendor_enrols_once_by_its_invitation_and_again_by_its_key() {
+async fn vendor_enrols_first_with_an_invitation_and_later_with_its_key() {
     let cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let (leader, follower) = (&cluster.addresses[leader], &cluster.addresses[follower]);
     let gateway = Gateway::new(1);
-    eventually("every node has told its address", async || {
+    eventually("every node has published its address", async || {
         gateway.invite(follower, 1000).await.metad.len() == 3
     })
     .await;
     let token = gateway.invite(follower, 600_000).await;
-    assert_eq!(token.authority, super::harness::authority().fingerprint().0);
+    assert_eq!(
+        token.authority,
+        super::harness::certificate_authority().fingerprint().0
+    );
     let (one, two) = (Vendor::new("one"), Vendor::new("two"));
     assert_eq!(
-        is_refused(one.try_enrol(follower, None).await),
+        expect_rejection(one.try_enrol(follower, None).await),
         Rejection::NotInvited
     );
     let (vendor, _) = one.try_enrol(follower, Some(token.secret)).await.unwrap();
@@ -43,24 +46,31 @@ async fn a_vendor_enrols_once_by_its_invitation_and_again_by_its_key() {
         let (again, caller) = one.try_enrol(address, secret).await.unwrap();
         assert_eq!(again, vendor);
         let reply: HeartbeatReply = caller
-            .call(address, routes::HEARTBEAT, &report(vendor))
+            .call(address, routes::HEARTBEAT, &heartbeat(vendor))
             .await
             .unwrap();
-        assert_eq!(reply.issuers.len(), 3, "grants of every node are good");
+        assert_eq!(
+            reply.issuers.len(),
+            3,
+            "access tokens from every node must be valid"
+        );
     }
     for address in [leader, follower] {
         let used = two.try_enrol(address, Some(token.secret)).await;
-        assert_eq!(is_refused(used), Rejection::NotInvited, "used");
+        assert_eq!(expect_rejection(used), Rejection::NotInvited, "used");
         let guessed = two.try_enrol(address, Some([9; 32])).await;
-        assert_eq!(is_refused(guessed), Rejection::NotInvited);
+        assert_eq!(expect_rejection(guessed), Rejection::NotInvited);
     }
     let short = gateway.invite(follower, 1).await;
     let status = || cluster.nodes[0].as_ref().unwrap().metad().status().unwrap();
     let before = status().cluster_time;
-    eventually("time passes", async || status().cluster_time > before.plus(1)).await;
+    eventually("the invitation has expired", async || {
+        status().cluster_time > before.plus(1)
+    })
+    .await;
     let late = two.try_enrol(follower, Some(short.secret)).await;
-    assert_eq!(is_refused(late), Rejection::NotInvited, "expired");
-    // Somebody else's key: a token is not enough, one must have the key that one names.
+    assert_eq!(expect_rejection(late), Rejection::NotInvited, "expired");
+    // A join token is not enough. The request must be signed with the key that it names.
     let fresh = gateway.invite(follower, 600_000).await;
     let (mut forged, _) = two.enrolment(Some(fresh.secret));
     forged.register.public_key = one.registration().public_key;
@@ -70,19 +80,19 @@ async fn a_vendor_enrols_once_by_its_invitation_and_again_by_its_key() {
     for request in [forged, another_tls_key] {
         for address in [leader, follower] {
             let anonymous = Caller::anonymous();
-            let answer =
+            let response =
                 anonymous.call::<_, ullage_protocol::enrol::EnrolReply>(address, routes::ENROL, &request);
-            assert!(matches!(is_refused(answer.await), Rejection::Invalid(_)));
+            assert!(matches!(expect_rejection(response.await), Rejection::Invalid(_)));
         }
     }
     two.try_enrol(follower, Some(fresh.secret))
         .await
-        .expect("nobody has used it");
+        .expect("the token should still be unused");
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
+async fn vendor_can_act_only_for_itself_and_not_at_all_once_revoked() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.addresses[0];
     let gateway = Gateway::new(1);
@@ -93,24 +103,30 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
         let (id, caller) = vendor.try_enrol(address, Some(token.secret)).await.unwrap();
         vendors.push((vendor, id, caller));
     }
-    let [(one, first, caller), (two, second, other)] = vendors.try_into().unwrap_or_else(|_| panic!("two"));
-    let judge = |vendor| CopyVerdictRequest {
+    let [(one, first, caller), (two, second, other)] = vendors
+        .try_into()
+        .unwrap_or_else(|_| panic!("expected two vendors"));
+    let verdict_request = |vendor| CopyVerdictRequest {
         vendor,
         copies: Vec::new(),
     };
-    let beaten: Result<HeartbeatReply, _> = caller.call(address, routes::HEARTBEAT, &report(second)).await;
-    is_refused(beaten);
-    let judged: Result<CopyVerdictReply, _> = caller
-        .call(address, routes::EVALUATE_COPIES, &judge(second))
+    let heartbeat_result: Result<HeartbeatReply, _> =
+        caller.call(address, routes::HEARTBEAT, &heartbeat(second)).await;
+    expect_rejection(heartbeat_result);
+    let verdict_result: Result<CopyVerdictReply, _> = caller
+        .call(address, routes::EVALUATE_COPIES, &verdict_request(second))
         .await;
-    is_refused(judged);
+    expect_rejection(verdict_result);
     let registered: Result<RegisterReply, _> =
         caller.call(address, routes::REGISTER, &two.registration()).await;
-    is_refused(registered);
-    let unknown = Caller::known(Identity::Vendor(VendorId(77)));
+    expect_rejection(registered);
+    let unknown = Caller::with_identity(Identity::Vendor(VendorId(77)));
     let registered: Result<RegisterReply, _> =
         unknown.call(address, routes::REGISTER, &two.registration()).await;
-    assert_eq!(is_refused(registered), Rejection::NoSuchVendor(VendorId(77)));
+    assert_eq!(
+        expect_rejection(registered),
+        Rejection::NoSuchVendor(VendorId(77))
+    );
 
     let again: RegisterReply = caller
         .call(address, routes::REGISTER, &one.registration())
@@ -118,7 +134,7 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
         .unwrap();
     assert_eq!(again.vendor, first);
     let _: CopyVerdictReply = caller
-        .call(address, routes::EVALUATE_COPIES, &judge(first))
+        .call(address, routes::EVALUATE_COPIES, &verdict_request(first))
         .await
         .unwrap();
 
@@ -129,22 +145,27 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
         .await
         .unwrap();
     assert_eq!(done, Reply::Done);
-    let out = Rejection::VendorRevoked(first);
-    let beaten: Result<HeartbeatReply, _> = caller.call(address, routes::HEARTBEAT, &report(first)).await;
-    assert_eq!(is_refused(beaten), out);
+    let revoked = Rejection::VendorRevoked(first);
+    let heartbeat_result: Result<HeartbeatReply, _> =
+        caller.call(address, routes::HEARTBEAT, &heartbeat(first)).await;
+    assert_eq!(expect_rejection(heartbeat_result), revoked);
     let registered: Result<RegisterReply, _> =
         caller.call(address, routes::REGISTER, &one.registration()).await;
-    assert_eq!(is_refused(registered), out);
-    let judged: Result<CopyVerdictReply, _> =
-        caller.call(address, routes::EVALUATE_COPIES, &judge(first)).await;
-    assert_eq!(is_refused(judged), out);
+    assert_eq!(expect_rejection(registered), revoked);
+    let verdict_result: Result<CopyVerdictReply, _> = caller
+        .call(address, routes::EVALUATE_COPIES, &verdict_request(first))
+        .await;
+    assert_eq!(expect_rejection(verdict_result), revoked);
     let token = gateway.invite(address, 600_000).await;
-    assert_eq!(is_refused(one.try_enrol(address, Some(token.secret)).await), out);
+    assert_eq!(
+        expect_rejection(one.try_enrol(address, Some(token.secret)).await),
+        revoked
+    );
     let reply: HeartbeatReply = other
-        .call(address, routes::HEARTBEAT, &report(second))
+        .call(address, routes::HEARTBEAT, &heartbeat(second))
         .await
         .unwrap();
-    assert_eq!(reply.revoked, [first], "the others are told");
+    assert_eq!(reply.revoked, [first], "the other vendors must be notified");
     let rows = cluster.nodes[0].as_ref().unwrap().metad().rows();
     assert_eq!(query::revoked(&**rows).unwrap(), [first]);
     drop(rows);
@@ -152,7 +173,7 @@ async fn a_vendor_speaks_for_itself_only_and_not_at_all_when_it_is_shut_out() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_report_longer_than_any_agents_is_refused() {
+async fn rejects_oversized_heartbeat() {
     let cluster = Cluster::start(1).await;
     let address = &cluster.addresses[0];
     let token = Gateway::new(1).invite(address, 600_000).await;
@@ -171,31 +192,31 @@ async fn a_report_longer_than_any_agents_is_refused() {
     let long = [
         Heartbeat {
             found: copies.clone(),
-            ..report(vendor)
+            ..heartbeat(vendor)
         },
         Heartbeat {
             damaged: copies.iter().map(damaged).collect(),
-            ..report(vendor)
+            ..heartbeat(vendor)
         },
         Heartbeat {
             outcomes: vec![closed; OUTCOMES_PER_REPORT + 1],
-            ..report(vendor)
+            ..heartbeat(vendor)
         },
     ];
     for report in long {
-        let answer: Result<HeartbeatReply, _> = caller.call(address, routes::HEARTBEAT, &report).await;
-        assert!(matches!(is_refused(answer), Rejection::Invalid(_)));
+        let response: Result<HeartbeatReply, _> = caller.call(address, routes::HEARTBEAT, &report).await;
+        assert!(matches!(expect_rejection(response), Rejection::Invalid(_)));
     }
-    // As many enrolments at once as there never are: some are turned away, and nothing breaks.
-    // On one connection: handshakes would spread them over time.
+    // In an unrealistically large burst of enrolments, some are rejected as overload and nothing breaks. The
+    // burst uses one connection, because handshakes would spread it over time.
     let (anonymous, (request, _)) = (Caller::anonymous(), Vendor::new("one").enrolment(None));
     let burst = (0..200)
         .map(|_| anonymous.call::<_, ullage_protocol::enrol::EnrolReply>(address, routes::ENROL, &request));
-    let answers = futures::future::join_all(burst).await;
-    let turned_away = answers
+    let responses = futures::future::join_all(burst).await;
+    let overloaded = responses
         .iter()
-        .filter(|answer| matches!(answer, Err(CallError::Application(MetadError::Overloaded))));
-    assert!(turned_away.count() > 0);
+        .filter(|response| matches!(response, Err(CallError::Application(MetadError::Overloaded))));
+    assert!(overloaded.count() > 0);
     assert!(cluster.metric(0, "ullage_metad_calls_not_admitted_total", "") > 0.0);
     cluster.stop().await;
 }

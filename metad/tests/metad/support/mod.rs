@@ -1,4 +1,4 @@
-//! A small state machine and a group of one around it, shared by tests and benchmarks.
+//! A small state machine and a single-node Raft group that runs it, shared by tests and benchmarks.
 
 use bytes::Bytes;
 use prometheus::Registry;
@@ -10,13 +10,14 @@ use ullage_metad::raft::{ApplyOutput, Group, GroupConfig, GroupParts, Machine, M
 use ullage_metad::store::{Budget, DataDirectory, Steps};
 use ullage_model::store::{Change, Column, Read, StoreError};
 
-/// A command is a row: two bytes of key length, key, value. The reply is the row it replaced.
+/// Each command encodes one row as a two-byte key length, the key and the value. The reply is the previous
+/// value.
 #[derive(Debug)]
-pub struct Puts;
+pub struct PutMachine;
 
-impl Machine for Puts {
+impl Machine for PutMachine {
     fn apply(&self, state: &dyn Read, _index: u64, command: &[u8]) -> Result<ApplyOutput, StoreError> {
-        let malformed = || StoreError::Inconsistent("a malformed row".to_owned());
+        let malformed = || StoreError::Inconsistent("malformed row".to_owned());
         let (length, rest) = command.split_first_chunk::<2>().ok_or_else(malformed)?;
         let (key, value) = rest
             .split_at_checked(usize::from(u16::from_be_bytes(*length)))
@@ -27,7 +28,7 @@ impl Machine for Puts {
             key: Bytes::copy_from_slice(key),
             value: Some(Bytes::copy_from_slice(value)),
         };
-        // About what a small PUT writes: a version, a row for LIST, a counter.
+        // Write roughly what a small PUT writes: a version, a row for LIST, and a counter.
         let mut changes = vec![
             change(Column::Versions, value),
             change(Column::Live, &value[..value.len().min(64)]),
@@ -52,26 +53,26 @@ impl Machine for Puts {
     }
 }
 
-/// The command that puts `value` at `key`.
+/// Encodes a command that stores `value` under `key`.
 pub fn put(key: &[u8], value: &[u8]) -> Bytes {
-    let length = u16::try_from(key.len()).expect("a short key");
+    let length = u16::try_from(key.len()).expect("the key length should fit in a u16");
     Bytes::from([&length.to_be_bytes(), key, value].concat())
 }
 
-/// Starts the group of one in `home`.
-pub async fn start(home: &Path, config: &GroupConfig, steps: Steps) -> Result<Group, Error> {
-    let mut seed = u8::try_from(home.as_os_str().len() % 251).unwrap_or_default();
+/// Starts a single-node group in `data_dir`.
+pub async fn start(data_dir: &Path, config: &GroupConfig, steps: Steps) -> Result<Group, Error> {
+    let mut seed = u8::try_from(data_dir.as_os_str().len() % 251).unwrap_or_default();
     let mut random = |bytes: &mut [u8]| {
         for byte in bytes {
             seed = seed.wrapping_mul(17).wrapping_add(29);
             *byte = seed;
         }
     };
-    let data = DataDirectory::open(home, None, 0, &mut random)?;
+    let data = DataDirectory::open(data_dir, None, 0, &mut random)?;
     let parts = GroupParts {
         data,
         budget: Budget::new(32 << 20, 64 << 20),
-        machine: Arc::new(Puts),
+        machine: Arc::new(PutMachine),
         metrics: Metrics::new(&Registry::new())?,
         steps,
         peers: None,
@@ -80,9 +81,9 @@ pub async fn start(home: &Path, config: &GroupConfig, steps: Steps) -> Result<Gr
     Group::start(config, parts).await
 }
 
-/// Starts the group of one in `home` with a proposer.
-pub async fn start_proposing(home: &Path) -> Result<(Arc<Group>, Proposer), Error> {
-    let group = Arc::new(start(home, &GroupConfig::default(), Steps::default()).await?);
+/// Starts a single-node group in `data_dir`, together with a proposer.
+pub async fn start_proposing(data_dir: &Path) -> Result<(Arc<Group>, Proposer), Error> {
+    let group = Arc::new(start(data_dir, &GroupConfig::default(), Steps::default()).await?);
     let proposer = Proposer::new(Arc::clone(&group), ProposalLimits::default());
     Ok((group, proposer))
 }

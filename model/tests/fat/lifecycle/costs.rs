@@ -1,4 +1,5 @@
-//! What a pass reads follows what is due. Deleted rows count too, where a scan has to pass them: RocksDB keeps a tombstone for each.
+//! The number of rows that a lifecycle pass reads must depend only on the work that is due. Deleted rows that
+//! a scan skips are counted too, because RocksDB keeps a tombstone for each.
 
 use super::{Store, expire, expire_noncurrent};
 use bytes::Bytes;
@@ -13,13 +14,13 @@ use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, Sto
 
 const TOMBSTONE: &[u8] = b"a row that was deleted";
 
-/// Rows that are never compacted, and how many were read from disk.
-struct Counting {
+/// A store that never compacts its tombstones, and counts the rows that would be read from disk.
+struct CountingStore {
     rows: Memory,
     read: Cell<usize>,
 }
 
-impl Counting {
+impl CountingStore {
     fn count(&self, column: Column) {
         self.read.set(self.read.get() + usize::from(!column.is_hot()));
     }
@@ -37,8 +38,9 @@ impl Counting {
         store.world.decide(command);
     }
 
-    /// Rows that leader and replica read for all that is due so many ms later.
-    fn pass(&mut self, store: &mut Store, mut ms: u64) -> usize {
+    /// Advances the time by `ms`, runs all due steps, and returns the number of rows that the leader and a
+    /// replica read.
+    fn run_pass(&mut self, store: &mut Store, mut ms: u64) -> usize {
         self.read.set(0);
         loop {
             let read = self.read.get();
@@ -49,7 +51,7 @@ impl Counting {
                 },
             );
             self.read.set(read);
-            let Some(step) = store.agenda.next(self, store.day).unwrap() else {
+            let Some(step) = store.planner.next(self, store.day).unwrap() else {
                 return self.read.get();
             };
             self.decide(store, &Command::Lifecycle(step));
@@ -58,7 +60,7 @@ impl Counting {
     }
 }
 
-impl Read for Counting {
+impl Read for CountingStore {
     fn get(&self, column: Column, key: &[u8]) -> Result<Option<Bytes>, StoreError> {
         self.count(column);
         Ok(self.rows.get(column, key)?.filter(|value| value != TOMBSTONE))
@@ -82,15 +84,15 @@ impl Read for Counting {
     }
 }
 
-fn counting(store: &Store) -> Counting {
-    Counting {
+fn counting_store(store: &Store) -> CountingStore {
+    CountingStore {
         rows: store.world.rows.clone(),
         read: Cell::new(0),
     }
 }
 
 #[test]
-fn a_hundred_objects_that_are_due_cost_the_same_among_few_and_among_many() {
+fn cost_of_expiring_100_objects_does_not_depend_on_bucket_size() {
     let read = [200, 10_000].map(|objects| {
         let mut store = Store::new(Versioning::Off);
         store.set_rules(&[expire("due/", 1), expire("", 365)]);
@@ -100,11 +102,15 @@ fn a_hundred_objects_that_are_due_cost_the_same_among_few_and_among_many() {
                 if number < 100 { "due" } else { "later" }
             ));
         }
-        store.after(0);
-        let mut rows = counting(&store);
-        let read = rows.pass(&mut store, 2 * DAY_MS);
+        store.advance_and_run(0);
+        let mut rows = counting_store(&store);
+        let read = rows.run_pass(&mut store, 2 * DAY_MS);
         assert_eq!(store.status().done.expired, 100);
-        assert_eq!(rows.pass(&mut store, 1000), 0, "an idle leader reads no row");
+        assert_eq!(
+            rows.run_pass(&mut store, 1000),
+            0,
+            "an idle leader must not read any rows"
+        );
         read
     });
     println!("rows read: {read:?}");
@@ -112,7 +118,7 @@ fn a_hundred_objects_that_are_due_cost_the_same_among_few_and_among_many() {
 }
 
 #[test]
-fn each_version_of_a_key_costs_the_same_however_many_it_has() {
+fn cost_per_version_does_not_depend_on_the_number_of_versions() {
     let read = [400, 4000].map(|versions| {
         let mut store = Store::new(Versioning::Enabled);
         for _ in 0..versions {
@@ -120,10 +126,10 @@ fn each_version_of_a_key_costs_the_same_however_many_it_has() {
         }
         store.delete("key", None);
         store.set_rules(&[expire_noncurrent(1, Some(3)), expire("", 1)]);
-        let read = counting(&store).pass(&mut store, 2 * DAY_MS);
+        let read = counting_store(&store).run_pass(&mut store, 2 * DAY_MS);
         assert_eq!(store.versions("key").len(), 4);
         read / versions
     });
-    println!("rows read for each version: {read:?}");
+    println!("rows read per version: {read:?}");
     assert!(read[1] <= read[0] + 1 && read[0] < 40, "{read:?}");
 }

@@ -1,4 +1,5 @@
-//! When things expire, and what holds them back: locks, replication, a clock that cannot be believed.
+//! When versions and uploads expire, and what delays that: object locks, pending replication, and an
+//! untrusted clock.
 
 use super::{HOUR_MS, ROOT, START, Store, expire, expire_noncurrent, rule};
 use ullage_model::cluster_time::WallTime;
@@ -17,7 +18,7 @@ use ullage_model::step::{LogPosition, ReadRows, Step};
 use ullage_model::store::{Column, KeyRange};
 
 #[test]
-fn days_end_at_the_next_midnight_for_what_came_before_the_rules_and_after() {
+fn expiry_rounds_up_to_midnight_for_objects_created_before_or_after_the_rules() {
     let mut store = Store::new(Versioning::Off);
     store.put("a/before");
     let mut uploads = vec![("a/", store.begin_upload("a/")), ("b/", store.begin_upload("b/"))];
@@ -28,7 +29,7 @@ fn days_end_at_the_next_midnight_for_what_came_before_the_rules_and_after() {
             ..rule("a/")
         },
     ]);
-    store.after(0);
+    store.advance_and_run(0);
     store.put("a/after");
     store.put("b/other");
     uploads.push(("a/", store.begin_upload("a/")));
@@ -43,33 +44,33 @@ fn days_end_at_the_next_midnight_for_what_came_before_the_rules_and_after() {
             uploads.iter().filter(is_open).count(),
         )
     };
-    store.after(2 * DAY_MS + 14 * HOUR_MS - 1000);
+    store.advance_and_run(2 * DAY_MS + 14 * HOUR_MS - 1000);
     assert_eq!(left(&store), ([1, 1, 1], 3));
-    store.after(1000);
+    store.advance_and_run(1000);
     assert_eq!(left(&store), ([0, 0, 1], 1));
     let done = store.status().done;
     assert_eq!((done.expired, done.uploads_aborted), (2, 2));
 }
 
 #[test]
-fn a_step_that_was_proposed_before_the_rules_changed_removes_nothing() {
+fn step_proposed_before_a_rule_change_deletes_nothing() {
     for rules in [vec![], vec![expire("", 30)]] {
         let mut store = Store::new(Versioning::Off);
         store.set_rules(&[expire("", 1)]);
         store.put("key");
-        store.after(0);
-        store.pass(3 * DAY_MS);
+        store.advance_and_run(0);
+        store.advance_time(3 * DAY_MS);
         assert_eq!(store.status().due, 1);
-        let step = store.agenda.next(&store.world.rows, Day::REAL).unwrap().unwrap();
+        let step = store.planner.next(&store.world.rows, Day::REAL).unwrap().unwrap();
         store.set_rules(&rules);
         store.world.decide(&Command::Lifecycle(step));
-        store.after(0);
+        store.advance_and_run(0);
         assert_eq!(store.versions("key").len(), 1);
     }
 }
 
 #[test]
-fn locked_versions_stay_until_their_locks_end() {
+fn locked_versions_do_not_expire_until_their_locks_end() {
     let mut store = Store::with_lock();
     store.set_rules(&[expire("", 1), expire_noncurrent(1, None)]);
     let keys = ["held", "governance", "compliance"];
@@ -86,7 +87,7 @@ fn locked_versions_stay_until_their_locks_end() {
             LockChange::Retention(Some(retention), Removal::at(START)),
         );
     }
-    // Each has a delete marker beside it, which goes with it.
+    // Each version also has a delete marker, which is removed together with it.
     for (days, left) in [
         (3, [2, 2, 2]),
         (6, [2, 2, 2]),
@@ -94,18 +95,18 @@ fn locked_versions_stay_until_their_locks_end() {
         (9, [2, 0, 2]),
         (1, [2, 0, 0]),
     ] {
-        store.after(days * DAY_MS);
+        store.advance_and_run(days * DAY_MS);
         assert_eq!(keys.map(|key| store.versions(key).len()), left);
     }
     store.lock("held", held, LockChange::LegalHold(false));
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!(store.versions("held"), []);
 }
 
-/// Writes the oldest version of a key back as replication does.
+/// Sets the replication state of the oldest version of `key`, as replication does.
 fn set_replica(store: &mut Store, key: &str, state: ReplicaState) {
     let Some(VersionEntry::Object(mut row)) = store.versions(key).pop() else {
-        panic!("no version")
+        panic!("the key has no version")
     };
     let replicas = vec![Replica {
         target: TargetId(1),
@@ -129,22 +130,22 @@ fn set_replica(store: &mut Store, key: &str, state: ReplicaState) {
 }
 
 #[test]
-fn a_version_stays_until_it_is_replicated() {
+fn version_does_not_expire_until_it_is_replicated() {
     let mut store = Store::new(Versioning::Enabled);
     store.set_rules(&[expire_noncurrent(1, None)]);
     store.put("key");
     store.put("key");
     set_replica(&mut store, "key", ReplicaState::Pending(1));
-    store.pass(9 * DAY_MS);
+    store.advance_time(9 * DAY_MS);
     while store.step() {}
     assert_eq!(store.versions("key").len(), 2);
     set_replica(&mut store, "key", ReplicaState::Completed);
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!(store.versions("key").len(), 1);
 }
 
 #[test]
-fn a_version_whose_replication_has_failed_stays_while_the_bucket_is_replicated() {
+fn version_with_failed_replication_is_kept_while_replication_is_enabled() {
     let mut store = Store::new(Versioning::Enabled);
     let row = TargetRow {
         name: "far".to_owned(),
@@ -193,21 +194,21 @@ fn a_version_whose_replication_has_failed_stays_while_the_bucket_is_replicated()
     for key in ["fills the queue", "key", "key"] {
         store.put(key);
     }
-    store.after(9 * DAY_MS);
+    store.advance_and_run(9 * DAY_MS);
     assert_eq!(store.versions("key").len(), 2);
     replicate(&mut store, false);
-    store.after(DAY_MS);
+    store.advance_and_run(DAY_MS);
     assert_eq!(store.versions("key").len(), 1);
 }
 
 fn set_clock(store: &mut Store, days_ahead: i64) {
-    let right = START.0 + store.world.now().0;
-    let now = WallTime(right.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
+    let correct = START.0 + store.world.now().0;
+    let now = WallTime(correct.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
     store.world.decide(&Command::SettleAccounts { now });
 }
 
 #[test]
-fn a_clock_that_jumps_ahead_is_followed_slowly_unless_a_gateway_agrees() {
+fn forward_clock_jump_is_followed_slowly_unless_a_gateway_confirms_it() {
     let mut store = Store::new(Versioning::Off);
     let rules = [expire("soon", 1), expire("late", 30)];
     store.set_rules(&rules);
@@ -216,51 +217,52 @@ fn a_clock_that_jumps_ahead_is_followed_slowly_unless_a_gateway_agrees() {
     let left = |store: &Store| ["soon", "late"].map(|key| store.versions(key).len());
     set_clock(&mut store, 3650);
     store.set_rules_at(&rules, START);
-    // 38 hours are to go: one at once, and ten in each hour.
+    // The first expiry is 38 hours away. The lifecycle clock advances by one hour immediately, and then by
+    // ten hours per hour.
     for minute in 1..=230 {
-        store.after(60_000);
+        store.advance_and_run(60_000);
         assert!(minute > 220 || left(&store) == [1, 1], "after {minute} minutes");
     }
     assert_eq!(left(&store), [0, 1]);
     assert_eq!(store.status().clock_behind_ms / DAY_MS, 3648);
     store.set_rules(&rules);
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!((left(&store), store.status().clock_behind_ms), ([0, 0], 0));
 }
 
 #[test]
-fn a_clock_that_is_set_back_or_was_behind_loses_no_task() {
+fn no_task_is_lost_when_a_fast_or_slow_clock_is_corrected() {
     for days in [100, -100] {
         let mut store = Store::new(Versioning::Off);
         store.day = Day(1000);
         store.set_rules(&[expire("", 5)]);
         set_clock(&mut store, days);
-        store.after(0);
+        store.advance_and_run(0);
         set_clock(&mut store, 0);
         store.put("key");
-        store.after(4000);
+        store.advance_and_run(4000);
         assert_eq!(store.versions("key").len(), 1);
-        store.after(1000);
+        store.advance_and_run(1000);
         assert_eq!(store.versions("key"), []);
     }
 }
 
 #[test]
-fn another_length_of_days_holds_for_what_is_queued_already() {
-    for (first, then, left) in [(Day::REAL, Day(1000), 0), (Day(1000), Day::REAL, 1)] {
+fn changed_day_length_applies_to_tasks_that_are_already_queued() {
+    for (first, second, left) in [(Day::REAL, Day(1000), 0), (Day(1000), Day::REAL, 1)] {
         let mut store = Store::new(Versioning::Off);
         store.day = first;
         store.set_rules(&[expire("", 5)]);
         store.put("key");
-        store.after(0);
-        store.day = then;
-        store.after(6000);
+        store.advance_and_run(0);
+        store.day = second;
+        store.advance_and_run(6000);
         assert_eq!(store.versions("key").len(), left);
     }
 }
 
 #[test]
-fn rules_that_change_amid_a_walk_reach_every_key_and_leave_nothing_behind() {
+fn rule_change_during_a_scan_reaches_every_key_and_leaves_no_tasks_behind() {
     let mut store = Store::new(Versioning::Off);
     let tasks = |store: &Store| {
         store
@@ -289,7 +291,7 @@ fn rules_that_change_amid_a_walk_reach_every_key_and_leave_nothing_behind() {
         assert!(store.step());
     }
     store.set_rules(&[expire("0/", 70), expire("1/", 1)]);
-    store.after(2 * DAY_MS);
+    store.advance_and_run(2 * DAY_MS);
     assert_eq!((store.status().done.expired, tasks(&store)), (300, 300));
     store.set_rules(&[]);
     for key in &keys {
@@ -299,6 +301,6 @@ fn rules_that_change_amid_a_walk_reach_every_key_and_leave_nothing_behind() {
         actor: ROOT,
         bucket: store.bucket(),
     });
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!((tasks(&store), store.status().walks), (0, 0));
 }

@@ -1,11 +1,12 @@
-//! Lifecycle rules: a bucket, a clock, and a leader that follows the agenda.
+//! The harness for lifecycle rules: a bucket, a clock, and a simulated leader that runs the steps that are
+//! due.
 
 mod costs;
 mod expiry;
 mod random;
 mod transitions;
 
-use crate::scene::raise_to;
+use crate::fixture::raise_to;
 use crate::support::{STANDARD, World, class};
 use std::ops::ControlFlow;
 use ullage_model::checksum::Etag;
@@ -33,15 +34,15 @@ const ROOT: Actor = Actor {
     settings_version: 0,
 };
 const HOUR_MS: u64 = 3_600_000;
-/// 10:00 UTC of some day.
+/// 10:00 UTC on an arbitrary day.
 const START: WallTime = WallTime(20_000 * DAY_MS + 10 * HOUR_MS);
 const ETAG: Etag = Etag::Md5([1; 16]);
 
-/// A store with one bucket. `STANDARD` has two copies, `ONE` and `THREE` as they say.
+/// A store with one bucket. The class `STANDARD` has two copies, `ONE` has one and `THREE` has three.
 struct Store {
     world: World,
     session: SessionId,
-    agenda: StepPlanner,
+    planner: StepPlanner,
     day: Day,
 }
 
@@ -83,7 +84,7 @@ fn wrapped_key() -> WrappedKey {
 impl Store {
     fn new(versioning: Versioning) -> Self {
         let mut world = World::new(2);
-        world.unchecked = true;
+        world.skip_invariants = true;
         raise_to(&mut world, FEATURES_LEVEL);
         world.decide(&Command::SettleAccounts { now: START });
         for (name, copies) in [("ONE", 1), ("THREE", 3)] {
@@ -96,7 +97,7 @@ impl Store {
         let mut store = Self {
             session: world.session(),
             world,
-            agenda: StepPlanner::default(),
+            planner: StepPlanner::default(),
             day: Day::REAL,
         };
         store.submit(SessionCommand::CreateBucket {
@@ -186,7 +187,7 @@ impl Store {
             body,
         };
         let Reply::Stored { name, .. } = self.submit(SessionCommand::FinalizeObject(finalize)) else {
-            panic!("not stored")
+            panic!("the object was not stored")
         };
         name
     }
@@ -227,12 +228,12 @@ impl Store {
             now: self.now(),
         };
         let Reply::Upload(upload) = self.submit(create) else {
-            panic!("no upload")
+            panic!("the upload was not created")
         };
         upload
     }
 
-    /// Of a key, newest first.
+    /// Returns the versions of `key`, newest first.
     fn versions(&self, key: &str) -> Vec<VersionEntry> {
         let mut found = Vec::new();
         let range = KeyRange::prefix(&keys::versions(self.bucket().bucket, key));
@@ -248,26 +249,29 @@ impl Store {
         lifecycle::status(&self.world.rows).unwrap().unwrap()
     }
 
-    /// Time passes, and the leader does nothing.
-    fn pass(&mut self, ms: u64) {
-        self.world.pass(ms);
+    /// Advances the time without running any lifecycle steps.
+    fn advance_time(&mut self, ms: u64) {
+        self.world.advance_time(ms);
         self.session = self.world.session();
     }
 
-    /// Takes the step that is due a millisecond later, if one is.
+    /// Advances the time by one millisecond and runs the next due step. Returns whether there was one.
     fn step(&mut self) -> bool {
-        self.world.pass(1);
-        let Some(step) = self.agenda.next(&self.world.rows, self.day).unwrap() else {
+        self.world.advance_time(1);
+        let Some(step) = self.planner.next(&self.world.rows, self.day).unwrap() else {
             return false;
         };
         assert_eq!(self.world.decide(&Command::Lifecycle(step)), Reply::Done);
         true
     }
 
-    /// Time passes, and the leader does all that is due then.
-    fn after(&mut self, ms: u64) {
-        self.pass(ms);
-        assert!((0..10_000).any(|_| !self.step()), "the work does not end");
+    /// Advances the time and runs all steps that are then due.
+    fn advance_and_run(&mut self, ms: u64) {
+        self.advance_time(ms);
+        assert!(
+            (0..10_000).any(|_| !self.step()),
+            "the lifecycle steps never finish"
+        );
         invariants::check(&self.world.rows).unwrap();
     }
 }

@@ -1,4 +1,5 @@
-//! Chunks follow their versions into other classes, and nobody who shares them loses a copy.
+//! When a version transitions to another class, its chunks follow. Other objects that share those chunks must
+//! not lose any copies.
 
 use super::{ETAG, ROOT, Store, rule, wrapped_key};
 use crate::support::{HDD, STANDARD, blob, chunk, class};
@@ -19,14 +20,14 @@ use ullage_model::reply::Reply;
 use ullage_model::step::ReadRows;
 use ullage_model::store::{Column, KeyRange};
 
-fn to(class: &str, prefix: &str, days: u32) -> Rule {
+fn transition_to(class: &str, prefix: &str, days: u32) -> Rule {
     Rule {
         transitions: vec![(ActionTime::Days(days), class.to_owned())],
         ..rule(prefix)
     }
 }
 
-/// A store whose only object, `source`, has so many chunks.
+/// Returns a store whose only object, `source`, has `chunks` chunks.
 fn with_source(chunks: u32) -> Store {
     let mut store = Store::new(Versioning::Off);
     let vendors = ["v1", "v2"].map(|name| store.world.vendor(name, name, 1 << 32));
@@ -45,7 +46,7 @@ fn with_source(chunks: u32) -> Store {
         first: chunks,
         chunks: Vec::new(),
         key: wrapped_key(),
-        class: store.world.placed(),
+        class: store.world.class_ref(),
     };
     store.put_with("source", body, Metadata::default());
     store
@@ -59,8 +60,8 @@ impl Store {
         *row
     }
 
-    /// How many chunks are of this class and have so many good copies.
-    fn chunks(&self, class: &str, copies: usize) -> usize {
+    /// Returns the number of chunks in `class` that have exactly `copies` good copies.
+    fn count_chunks(&self, class: &str, copies: usize) -> usize {
         let all = self
             .world
             .rows
@@ -104,7 +105,7 @@ impl Store {
         })
     }
 
-    /// Copies `source` in parts that begin amid its chunks.
+    /// Copies `source` with a multipart upload whose parts start in the middle of chunks.
     fn copy_in_parts(&mut self, key: &str) {
         const PART: u64 = 7 * MIB + 1000;
         let (source, bucket, upload) = (self.current("source"), self.bucket(), self.begin_upload(key));
@@ -141,7 +142,7 @@ impl Store {
             last: true,
         };
         let Reply::Manifest { manifest, .. } = self.submit(SessionCommand::CompleteSlice(slice)) else {
-            panic!("no manifest")
+            panic!("the manifest was not created")
         };
         self.submit(SessionCommand::CompleteUpload(CompleteUpload {
             actor: ROOT,
@@ -156,19 +157,19 @@ impl Store {
             checksum: None,
             expected_bytes: None,
         }));
-        self.world.drain();
+        self.world.collect_garbage();
     }
 }
 
 #[test]
-fn a_large_object_follows_in_steps_even_if_it_gets_another_key_and_the_rules_go() {
+fn large_object_transitions_in_steps_even_if_renamed_and_rules_are_removed() {
     let mut store = with_source(300);
     let before = store.current("source");
-    store.set_rules(&[to("ONE", "source", 1)]);
-    store.after(0);
-    store.pass(2 * DAY_MS);
+    store.set_rules(&[transition_to("ONE", "source", 1)]);
+    store.advance_and_run(0);
+    store.advance_time(2 * DAY_MS);
     assert!(store.step());
-    assert!((1..300).contains(&store.chunks("ONE", 1)));
+    assert!((1..300).contains(&store.count_chunks("ONE", 1)));
     let after = store.current("source");
     assert_eq!(
         (after.class.as_str(), after.version, after.modified),
@@ -177,15 +178,15 @@ fn a_large_object_follows_in_steps_even_if_it_gets_another_key_and_the_rules_go(
     store.set_rules(&[]);
     store.copy("source", "copy");
     store.delete("source", None);
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!(
-        (store.chunks("ONE", 1), store.status().transitions_pending),
+        (store.count_chunks("ONE", 1), store.status().transitions_pending),
         (300, 0)
     );
 }
 
 #[test]
-fn shared_chunks_keep_their_copies_until_the_other_object_goes_or_follows() {
+fn shared_chunks_keep_their_copies_until_other_object_is_deleted_or_transitions() {
     for (deleted, class, copies) in [
         (None, "ONE", 1),
         (Some("source"), "ONE", 1),
@@ -193,24 +194,30 @@ fn shared_chunks_keep_their_copies_until_the_other_object_goes_or_follows() {
     ] {
         let mut store = with_source(3);
         store.copy("source", "copy");
-        store.set_rules(&[to("ONE", "copy", 1)]);
-        store.after(2 * DAY_MS);
+        store.set_rules(&[transition_to("ONE", "copy", 1)]);
+        store.advance_and_run(2 * DAY_MS);
         assert_eq!(
             [store.current("source").class, store.current("copy").class],
             [STANDARD, "ONE"]
         );
         assert_eq!(
-            (store.chunks(STANDARD, 2), store.status().transitions_pending),
+            (
+                store.count_chunks(STANDARD, 2),
+                store.status().transitions_pending
+            ),
             (3, 1)
         );
         match deleted {
             Some(key) => store.delete(key, None),
-            None => store.set_rules(&[to("ONE", "", 1)]),
+            None => store.set_rules(&[transition_to("ONE", "", 1)]),
         }
-        store.after(0);
-        store.after(DAY_MS);
+        store.advance_and_run(0);
+        store.advance_and_run(DAY_MS);
         assert_eq!(
-            (store.chunks(class, copies), store.status().transitions_pending),
+            (
+                store.count_chunks(class, copies),
+                store.status().transitions_pending
+            ),
             (3, 0),
             "{deleted:?}"
         );
@@ -218,30 +225,33 @@ fn shared_chunks_keep_their_copies_until_the_other_object_goes_or_follows() {
 }
 
 #[test]
-fn a_copy_that_is_gone_does_not_agree_in_place_of_one_that_is_there() {
+fn transition_of_deleted_object_does_not_count_for_a_remaining_one() {
     let mut store = with_source(3);
     store.copy("source", "first");
     store.copy("source", "second");
-    store.set_rules(&[to("ONE", "first", 1)]);
-    store.after(2 * DAY_MS);
+    store.set_rules(&[transition_to("ONE", "first", 1)]);
+    store.advance_and_run(2 * DAY_MS);
     store.delete("first", None);
-    store.set_rules(&[to("ONE", "second", 1)]);
-    store.after(0);
+    store.set_rules(&[transition_to("ONE", "second", 1)]);
+    store.advance_and_run(0);
     assert_eq!(
-        (store.chunks(STANDARD, 2), store.status().transitions_pending),
+        (
+            store.count_chunks(STANDARD, 2),
+            store.status().transitions_pending
+        ),
         (3, 2)
     );
 }
 
 #[test]
-fn shared_chunks_go_to_a_class_with_more_copies_at_once() {
+fn shared_chunks_move_immediately_to_a_class_with_more_copies() {
     let mut store = with_source(3);
     store.copy("source", "copy");
-    store.set_rules(&[to("THREE", "copy", 1)]);
-    store.after(2 * DAY_MS);
+    store.set_rules(&[transition_to("THREE", "copy", 1)]);
+    store.advance_and_run(2 * DAY_MS);
     assert_eq!(
         (
-            store.chunks("THREE", 2),
+            store.count_chunks("THREE", 2),
             query::chunk_counts(&store.world.rows).unwrap().degraded
         ),
         (3, 3)
@@ -249,27 +259,27 @@ fn shared_chunks_go_to_a_class_with_more_copies_at_once() {
 }
 
 #[test]
-fn chunks_of_parts_wait_for_all_who_share_their_blobs_or_their_manifest() {
+fn multipart_chunks_wait_for_all_objects_that_share_their_blobs_or_manifest() {
     for others in [["source", "twin"], ["twin", "source"]] {
         let mut store = with_source(200);
         store.copy_in_parts("parts");
         store.copy("parts", "twin");
-        store.set_rules(&[to("ONE", "parts", 1)]);
+        store.set_rules(&[transition_to("ONE", "parts", 1)]);
         for other in others {
-            store.after(2 * DAY_MS);
-            assert_eq!(store.chunks(STANDARD, 2), 200);
+            store.advance_and_run(2 * DAY_MS);
+            assert_eq!(store.count_chunks(STANDARD, 2), 200);
             store.delete(other, None);
         }
-        store.after(DAY_MS);
+        store.advance_and_run(DAY_MS);
         assert_eq!(
-            (store.chunks("ONE", 1), store.status().transitions_pending),
+            (store.count_chunks("ONE", 1), store.status().transitions_pending),
             (200, 0)
         );
     }
 }
 
 #[test]
-fn an_object_skips_what_is_overdue_and_never_goes_back() {
+fn object_skips_overdue_transitions_and_never_transitions_back() {
     let mut store = with_source(1);
     for name in ["STANDARD_IA", "GLACIER"] {
         let row = ClassRow {
@@ -279,35 +289,35 @@ fn an_object_skips_what_is_overdue_and_never_goes_back() {
         store.world.decide(&Command::SetClassBounds((&row).into()));
     }
     store.set_rules(&[
-        to("STANDARD_IA", "", 30),
-        to("GLACIER", "", 20),
-        to("THREE", "", 2),
-        to("ONE", "", 1),
+        transition_to("STANDARD_IA", "", 30),
+        transition_to("GLACIER", "", 20),
+        transition_to("THREE", "", 2),
+        transition_to("ONE", "", 1),
     ]);
     for (days, class, transitioned) in [(5, "THREE", 1), (20, "GLACIER", 2), (20, "GLACIER", 2)] {
-        store.after(days * DAY_MS);
+        store.advance_and_run(days * DAY_MS);
         assert_eq!(
-            (store.chunks(class, 2), store.status().done.transitioned),
+            (store.count_chunks(class, 2), store.status().done.transitioned),
             (1, transitioned)
         );
     }
 }
 
 #[test]
-fn chunks_that_have_yet_to_follow_do_so_after_an_append() {
+fn pending_chunk_transitions_complete_after_an_append() {
     let mut store = with_source(300);
-    store.set_rules(&[to("THREE", "", 1)]);
-    store.after(0);
-    store.pass(2 * DAY_MS);
+    store.set_rules(&[transition_to("THREE", "", 1)]);
+    store.advance_and_run(0);
+    store.advance_time(2 * DAY_MS);
     assert!(store.step());
-    assert!(store.chunks(STANDARD, 2) > 0);
+    assert!(store.count_chunks(STANDARD, 2) > 0);
     let vendors = ["v3", "v4", "v5"].map(|name| store.world.vendor(name, name, 1 << 32));
     let Reply::Lease { lease, .. } = store.submit(SessionCommand::Allocate {
         class: "THREE".to_owned(),
         rows: vendors.map(|vendor| (vendor, HDD.to_owned(), 1 << 30)).into(),
         duration_ms: LEASE_MS,
     }) else {
-        panic!("no lease")
+        panic!("the lease was not allocated")
     };
     let class = query::class(&store.world.rows, "THREE").unwrap().unwrap();
     let finalize = FinalizeObject {
@@ -339,20 +349,20 @@ fn chunks_that_have_yet_to_follow_do_so_after_an_append() {
     store.submit(SessionCommand::Edit(Box::new(EditCommand::Append(Box::new(
         append,
     )))));
-    store.after(0);
+    store.advance_and_run(0);
     assert_eq!(
-        (store.chunks("THREE", 2), store.status().transitions_pending),
+        (store.count_chunks("THREE", 2), store.status().transitions_pending),
         (300, 0)
     );
 }
 
 #[test]
-fn a_copy_is_refused_when_its_source_has_changed_its_class_since_it_was_read() {
+fn rejects_copy_whose_source_changed_class_after_it_was_read() {
     let mut store = with_source(1);
-    store.set_rules(&[to("ONE", "source", 1)]);
-    store.after(0);
+    store.set_rules(&[transition_to("ONE", "source", 1)]);
+    store.advance_and_run(0);
     let stale = store.copy_command("source", "copy");
-    store.after(2 * DAY_MS);
+    store.advance_and_run(2 * DAY_MS);
     assert_eq!(store.current("source").class, "ONE");
     assert_eq!(
         store.world.submit(store.session, stale),

@@ -1,7 +1,10 @@
-//! How much a user may reserve for itself.
+//! Limits on how much space users may reserve for themselves.
 
-use super::{ANNA, BERT, CHUNKS, HOUR, ROOT, begin, chosen, chunk_room, reserve, set_default_limit, wanted};
-use crate::scene::raise_to;
+use super::{
+    ANNA, BERT, CHUNKS, HOUR, ROOT, choose_vendors, chunk_space, new_cluster, new_reservation, reserve,
+    set_default_limit,
+};
+use crate::fixture::raise_to;
 use crate::support::{World, class};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
@@ -16,7 +19,7 @@ use ullage_model::reply::Reply;
 const HALF: u32 = 500_000;
 
 fn try_reserve(world: &mut World, session: SessionId, new: NewReservation) -> Result<(), Rejection> {
-    let rows = chosen(world, &new).rows;
+    let rows = choose_vendors(world, &new).rows;
     match world.submit(session, SessionCommand::Reserve { new, rows }) {
         Reply::Reservation(_) => Ok(()),
         Reply::Refused(rejection) => Err(rejection),
@@ -25,7 +28,7 @@ fn try_reserve(world: &mut World, session: SessionId, new: NewReservation) -> Re
 }
 
 #[test]
-fn a_new_store_has_a_default_limit_and_an_upgraded_one_has_none() {
+fn new_store_has_a_default_limit_and_upgraded_store_has_none() {
     let half = Err(Rejection::Limit(LimitProblem::ReservedShare(HALF)));
     for (levels, expected) in [
         (&[LIMITS_LEVEL][..], half),
@@ -36,10 +39,10 @@ fn a_new_store_has_a_default_limit_and_an_upgraded_one_has_none() {
         for level in levels {
             raise_to(&mut world, *level);
         }
-        world.vendor("v", "a", CHUNKS * chunk_room());
+        world.vendor("v", "a", CHUNKS * chunk_space());
         let session = world.session();
         assert_eq!(
-            try_reserve(&mut world, session, wanted(ANNA, 60)),
+            try_reserve(&mut world, session, new_reservation(ANNA, 60)),
             expected,
             "{levels:?}"
         );
@@ -47,53 +50,56 @@ fn a_new_store_has_a_default_limit_and_an_upgraded_one_has_none() {
 }
 
 #[test]
-fn a_share_is_of_the_space_that_the_class_can_still_use() {
-    // With two copies, the large vendor's surplus is of no use.
-    let (mut world, _, session) = begin(class(2, 0), &["a"]);
-    world.vendor("large", "b", 100 * CHUNKS * chunk_room());
+fn share_limit_applies_to_the_space_that_the_class_can_still_use() {
+    // With two copies, the large vendor's surplus cannot be used.
+    let (mut world, _, session) = new_cluster(class(2, 0), &["a"]);
+    world.vendor("large", "b", 100 * CHUNKS * chunk_space());
     set_default_limit(&mut world, session, ReservationLimit::ShareOfFree(HALF));
     let half = Err(Rejection::Limit(LimitProblem::ReservedShare(HALF)));
-    assert_eq!(try_reserve(&mut world, session, wanted(ANNA, 40)), half);
-    reserve(&mut world, session, wanted(ANNA, 20));
+    assert_eq!(try_reserve(&mut world, session, new_reservation(ANNA, 40)), half);
+    reserve(&mut world, session, new_reservation(ANNA, 20));
     assert_eq!(
-        try_reserve(&mut world, session, wanted(ANNA, 20)),
+        try_reserve(&mut world, session, new_reservation(ANNA, 20)),
         half,
-        "reservations add up"
+        "the limit must apply to the sum of the reservations"
     );
 
     // Another account gets half of what is left, not half of the capacity.
-    let other = crate::epochs::make(&mut world, None, "other");
-    assert_eq!(try_reserve(&mut world, session, wanted(other, 25)), half);
-    reserve(&mut world, session, wanted(other, 15));
+    let other = crate::epochs::create_identity(&mut world, None, "other");
+    assert_eq!(try_reserve(&mut world, session, new_reservation(other, 25)), half);
+    reserve(&mut world, session, new_reservation(other, 15));
 }
 
 #[test]
-fn the_operators_own_reservations_do_not_count_against_the_first_account() {
-    let (mut world, _, session) = begin(class(1, 0), &["a"]);
+fn operators_own_reservations_do_not_count_against_the_first_account() {
+    let (mut world, _, session) = new_cluster(class(1, 0), &["a"]);
     set_default_limit(&mut world, session, ReservationLimit::Bytes(10 * CHUNK_BYTES_MIN));
-    reserve(&mut world, session, wanted(ROOT, 10));
-    assert_eq!(try_reserve(&mut world, session, wanted(ANNA, 10)), Ok(()));
+    reserve(&mut world, session, new_reservation(ROOT, 10));
+    assert_eq!(
+        try_reserve(&mut world, session, new_reservation(ANNA, 10)),
+        Ok(())
+    );
 }
 
 #[test]
-fn only_the_operator_makes_or_extends_a_reservation_above_the_limit() {
-    let (mut world, _, session) = begin(class(1, 0), &["a"]);
+fn only_the_operator_can_create_or_extend_a_reservation_above_the_limit() {
+    let (mut world, _, session) = new_cluster(class(1, 0), &["a"]);
     let limit = 10 * CHUNK_BYTES_MIN;
     set_default_limit(&mut world, session, ReservationLimit::Bytes(limit));
     let total = 11 * CHUNK_BYTES_MIN;
     let exceeded = Rejection::Limit(LimitProblem::ReservedBytes { total, limit });
-    let first = reserve(&mut world, session, wanted(ANNA, 10));
+    let first = reserve(&mut world, session, new_reservation(ANNA, 10));
     // Neither user was created by the operator, so they share their account's limit.
     assert_eq!(
-        try_reserve(&mut world, session, wanted(BERT, 1)),
+        try_reserve(&mut world, session, new_reservation(BERT, 1)),
         Err(exceeded.clone())
     );
 
-    let new = wanted(ANNA, 1);
-    let rows = chosen(&world, &new).rows;
+    let new = new_reservation(ANNA, 1);
+    let rows = choose_vendors(&world, &new).rows;
     let by_operator = SessionCommand::Limits(Box::new(LimitsCommand::ReserveAsOperator { new, rows }));
     let Reply::Reservation(reservation) = world.submit(session, by_operator) else {
-        panic!("the operator was rejected");
+        panic!("the operator's reservation was rejected");
     };
     let extend = |user, hours: u64| SessionCommand::ExtendReservation {
         user,
@@ -101,7 +107,7 @@ fn only_the_operator_makes_or_extends_a_reservation_above_the_limit() {
         life_ms: hours * HOUR,
         now: WallTime(1),
     };
-    assert_eq!(world.submit_refused(session, extend(ANNA, 2)), exceeded);
+    assert_eq!(world.submit_rejected(session, extend(ANNA, 2)), exceeded);
     assert!(matches!(
         world.submit(session, extend(ROOT, 2)),
         Reply::Deadline(_)

@@ -1,4 +1,4 @@
-//! Objects that their users take back: the version goes, and nothing is kept of it for longer than it should be.
+//! Checkouts: the version is deleted, and its checkout record is kept no longer than it should be.
 
 use super::{Cluster, KEYS, ROOT};
 use ullage_model::command::{Command, SessionCommand};
@@ -17,14 +17,15 @@ impl Cluster {
         row.map_or(0, |row| row.format_level)
     }
 
-    /// Releases one of a key's versions, if it has any; by an offer that has run out, nothing.
-    pub(super) fn check_out(&mut self, at: usize, (key, version): (u8, u8), late: bool) {
+    /// Checks out one of a key's versions, if it has any. With an expired offer, the checkout must be
+    /// rejected.
+    pub(super) fn check_out(&mut self, at: usize, (key, version): (u8, u8), expired: bool) {
         let found = self.versions(key);
         let Some(version) = found.get(usize::from(version) % found.len().max(1)) else {
             return;
         };
         let now = self.world.now();
-        if late {
+        if expired {
             self.tick(1);
         }
         let id = CheckoutId(self.world.index.into());
@@ -37,39 +38,41 @@ impl Cluster {
             expires: now,
             now: self.now(),
         });
-        let is_good = !late && matches!(version, VersionEntry::Object(_)) && self.level() >= CHECKOUT_LEVEL;
+        let is_valid =
+            !expired && matches!(version, VersionEntry::Object(_)) && self.level() >= CHECKOUT_LEVEL;
         let reply = self.submit(at, command);
         match reply {
-            Reply::Done => assert!(is_good, "released"),
+            Reply::Done => assert!(is_valid, "an invalid checkout was accepted"),
             Reply::Refused(_) => {}
             reply => panic!("{reply:?}"),
         }
         let row = checkout::get(&self.world.rows, id).unwrap();
         assert_eq!(row.is_some(), reply == Reply::Done);
-        let stays = self.versions(key).contains(version);
-        assert_eq!(stays, reply != Reply::Done, "{reply:?}");
+        let still_exists = self.versions(key).contains(version);
+        assert_eq!(still_exists, reply != Reply::Done, "{reply:?}");
     }
 
-    pub(super) fn forget_checkouts(&mut self) {
+    pub(super) fn expire_checkouts(&mut self) {
         match self.world.decide(&Command::ForgetCheckouts) {
             Reply::Progress { .. } => {}
             reply => assert!(self.level() < CHECKOUT_LEVEL, "{reply:?}"),
         }
     }
 
-    /// Once all is erased and time has passed, nothing is left of any.
-    pub(super) fn all_checkouts_are_forgotten(&mut self) {
+    /// Checks that no checkout record remains once all copies are deleted and the retention period has
+    /// passed.
+    pub(super) fn assert_all_checkouts_expire(&mut self) {
         if self.level() < CHECKOUT_LEVEL {
             return;
         }
         assert_eq!(checkout::counts(&self.world.rows).unwrap().leaving, 0);
-        self.world.pass(CHECKOUT_KEPT_MS);
+        self.world.advance_time(CHECKOUT_KEPT_MS);
         while self.world.decide(&Command::ForgetCheckouts) == (Reply::Progress { more: true }) {}
         let counts = checkout::counts(&self.world.rows).unwrap();
         assert_eq!(counts, CheckoutCounts::default());
     }
 
-    /// A copy that a vendor holds, or held, was audited.
+    /// Records an audit of a copy that a vendor stores.
     pub(super) fn audit(&mut self, vendor: u8, copy: u8, outcome: u8) {
         let agent = &self.agents[usize::from(vendor) % self.agents.len()];
         let all = agent.copies.keys().copied();

@@ -1,5 +1,5 @@
-//! Classes and the vendors they choose among: what each vendor offers, classes that change at any time, and
-//! whether what was committed, or refused, kept the rule as it stood, told once more in other words.
+//! The vendors' offers, and a class whose rule can change at any time. An independent implementation of the
+//! placement rules checks each committed or rejected chunk against the rule that was in force.
 
 use super::Cluster;
 use crate::Rule;
@@ -20,11 +20,11 @@ use ullage_model::step::ReadRows as _;
 use ullage_model::store::{Column, KeyRange};
 use ullage_model::units::frames;
 
-/// What a vendor offers, but for its capacity.
+/// A vendor's characteristics, except for its capacity.
 #[derive(Debug)]
 pub struct Offer {
     pub name: &'static str,
-    /// Empty: it stands in no zone.
+    /// Empty if the vendor has no zone.
     pub zone: &'static str,
     pub price: u64,
     pub device_class: &'static str,
@@ -47,7 +47,6 @@ const fn offer(
     }
 }
 
-/// All vendors.
 pub const OFFERS: [Offer; 5] = [
     offer("a", "x", 1, HDD, 2),
     offer("b", "x", 2, HDD, 2),
@@ -57,13 +56,13 @@ pub const OFFERS: [Offer; 5] = [
 ];
 
 impl Offer {
-    /// Its devices, with so many bytes in all.
+    /// Returns the vendor's devices, with `capacity` bytes divided among them.
     pub fn reports(&self, capacity: u64) -> Vec<DeviceReport> {
-        let of = |number: u32| {
+        let capacity_of = |number: u32| {
             let (number, devices) = (u64::from(number), u64::from(self.devices));
             capacity * (number + 1) / devices - capacity * number / devices
         };
-        let report = |number| device(number, self.device_class, of(number));
+        let report = |number| device(number, self.device_class, capacity_of(number));
         (0..self.devices).map(report).collect()
     }
 }
@@ -92,47 +91,51 @@ impl Cluster {
         assert_eq!(self.world.decide(&command), Reply::Done);
     }
 
-    /// The class as it stands.
     pub(super) fn class(&self) -> ClassRow {
         query::class(&self.world.rows, STANDARD).unwrap().unwrap()
     }
 
-    /// Room of the devices that a vendor offers.
-    pub(super) fn room_of(&self, agent: &Agent) -> SpaceRow {
-        let rooms = query::spaces(&self.world.rows, agent.vendor).unwrap();
-        let such = |room: &(String, SpaceRow)| room.0 == agent.offer.device_class;
-        rooms
+    /// Returns the space row of the device class that the vendor offers.
+    pub(super) fn space_of(&self, agent: &Agent) -> SpaceRow {
+        let spaces = query::spaces(&self.world.rows, agent.vendor).unwrap();
+        let is_offered = |space: &(String, SpaceRow)| space.0 == agent.offer.device_class;
+        spaces
             .into_iter()
-            .find(such)
-            .map_or_else(SpaceRow::default, |room| room.1)
+            .find(is_offered)
+            .map_or_else(SpaceRow::default, |space| space.1)
     }
 
     pub(super) fn agent(&self, vendor: VendorId) -> &Agent {
         self.agents.iter().find(|agent| agent.vendor == vendor).unwrap()
     }
 
-    /// What was committed kept the rule of its class, and what was refused for its placement did not.
-    pub(super) fn judge_placement(&self, command: &SessionCommand, reply: &Reply) {
+    /// Checks that committed chunks satisfy their class, and that chunks rejected for their placement do not.
+    pub(super) fn check_placement(&self, command: &SessionCommand, reply: &Reply) {
         let body = match command {
             SessionCommand::Slice(slice) => Some((&slice.class, &slice.chunks)),
-            SessionCommand::FinalizeObject(finalize) => placed(&finalize.body),
-            SessionCommand::FinalizePart(finalize) => placed(&finalize.body),
+            SessionCommand::FinalizeObject(finalize) => placed_chunks(&finalize.body),
+            SessionCommand::FinalizePart(finalize) => placed_chunks(&finalize.body),
             _ => None,
         };
-        let Some((named, chunks)) = body else { return };
+        let Some((class_ref, chunks)) = body else { return };
         let class = self.class();
-        let kept = chunks.iter().all(|chunk| self.keeps(&class, chunk));
+        let is_satisfied = chunks.iter().all(|chunk| self.satisfies_class(&class, chunk));
         match reply {
             Reply::Done | Reply::Stored { .. } => {
-                assert!(kept, "{chunks:?} was committed under {class:?}");
-                assert_eq!(named.1, class.settings_version, "committed under an old rule");
+                assert!(is_satisfied, "{chunks:?} was committed under {class:?}");
+                assert_eq!(
+                    class_ref.1, class.settings_version,
+                    "committed under an outdated version of the class"
+                );
             }
-            Reply::Refused(Rejection::Placement(why)) => assert!(!kept, "{chunks:?} was refused: {why}"),
+            Reply::Refused(Rejection::Placement(reason)) => {
+                assert!(!is_satisfied, "{chunks:?} was wrongly rejected: {reason}")
+            }
             _ => {}
         }
     }
 
-    fn keeps(&self, class: &ClassRow, chunk: &ChunkRow) -> bool {
+    fn satisfies_class(&self, class: &ClassRow, chunk: &ChunkRow) -> bool {
         let (mut vendors, mut zones) = (BTreeSet::new(), BTreeSet::new());
         for copy in &chunk.copies {
             let offer = self.agent(copy.vendor).offer;
@@ -151,23 +154,23 @@ impl Cluster {
                 zones.insert(offer.zone);
             }
         }
-        // With every copy that may lack, a zone may.
-        let short = (class.copies as usize).saturating_sub(vendors.len());
-        let wanted = (class.zones as usize).saturating_sub(short);
-        let least = if self.is_raised() {
+        // Each missing copy excuses one missing zone.
+        let missing = (class.copies as usize).saturating_sub(vendors.len());
+        let wanted = (class.zones as usize).saturating_sub(missing);
+        let write_quorum = if self.is_repair_enabled() {
             class.least
         } else {
             class.copies
         };
         let spread = wanted < 2 || zones.len() >= wanted;
-        vendors.len() >= least as usize
+        vendors.len() >= write_quorum as usize
             && vendors.len() == chunk.copies.len()
             && spread
-            && self.keeps_trust(class, &vendors)
+            && self.satisfies_trust_limits(class, &vendors)
     }
 
-    /// Whether copies at `vendors` are within the limit per owner and that of probation.
-    fn keeps_trust(&self, class: &ClassRow, vendors: &BTreeSet<VendorId>) -> bool {
+    /// Returns whether copies at `vendors` are within the limit per owner and the probation limit.
+    fn satisfies_trust_limits(&self, class: &ClassRow, vendors: &BTreeSet<VendorId>) -> bool {
         let (mut owners, mut on_probation) = (BTreeMap::new(), 0);
         for vendor in vendors {
             let trust = query::vendor_trust(&self.world.rows, *vendor).unwrap();
@@ -176,12 +179,13 @@ impl Cluster {
             *owners.entry(owner).or_insert(0) += 1;
             on_probation += usize::from(trust.probation.is_some());
         }
-        let most = class.bounds.max_copies_per_owner.unwrap_or(u32::MAX);
-        owners.values().all(|copies| *copies <= most)
+        let limit = class.bounds.max_copies_per_owner.unwrap_or(u32::MAX);
+        owners.values().all(|copies| *copies <= limit)
             && on_probation <= usize::from(vendors.len() > 1 && class.copies > 1)
     }
 
-    /// A chunk that counts as complete is within the limits, once all scans have ended.
+    /// Checks that every chunk with full health is within the trust limits. This holds only after all scans
+    /// have finished.
     pub(super) fn check_complete_chunks(&self) {
         let all = self
             .world
@@ -195,14 +199,14 @@ impl Cluster {
                 .iter()
                 .filter(|copy| copy.state == CopyState::Good);
             assert!(
-                self.keeps_trust(&class, &good.map(|copy| copy.vendor).collect()),
+                self.satisfies_trust_limits(&class, &good.map(|copy| copy.vendor).collect()),
                 "{chunk:?}"
             );
         }
     }
 }
 
-fn placed(body: &Body) -> Option<(&(String, u64), &Vec<ChunkRow>)> {
+fn placed_chunks(body: &Body) -> Option<(&(String, u64), &Vec<ChunkRow>)> {
     match body {
         Body::Chunks { class, chunks, .. } | Body::NotedChunks { class, chunks, .. } => Some((class, chunks)),
         Body::Empty | Body::Inline { .. } => None,

@@ -1,4 +1,5 @@
-//! Gateways and their leases: asked for as the leader would or blindly, moved, shrunk, given back.
+//! Gateways request leases, either as the leader would choose them or on arbitrary vendors, and renew, shrink
+//! and return them.
 
 use super::{Cluster, pick};
 use crate::agents::Agent;
@@ -12,29 +13,30 @@ use ullage_model::reply::Reply;
 
 impl Cluster {
     pub(super) fn lease_of(&self, at: usize, number: u8) -> Option<LeaseId> {
-        let mut leases: Vec<LeaseId> = self.gateways[at].grants.keys().map(|key| key.0).collect();
+        let mut leases: Vec<LeaseId> = self.gateways[at].leased.keys().map(|key| key.0).collect();
         leases.dedup();
         pick(&leases, number).map(|at| leases[at])
     }
 
-    /// The picked lease or one behind it, the first with room for enough copies.
-    pub(super) fn roomy_lease(
+    /// Returns the first lease, starting from the selected one, that has space for enough copies. Falls back
+    /// to the selected lease.
+    pub(super) fn lease_with_space(
         &self,
         at: usize,
         number: u8,
         (copies, needed): (usize, u64),
     ) -> Option<LeaseId> {
-        let grants = &self.gateways[at].grants;
-        let roomy = |lease: &LeaseId| {
-            let rows = grants.iter().filter(|((held, _), _)| held == lease);
-            rows.filter(|(_, (granted, sent))| sent + needed <= *granted)
+        let leased = &self.gateways[at].leased;
+        let has_space = |lease: &LeaseId| {
+            let rows = leased.iter().filter(|((id, _), _)| id == lease);
+            rows.filter(|(_, (leased_bytes, sent))| sent + needed <= *leased_bytes)
                 .count()
                 >= copies
         };
-        let behind = (0..=u8::MAX).filter_map(|offset| self.lease_of(at, number.wrapping_add(offset)));
-        behind
-            .take(grants.len())
-            .find(roomy)
+        let candidates = (0..=u8::MAX).filter_map(|offset| self.lease_of(at, number.wrapping_add(offset)));
+        candidates
+            .take(leased.len())
+            .find(has_space)
             .or_else(|| self.lease_of(at, number))
     }
 
@@ -44,17 +46,17 @@ impl Cluster {
         }
     }
 
-    pub(super) fn choose(&mut self, at: usize, bytes: u64, least_bytes: u64) {
+    pub(super) fn choose(&mut self, at: usize, bytes: u64, min_bytes: u64) {
         let choice = SpaceRequest {
             class: STANDARD,
             bytes,
-            min_bytes: least_bytes,
+            min_bytes,
             avoid: &[],
             for_moves: false,
         };
         let load = |vendor| {
             let agent = self.agents.iter().find(|agent| agent.vendor == vendor);
-            let free = agent.map_or(0, |agent| agent.offered.1.saturating_sub(agent.stored()));
+            let free = agent.map_or(0, |agent| agent.offered.1.saturating_sub(agent.stored_bytes()));
             VendorLoad {
                 reported_free: agent
                     .map(|agent| (agent.offer.device_class.to_owned(), free))
@@ -77,9 +79,9 @@ impl Cluster {
         }
     }
 
-    /// Asks for `bytes` at each vendor of the mask.
-    pub(super) fn blindly(&self, mask: u8, bytes: u64) -> SessionCommand {
-        let named = self
+    /// Builds a request for `bytes` at each vendor in the bit mask.
+    pub(super) fn allocate_command(&self, mask: u8, bytes: u64) -> SessionCommand {
+        let selected = self
             .agents
             .iter()
             .enumerate()
@@ -87,34 +89,37 @@ impl Cluster {
         let row = |(_, agent): (usize, &Agent)| (agent.vendor, agent.offer.device_class.to_owned(), bytes);
         SessionCommand::Allocate {
             class: STANDARD.to_owned(),
-            rows: named.map(row).collect(),
+            rows: selected.map(row).collect(),
             duration_ms: LEASE_MS,
         }
     }
 
     pub(super) fn allocate(&mut self, at: usize, command: SessionCommand) {
         let SessionCommand::Allocate { rows, .. } = command.clone() else {
-            panic!("not an allocation")
+            panic!("expected an `Allocate` command")
         };
         let free: Vec<u64> = rows
             .iter()
-            .map(|row| self.room_of(self.agent(row.0)).free())
+            .map(|row| self.space_of(self.agent(row.0)).free())
             .collect();
         match self.submit(at, command) {
             Reply::Lease { lease, .. } => {
-                let grants = rows
+                let leased = rows
                     .into_iter()
                     .map(|(vendor, _, bytes)| ((lease, vendor), (bytes, 0)));
-                self.gateways[at].grants.extend(grants);
+                self.gateways[at].leased.extend(leased);
             }
             Reply::Refused(Rejection::NoRoom {
                 vendor,
-                free: said,
-                asked,
+                free: reported_free,
+                asked: requested,
             }) => {
-                let named = rows.iter().position(|row| row.0 == vendor).unwrap();
-                assert_eq!((said, asked), (free[named], rows[named].2));
-                assert!(asked > said, "falsely full");
+                let row_index = rows.iter().position(|row| row.0 == vendor).unwrap();
+                assert_eq!((reported_free, requested), (free[row_index], rows[row_index].2));
+                assert!(
+                    requested > reported_free,
+                    "rejected for lack of space although enough is free"
+                );
             }
             Reply::Refused(
                 Rejection::Placement(_)
@@ -131,15 +136,15 @@ impl Cluster {
             return;
         };
         let vendor = self.agents[pick(&self.agents, vendor).unwrap()].vendor;
-        let Some((granted, sent)) = self.gateways[at].grants.get(&(lease, vendor)).copied() else {
+        let Some((leased_bytes, sent)) = self.gateways[at].leased.get(&(lease, vendor)).copied() else {
             return;
         };
-        let bytes = bytes.min(granted - sent);
+        let bytes = bytes.min(leased_bytes - sent);
         let rows = vec![(vendor, bytes)];
         if self.submit(at, SessionCommand::ShrinkLease { lease, rows }) == Reply::Done {
             self.gateways[at]
-                .grants
-                .insert((lease, vendor), (granted - bytes, sent));
+                .leased
+                .insert((lease, vendor), (leased_bytes - bytes, sent));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Gateways and their blobs: chunks are sent to vendors first and committed after, or never.
+//! Gateways write blobs: they send chunks to vendors first, and commit them later or never.
 
 use super::{Cluster, KEYS, ROOT};
 use crate::support::{STANDARD, blob, chunk, sealed};
@@ -15,30 +15,30 @@ use ullage_model::reply::Reply;
 use ullage_model::units::{disk_space, frames, stored_bytes};
 
 impl Cluster {
-    /// Sends a chunk to as many of the masked vendors as the class wants copies. `None` if too few took it;
-    /// those that did keep it until the lease closes.
+    /// Sends a chunk to as many vendors as the class has copies, starting at the vendor that `mask` selects.
+    /// Returns `None` if too few stored it. Those that did keep it until the lease closes.
     pub(super) fn send(&mut self, at: usize, (lease, mask): (u8, u8), bytes: u64) -> Option<ChunkRow> {
         let class = self.class();
-        // Now and then a gateway finds no more vendors than it needs at least.
-        let short = self.is_raised() && mask % 5 == 0;
-        let wanted = if short { class.least } else { class.copies } as usize;
-        // Some vendors do not cut as they are asked.
-        let asked = if mask % 8 == 7 { 1 } else { class.pieces };
-        let pieces = asked.min(u32::try_from(frames(bytes)).unwrap());
+        // Occasionally a gateway reaches only the write quorum.
+        let quorum_only = self.is_repair_enabled() && mask % 5 == 0;
+        let wanted = if quorum_only { class.least } else { class.copies } as usize;
+        // Some vendors do not cut a chunk into the requested number of pieces.
+        let requested_pieces = if mask % 8 == 7 { 1 } else { class.pieces };
+        let pieces = requested_pieces.min(u32::try_from(frames(bytes)).unwrap());
         let needed = disk_space(bytes, pieces);
-        let lease = self.roomy_lease(at, lease, (wanted, needed))?;
+        let lease = self.lease_with_space(at, lease, (wanted, needed))?;
         let gateway = &mut self.gateways[at];
         let counter = gateway.chunks;
         gateway.chunks += 1;
-        let mut takers = Vec::new();
+        let mut stored_copies = Vec::new();
         let start = usize::from(mask) % self.agents.len();
         for offset in 0..self.agents.len() {
             let number = (start + offset) % self.agents.len();
             let agent = &mut self.agents[number];
-            let Some((granted, sent)) = gateway.grants.get_mut(&(lease, agent.vendor)) else {
+            let Some((leased_bytes, sent)) = gateway.leased.get_mut(&(lease, agent.vendor)) else {
                 continue;
             };
-            if takers.len() == wanted || *sent + needed > *granted {
+            if stored_copies.len() == wanted || *sent + needed > *leased_bytes {
                 continue;
             }
             let mut row = chunk(lease, counter, bytes, &[agent.vendor]);
@@ -47,11 +47,11 @@ impl Cluster {
             copy.device_class = agent.offer.device_class.to_owned();
             *sent += needed;
             if agent.store(row.copy_id(&copy), needed) {
-                takers.push(copy);
+                stored_copies.push(copy);
             }
         }
-        (takers.len() == wanted).then(|| ChunkRow {
-            copies: takers,
+        (stored_copies.len() == wanted).then(|| ChunkRow {
+            copies: stored_copies,
             ..chunk(lease, counter, bytes, &[])
         })
     }
@@ -97,7 +97,8 @@ impl Cluster {
         }
     }
 
-    /// The building blob with a last chunk, if vendors take it; `Empty` if there is neither.
+    /// Returns the building blob, with a last chunk if vendors accept one. Returns `Empty` if the blob has no
+    /// chunks.
     pub(super) fn body(&mut self, at: usize, sent: (u8, u8), bytes: u64) -> Body {
         let last = self.send(at, sent, bytes.min(CHUNK_BYTES_MIN));
         let gateway = &self.gateways[at];
@@ -114,7 +115,7 @@ impl Cluster {
             first,
             chunks,
             key: self.wrapped_key(),
-            class: self.world.placed(),
+            class: self.world.class_ref(),
         }
     }
 
@@ -149,7 +150,7 @@ impl Cluster {
         })
     }
 
-    /// Copies what a key is now, or its oldest version; one that is not there must be refused.
+    /// Copies a key's current or oldest version. A copy of a missing source must be rejected.
     pub(super) fn copy(&mut self, at: usize, from: u8, to: u8) {
         let name = |key: u8| format!("key-{}", key % KEYS);
         let mut found = version::live(&self.world.rows, self.bucket.bucket, &name(from))
@@ -177,7 +178,7 @@ impl Cluster {
         });
         let reply = self.submit(at, command);
         if matches!(reply, Reply::Stored { .. }) {
-            assert!(found.is_some(), "a copy of nothing");
+            assert!(found.is_some(), "a missing source was copied");
         }
     }
 
@@ -199,7 +200,7 @@ impl Cluster {
         }
     }
 
-    /// Sets a document of the bucket's settings, or deletes it, and takes over the settings as they are then.
+    /// Sets or deletes a bucket configuration document, and refreshes the bucket's settings version.
     pub(super) fn document(&mut self, at: usize, kind: u8, bytes: u8) {
         let kinds = BucketDocumentKind::ALL;
         let command = SessionCommand::SetBucketDocument {

@@ -1,4 +1,5 @@
-//! What the bucket may hold: whatever is written, it never holds more, but for what was there when the quota was set.
+//! Bucket quotas. No write may take the bucket beyond its quota, although it may already have been beyond it
+//! when the quota was set.
 
 use super::Cluster;
 use ullage_model::command::SessionCommand;
@@ -10,9 +11,9 @@ use ullage_model::reply::Reply;
 use ullage_model::step::ReadRows;
 use ullage_model::store::Column;
 
-/// What the bucket may hold by now at most: its quota, or what was beyond it and has not gone yet.
+/// The most that the bucket may hold now: its quota, or its last usage if that was still above the quota.
 #[derive(Debug, Default)]
-pub(super) struct Bounds {
+pub(super) struct QuotaCeiling {
     quota: Quota,
     bytes: u64,
     versions: u64,
@@ -20,33 +21,37 @@ pub(super) struct Bounds {
 
 impl Cluster {
     pub(super) fn set_quota(&mut self, at: usize, quota: Quota) {
-        // A quota that is never reached still makes the invariants check the account's total after every command.
-        let of_account = LimitsCommand::SetAccountQuota(AccountId::FIRST, Some(u64::MAX));
-        self.submit(at, SessionCommand::Limits(Box::new(of_account)));
+        // A quota that is never reached still makes the invariants check the account's total after every
+        // command.
+        let account_quota = LimitsCommand::SetAccountQuota(AccountId::FIRST, Some(u64::MAX));
+        self.submit(at, SessionCommand::Limits(Box::new(account_quota)));
         let bucket = self.bucket.bucket;
         if self.submit(at, SessionCommand::SetBucketQuota { bucket, quota }) != Reply::Done {
             return;
         }
         self.bucket = self.bucket_ref(bucket);
-        let held = self.usage();
-        self.bounds = Bounds {
+        let usage = self.usage();
+        self.quota_ceiling = QuotaCeiling {
             quota,
-            bytes: held.total_bytes(),
-            versions: held.versions,
+            bytes: usage.total_bytes(),
+            versions: usage.versions,
         };
     }
 
-    /// What is beyond the quota only becomes less.
-    pub(super) fn keep_within_quota(&mut self) {
-        let (held, bounds) = (self.usage(), &mut self.bounds);
-        let keep = |quota: Option<u64>, held: u64, beyond: &mut u64| {
+    /// Checks that usage above the quota only decreases.
+    pub(super) fn check_quota(&mut self) {
+        let (usage, ceiling) = (self.usage(), &mut self.quota_ceiling);
+        let check = |quota: Option<u64>, usage: u64, previous: &mut u64| {
             if let Some(quota) = quota {
-                assert!(held <= quota.max(*beyond), "{held} of {quota}, or {beyond}");
-                *beyond = held;
+                assert!(
+                    usage <= quota.max(*previous),
+                    "usage {usage} exceeds both the quota {quota} and the previous usage {previous}"
+                );
+                *previous = usage;
             }
         };
-        keep(bounds.quota.bytes, held.total_bytes(), &mut bounds.bytes);
-        keep(bounds.quota.objects, held.versions, &mut bounds.versions);
+        check(ceiling.quota.bytes, usage.total_bytes(), &mut ceiling.bytes);
+        check(ceiling.quota.objects, usage.versions, &mut ceiling.versions);
     }
 
     fn usage(&self) -> BucketUsageRow {

@@ -1,4 +1,5 @@
-//! Multipart uploads among the random commands: begun, given parts, completed or not, aborted too late.
+//! Multipart uploads among the random commands. They are created, receive parts, may be completed, and may be
+//! aborted even after completion.
 
 use super::{Cluster, KEYS, ROOT, pick};
 use crate::support::STANDARD;
@@ -17,17 +18,17 @@ use ullage_model::rejection::{OutboxProblem, Rejection};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-/// An upload as its gateways know it.
+/// The gateways' view of an upload.
 #[derive(Debug)]
 pub(super) struct Upload {
     name: UploadRef,
     key: String,
-    /// (entity tag, bytes) by number.
+    /// (ETag, bytes) by part number.
     parts: BTreeMap<u32, (Etag, u64)>,
     open: bool,
 }
 
-/// The session ended or its sequences are used up: nothing was decided.
+/// Returns whether the command never ran, because its session had ended or its sequence could not be used.
 fn is_not_decided(reply: &Reply) -> bool {
     matches!(
         reply,
@@ -74,12 +75,12 @@ impl Cluster {
             u32::from(part) + 1,
             Etag::Md5(u128::from(self.world.index).to_be_bytes()),
         );
-        let known = &self.uploads[upload];
+        let tracked = &self.uploads[upload];
         let finalize = SessionCommand::FinalizePart(FinalizePart {
             actor: ROOT,
             bucket: self.bucket,
-            key: known.key.clone(),
-            upload: known.name,
+            key: tracked.key.clone(),
+            upload: tracked.name,
             number,
             now: self.now(),
             etag,
@@ -88,14 +89,17 @@ impl Cluster {
         });
         match self.submit(at, finalize) {
             Reply::Done => {
-                assert!(self.uploads[upload].open, "a part after the end");
+                assert!(
+                    self.uploads[upload].open,
+                    "a part was accepted after the upload had ended"
+                );
                 self.uploads[upload].parts.insert(number, (etag, bytes));
                 if bytes > 0 {
                     self.next_blob(at);
                 }
             }
             Reply::Refused(Rejection::NoSuchUpload) => assert!(!self.uploads[upload].open),
-            Reply::Stored { .. } => panic!("a part is no object"),
+            Reply::Stored { .. } => panic!("finalizing a part must not store an object"),
             _ => {}
         }
     }
@@ -104,22 +108,22 @@ impl Cluster {
         let Some(upload) = pick(&self.uploads, upload) else {
             return;
         };
-        let known = &self.uploads[upload];
-        let listed: Vec<(u32, Etag, u64)> = known
+        let tracked = &self.uploads[upload];
+        let listed: Vec<(u32, Etag, u64)> = tracked
             .parts
             .iter()
             .filter(|(number, _)| u32::from(mask) & (1 << (**number - 1)) != 0)
             .map(|(number, (etag, bytes))| (*number, *etag, *bytes))
             .collect();
-        let (Some((_, others)), open) = (listed.split_last(), known.open) else {
+        let (Some((_, others)), open) = (listed.split_last(), tracked.open) else {
             return;
         };
-        let is_short = others.iter().any(|(_, _, bytes)| *bytes < PART_BYTES_MIN);
+        let has_small_part = others.iter().any(|(_, _, bytes)| *bytes < PART_BYTES_MIN);
         let slice = SessionCommand::CompleteSlice(CompleteSlice {
             actor: ROOT,
             bucket: self.bucket,
-            key: known.key.clone(),
-            upload: known.name,
+            key: tracked.key.clone(),
+            upload: tracked.name,
             manifest: None,
             parts: listed
                 .iter()
@@ -129,7 +133,7 @@ impl Cluster {
         });
         match self.submit(at, slice) {
             Reply::Manifest { manifest, parts } => {
-                assert!(open && !is_short);
+                assert!(open && !has_small_part);
                 assert!(
                     parts
                         .iter()
@@ -141,18 +145,18 @@ impl Cluster {
                 }
             }
             Reply::AlreadyCompleted { .. } | Reply::Refused(Rejection::NoSuchUpload) => assert!(!open),
-            Reply::Refused(Rejection::PartTooSmall { .. }) => assert!(is_short),
+            Reply::Refused(Rejection::PartTooSmall { .. }) => assert!(has_small_part),
             reply => assert!(is_not_decided(&reply), "complete slice: {reply:?}"),
         }
     }
 
     fn complete_whole(&mut self, at: usize, upload: usize, manifest: ManifestId) {
-        let known = &self.uploads[upload];
+        let tracked = &self.uploads[upload];
         let complete = SessionCommand::CompleteUpload(CompleteUpload {
             actor: ROOT,
             bucket: self.bucket,
-            key: known.key.clone(),
-            upload: known.name,
+            key: tracked.key.clone(),
+            upload: tracked.name,
             manifest,
             conditions: Conditions::default(),
             random: 1,
@@ -169,12 +173,12 @@ impl Cluster {
     }
 
     fn abort(&self, upload: usize) -> SessionCommand {
-        let known = &self.uploads[upload];
+        let tracked = &self.uploads[upload];
         SessionCommand::AbortUpload {
             actor: ROOT,
             bucket: self.bucket,
-            key: known.key.clone(),
-            upload: known.name,
+            key: tracked.key.clone(),
+            upload: tracked.name,
         }
     }
 
@@ -190,18 +194,18 @@ impl Cluster {
         }
     }
 
-    /// A lifecycle rule may have aborted some.
+    /// Marks as closed the uploads that a lifecycle rule has aborted.
     pub(super) fn note_aborted_uploads(&mut self) {
-        for known in &mut self.uploads {
+        for tracked in &mut self.uploads {
             let row = self
                 .world
                 .rows
-                .get(Column::Uploads, &keys::upload(known.name.upload));
-            known.open &= row.unwrap().is_some();
+                .get(Column::Uploads, &keys::upload(tracked.name.upload));
+            tracked.open &= row.unwrap().is_some();
         }
     }
 
-    /// Aborts what is still open.
+    /// Aborts the uploads that are still open.
     pub(super) fn abort_uploads(&mut self, session: SessionId) {
         for upload in 0..self.uploads.len() {
             let expected = match self.uploads[upload].open {
@@ -213,9 +217,9 @@ impl Cluster {
         }
     }
 
-    /// Nothing is known of any upload a day after the last was completed.
-    pub(super) fn completed_uploads_are_forgotten(&mut self) {
-        self.world.pass(COMPLETED_UPLOAD_KEPT_MS);
+    /// Checks that no upload row remains a day after the last upload was completed.
+    pub(super) fn assert_completed_uploads_expire(&mut self) {
+        self.world.advance_time(COMPLETED_UPLOAD_KEPT_MS);
         let mut left = 0;
         let count = &mut |_: &[u8], _: &[u8]| {
             left += 1;
@@ -226,7 +230,7 @@ impl Cluster {
             .rows
             .scan(Column::Uploads, &all, Direction::Forward, count)
             .unwrap();
-        assert_eq!(left, 0, "uploads are remembered");
+        assert_eq!(left, 0, "upload rows were not deleted");
     }
 }
 

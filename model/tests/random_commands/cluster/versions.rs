@@ -1,4 +1,4 @@
-//! Versioning switched on and off, and versions that are deleted for good.
+//! Enabling and suspending versioning, and deleting versions permanently.
 
 use super::{Cluster, KEYS, ROOT};
 use std::ops::ControlFlow;
@@ -56,7 +56,7 @@ impl Cluster {
         }
     }
 
-    /// Deletes what is left under each key.
+    /// Deletes every remaining version of every key.
     pub(super) fn delete_all_versions(&mut self, session: SessionId) {
         for key in 0..KEYS {
             for version in self.versions(key) {
@@ -67,7 +67,7 @@ impl Cluster {
         }
     }
 
-    /// The versions and delete markers of a key, newest first.
+    /// Returns the versions and delete markers of a key, newest first.
     pub(super) fn versions(&self, key: u8) -> Vec<VersionEntry> {
         let key = format!("key-{}", key % KEYS);
         let range = KeyRange::prefix(&keys::versions(self.bucket.bucket, &key));

@@ -1,4 +1,4 @@
-//! Tells whether a decision shows behaviour that the recording lacks so far.
+//! Determines whether a decision shows behaviour that the recording does not cover yet.
 
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +13,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// Notes a decision at a format level and returns whether anything about it is new.
+    /// Records a decision at a format level and returns whether anything about it is new.
     pub fn add(&mut self, level: u32, command: &Value, decision: &Decision) -> bool {
         let before = self.behaviours.len();
         let kind = kind(command);

@@ -31,7 +31,7 @@ const ATTEMPTS: usize = 1000;
 const DEEP_INTERVAL: usize = 25;
 const DEEP_ATTEMPTS: usize = 150_000;
 const GENERATED_BYTES_MAX: usize = 16_000;
-/// Enough nested variants to tell apart, for example, the creation of a role and of a group.
+/// Enough nested variants to distinguish, for example, the creation of a role from that of a group.
 const VARIANT_DEPTH: usize = 4;
 
 #[derive(Clone, Copy, PartialEq)]

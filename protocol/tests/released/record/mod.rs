@@ -1,4 +1,4 @@
-//! Makes the recording of a release. `record.sh` runs this in the release's own source.
+//! Creates the recording of a release. `record.sh` runs this in the release's own source.
 
 mod coverage;
 mod histories;

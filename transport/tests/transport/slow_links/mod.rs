@@ -1,13 +1,13 @@
-//! Connections over slow, distant and wide links, on paused time.
+//! Connections over slow, high-latency and high-bandwidth links, with paused time.
 
-mod line;
+mod link;
 
-use crate::support::{Cluster, Echo, Seen, echo, echo_api, metad, route, target, vendor};
+use crate::support::{CallCounter, Cluster, Echo, echo, echo_api, metad, route, target, vendor};
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Full};
-use line::{Line, LineNetwork, Shape};
+use link::{LinkNetwork, LinkShape, SimulatedLink};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
@@ -23,21 +23,21 @@ const MIB: usize = 1024 * KIB;
 /// The size of each download and upload.
 const BODY_BYTES: usize = MIB;
 
-const LOCAL: Shape = Shape {
+const LOCAL: LinkShape = LinkShape {
     bytes_per_s: 125_000_000,
     round_trip: Duration::ZERO,
     window: MIB,
     packet: 64 * KIB,
 };
 /// 1 Mbit/s. Each busy connection adds a second to the queue.
-const SLOW: Shape = Shape {
+const SLOW: LinkShape = LinkShape {
     bytes_per_s: 125_000,
     round_trip: Duration::from_millis(300),
     window: 160 * KIB,
     packet: 8 * KIB,
 };
-/// 1 Gbit/s, with the data that a send buffer of 4 MiB holds.
-const WIDE: Shape = Shape {
+/// 1 Gbit/s, with a window equal to the data that a 4 MiB send buffer holds.
+const WIDE: LinkShape = LinkShape {
     bytes_per_s: 125_000_000,
     round_trip: Duration::from_millis(100),
     window: 3 * MIB,
@@ -45,16 +45,16 @@ const WIDE: Shape = Shape {
 };
 
 struct Setup {
-    line: Arc<Line>,
+    link: Arc<SimulatedLink>,
     client: Client,
     target: Target,
 }
 
 impl Setup {
-    fn new(shape: Shape) -> Self {
-        let (cluster, (line, listener)) = (Cluster::new(1), Line::new(shape));
+    fn new(shape: LinkShape) -> Self {
+        let (cluster, (link, listener)) = (Cluster::new(1), SimulatedLink::new(shape));
         let body = Bytes::from(vec![7; BODY_BYTES]);
-        let api = echo_api(&Seen::default())
+        let api = echo_api(&CallCounter::default())
             .stream(route("/download", Callers::VENDOR), move |_, _, _| {
                 let response = streaming_response(stream::iter([Ok(body.clone())]));
                 Box::pin(async move { response })
@@ -77,10 +77,10 @@ impl Setup {
             ServerLimits::default(),
             stop,
         ));
-        let network = Arc::new(LineNetwork(line.clone()));
+        let network = Arc::new(LinkNetwork(link.clone()));
         let client = Client::new(network, cluster.credentials(vendor(3)), ClientLimits::default());
         Self {
-            line,
+            link,
             client: client.for_slow_links(),
             target: target("server:1", Expect::AnyMetad),
         }
@@ -108,10 +108,10 @@ impl Setup {
         longest
     }
 
-    /// A call on `lane` with a deadline that suits a local network.
-    async fn call(&self, lane: u8, text: &str) -> Result<Echo, CallError<Echo>> {
+    /// Makes a call on `channel` with a timeout that suits a local network.
+    async fn call(&self, channel: u8, text: &str) -> Result<Echo, CallError<Echo>> {
         let target = Target {
-            channel: lane,
+            channel,
             ..self.target.clone()
         };
         self.client
@@ -121,15 +121,15 @@ impl Setup {
 }
 
 #[tokio::test(start_paused = true)]
-async fn downloads_that_saturate_a_line_progress_steadily_and_calls_still_get_through() {
+async fn downloads_that_saturate_a_link_progress_steadily_and_calls_still_succeed() {
     let setup = Setup::new(SLOW);
     setup.call(0, "connect").await.unwrap();
     let downloads = futures::future::join_all((0..6).map(|_| setup.download()));
     let calls = async {
-        // On the busy connection, and on new ones that have to be made through the queue.
-        for lane in [0, 1, 0, 2] {
+        // Call on the busy connection, and on new ones whose handshake has to pass through the queue.
+        for channel in [0, 1, 0, 2] {
             sleep(Duration::from_secs(3)).await;
-            setup.call(lane, "hello").await.unwrap();
+            setup.call(channel, "hello").await.unwrap();
         }
     };
     let (pauses, ()) = tokio::join!(downloads, calls);
@@ -140,31 +140,31 @@ async fn downloads_that_saturate_a_line_progress_steadily_and_calls_still_get_th
 }
 
 #[tokio::test(start_paused = true)]
-async fn uploads_that_saturate_a_line_do_not_end_their_connection() {
+async fn uploads_that_saturate_a_link_do_not_close_their_connection() {
     let setup = Setup::new(SLOW);
     futures::future::join_all((0..6).map(|_| setup.open("/upload", BODY_BYTES))).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_cancelled_download_wastes_little() {
+async fn cancelled_download_wastes_little_bandwidth() {
     let setup = Setup::new(SLOW);
     let mut body = setup.open("/download", 0).await;
-    // Long enough for a ping, which the server must answer before it reads the cancellation.
+    // Long enough for a ping, which the server must acknowledge before it reads the cancellation.
     let until = Instant::now() + Duration::from_secs(3);
     while Instant::now() < until {
         body.frame().await.unwrap().unwrap();
     }
     drop(body);
-    let before = setup.line.delivered.load(SeqCst);
+    let before = setup.link.delivered.load(SeqCst);
     sleep(Duration::from_secs(20)).await;
-    let wasted = setup.line.delivered.load(SeqCst) - before;
+    let wasted = setup.link.delivered.load(SeqCst) - before;
     assert!(wasted < SLOW.window + 96 * KIB, "{wasted} bytes");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_round_trip_longer_than_the_connect_timeout_costs_one_attempt() {
+async fn round_trip_longer_than_the_connect_timeout_costs_one_attempt() {
     let round_trip = Duration::from_secs(4);
-    let setup = Setup::new(Shape { round_trip, ..SLOW });
+    let setup = Setup::new(LinkShape { round_trip, ..SLOW });
     let first = echo(&setup.client, &setup.target, "hello").await;
     assert!(matches!(first, Err(CallError::NotSent { .. })), "{first:?}");
     echo(&setup.client, &setup.target, "hello").await.unwrap();
@@ -172,12 +172,12 @@ async fn a_round_trip_longer_than_the_connect_timeout_costs_one_attempt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frozen_peer_is_noticed_within_four_seconds_on_a_local_network_and_later_on_a_slow_line() {
+async fn frozen_peer_is_detected_within_four_seconds_locally_and_later_on_a_slow_link() {
     for (shape, seconds) in [(LOCAL, 2..=4), (SLOW, 9..=12)] {
         let setup = Setup::new(shape);
         let freeze = async {
             sleep(Duration::from_secs(5)).await;
-            setup.line.frozen.store(true, SeqCst);
+            setup.link.frozen.store(true, SeqCst);
             Instant::now()
         };
         let (outcome, frozen) = tokio::join!(echo(&setup.client, &setup.target, "hang"), freeze);
@@ -204,15 +204,15 @@ async fn only_connections_to_distant_peers_are_kept_warm() {
         setup.call(0, "hello").await.unwrap();
         sleep(Duration::from_secs(300)).await;
         setup.call(0, "hello").await.unwrap();
-        assert_eq!(setup.line.connects.load(SeqCst), connects);
+        assert_eq!(setup.link.connects.load(SeqCst), connects);
         sleep(Duration::from_secs(700)).await;
         setup.call(0, "hello").await.unwrap();
-        assert_eq!(setup.line.connects.load(SeqCst), connects + 1);
+        assert_eq!(setup.link.connects.load(SeqCst), connects + 1);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wide_link_gets_enough_connections_to_be_filled() {
+async fn high_bandwidth_link_gets_enough_connections_to_saturate_it() {
     let setup = Setup::new(WIDE);
     let download = |count, ahead| {
         stream::repeat_with(|| setup.download())
@@ -220,10 +220,11 @@ async fn a_wide_link_gets_enough_connections_to_be_filled() {
             .buffered(ahead)
             .count()
     };
-    // A stream stays on the connection that it began on, so the first downloads only reveal the link.
+    // A stream stays on the connection that it started on, so the first downloads only serve to measure the
+    // link.
     download(32, 8).await;
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(setup.line.connects.load(SeqCst), 8);
+    assert_eq!(setup.link.connects.load(SeqCst), 8);
     let began = Instant::now();
     let bytes = download(128, 64).await * BODY_BYTES;
     let share = bytes as f64 / began.elapsed().as_secs_f64() / f64::from(WIDE.bytes_per_s);
@@ -232,15 +233,15 @@ async fn a_wide_link_gets_enough_connections_to_be_filled() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn concurrent_transfers_share_one_connection_on_a_slow_line() {
+async fn concurrent_transfers_share_one_connection_on_a_slow_link() {
     let setup = Setup::new(SLOW);
     let downloads = stream::repeat_with(|| setup.download()).take(12);
     assert_eq!(downloads.buffered(6).count().await, 12);
-    assert_eq!(setup.line.connects.load(SeqCst), 1);
+    assert_eq!(setup.link.connects.load(SeqCst), 1);
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wide_lane_does_not_add_connections_to_another_lane() {
+async fn busy_channel_does_not_add_connections_to_another_channel() {
     let setup = Setup::new(WIDE);
     let downloads = stream::repeat_with(|| setup.download()).take(32);
     downloads.buffered(8).count().await;
@@ -250,5 +251,5 @@ async fn a_wide_lane_does_not_add_connections_to_another_lane() {
         .await
         .unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(setup.line.connects.load(SeqCst), 8 + 1);
+    assert_eq!(setup.link.connects.load(SeqCst), 8 + 1);
 }

@@ -1,4 +1,4 @@
-//! Services, clients and a wire that can be cut, for the tests of this crate.
+//! Test servers, clients and a relay that can break connections.
 
 use futures::future::BoxFuture;
 use std::io;
@@ -20,7 +20,7 @@ use ullage_transport::identity::{Callers, Expect, Identity, Peer};
 use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, TokioNetwork};
 use ullage_transport::server::{ServerLimits, serve};
 
-/// Longer than anything here takes.
+/// A timeout longer than any test should need.
 pub const LONG: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -52,7 +52,7 @@ pub fn vendor(id: u64) -> Identity {
     Identity::Vendor(VendorId(id))
 }
 
-/// A route with short bodies.
+/// Returns a route with a small body limit.
 pub fn route(path: &'static str, callers: Callers) -> Route {
     Route {
         path,
@@ -61,41 +61,41 @@ pub fn route(path: &'static str, callers: Callers) -> Route {
     }
 }
 
-/// How many calls handlers have seen.
+/// The number of calls that the handlers have received.
 #[derive(Clone, Debug, Default)]
-pub struct Seen(Arc<AtomicUsize>);
+pub struct CallCounter(Arc<AtomicUsize>);
 
-impl Seen {
+impl CallCounter {
     pub fn count(&self) -> usize {
         self.0.load(SeqCst)
     }
 }
 
-/// `/echo` for vendors, `/public` for anybody: answer the text and who sent it; the text "fail" is an error of
-/// the service, to "hang" there is no answer.
-pub fn echo_api(seen: &Seen) -> Api<Seen> {
-    let echo = |seen: Seen, peer: Peer, message: Echo| -> BoxFuture<'static, Result<Echo, Echo>> {
-        Box::pin(async move {
-            seen.0.fetch_add(1, SeqCst);
-            match message.text.as_str() {
-                "fail" => Err(Echo::of("refused")),
-                "hang" => std::future::pending().await,
-                text => Ok(Echo::of(&format!("{text} from {peer}"))),
-            }
-        })
-    };
-    Api::new(seen.clone())
+/// Serves `/echo` to vendors and `/public` to all callers. Both return the text and the caller's identity.
+/// The text "fail" returns an application error, and "hang" never gets a response.
+pub fn echo_api(calls_seen: &CallCounter) -> Api<CallCounter> {
+    let echo =
+        |calls_seen: CallCounter, peer: Peer, message: Echo| -> BoxFuture<'static, Result<Echo, Echo>> {
+            Box::pin(async move {
+                calls_seen.0.fetch_add(1, SeqCst);
+                match message.text.as_str() {
+                    "fail" => Err(Echo::of("refused")),
+                    "hang" => std::future::pending().await,
+                    text => Ok(Echo::of(&format!("{text} from {peer}"))),
+                }
+            })
+        };
+    Api::new(calls_seen.clone())
         .call(route("/echo", Callers::VENDOR), echo)
         .call(route("/public", Callers::ANYONE), echo)
 }
 
-/// Calls `/echo`.
 pub async fn echo(client: &Client, target: &Target, text: &str) -> Result<String, CallError<Echo>> {
-    let answer: Echo = client.call(target, "/echo", &Echo::of(text), LONG).await?;
-    Ok(answer.text)
+    let response: Echo = client.call(target, "/echo", &Echo::of(text), LONG).await?;
+    Ok(response.text)
 }
 
-/// The holders of one cluster secret.
+/// Issues credentials from one cluster secret.
 pub struct Cluster {
     pub authority: CertificateAuthority,
 }
@@ -131,7 +131,7 @@ pub fn client(credentials: Credentials) -> Client {
     Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default())
 }
 
-/// A service that listens.
+/// A running server.
 pub struct Server {
     pub address: String,
     pub stop: CancellationToken,
@@ -170,7 +170,7 @@ pub fn target(address: &str, expect: Expect) -> Target {
     }
 }
 
-/// The system's network, which counts connections made.
+/// The real network, with a count of connection attempts.
 #[derive(Clone, Debug, Default)]
 pub struct CountingNetwork(Arc<AtomicUsize>);
 
@@ -199,20 +199,20 @@ impl Network for CountingNetwork {
     }
 }
 
-/// What a wire does with the connections that are on it.
+/// What a relay does with its open connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wire {
-    Carries,
-    /// Swallows what is sent; says nothing.
-    Silent,
-    /// Closes what is open.
+pub enum RelayMode {
+    Forward,
+    /// Drops all data without closing the connection.
+    Blackhole,
+    /// Closes the connections.
     Cut,
 }
 
-/// A relay in front of a server.
+/// A TCP relay in front of a server.
 pub struct Relay {
     pub address: String,
-    state: watch::Sender<Wire>,
+    state: watch::Sender<RelayMode>,
     task: JoinHandle<()>,
 }
 
@@ -220,22 +220,22 @@ impl Relay {
     pub async fn to(server: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let (state, watched) = watch::channel(Wire::Carries);
+        let (state, watched) = watch::channel(RelayMode::Forward);
         let server = server.to_owned();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
             loop {
                 let (near, _) = listener.accept().await.unwrap();
                 let far = TcpStream::connect(&server).await.unwrap();
-                connections.spawn(carry(near, far, watched.clone()));
+                connections.spawn(forward(near, far, watched.clone()));
             }
         });
         Self { address, state, task }
     }
 
-    /// Does `wire` to all connections that are open now; later ones are carried.
-    pub fn now(&self, wire: Wire) {
-        self.state.send(wire).unwrap();
+    /// Applies `mode` to all connections that are open now. Later connections are forwarded normally.
+    pub fn set_mode(&self, mode: RelayMode) {
+        self.state.send(mode).unwrap();
     }
 }
 
@@ -245,12 +245,12 @@ impl Drop for Relay {
     }
 }
 
-async fn carry(mut near: TcpStream, mut far: TcpStream, mut state: watch::Receiver<Wire>) {
+async fn forward(mut near: TcpStream, mut far: TcpStream, mut state: watch::Receiver<RelayMode>) {
     state.mark_unchanged();
     tokio::select! {
         _ = tokio::io::copy_bidirectional(&mut near, &mut far) => {}
         changed = state.changed() => {
-            if changed.is_ok() && *state.borrow() == Wire::Silent {
+            if changed.is_ok() && *state.borrow() == RelayMode::Blackhole {
                 std::future::pending().await
             }
         }

@@ -1,7 +1,7 @@
-//! A small cluster over real sockets: agents as services, a metadata service that enrols them and speaks for the
-//! fakes, and what a gateway does to chunks.
+//! A small cluster over real sockets: agents that run as services, a metadata service that enrols them and
+//! delegates to one `FakeMetad` per vendor, and helpers that write and read chunks as a gateway does.
 
-use super::{CAPACITY, CLUSTER, FakeMetad, SESSION, read_grant, write_grant};
+use super::{CAPACITY, CLUSTER, FakeMetad, SESSION, read_token, write_token};
 use bytes::Bytes;
 use ed25519_dalek::{Verifier, VerifyingKey};
 use futures::{FutureExt, StreamExt};
@@ -34,61 +34,60 @@ use ullage_transport::network::{Network, TokioNetwork};
 use ullage_transport::server::{ServerLimits, serve};
 use ullage_vendor_agent::{AgentError, Config, DeviceConfig, MetadClient, RunEnvironment, Service};
 
-/// A vendor as the metadata service knows it.
-struct Known {
+struct RegisteredVendor {
     vendor: VendorId,
     key: PublicKey,
     address: String,
     metad: Arc<FakeMetad>,
 }
 
-/// What the metadata service of these tests remembers.
-pub struct Books {
+/// The state of the test cluster's metadata service.
+pub struct ClusterRegistry {
     pub authority: CertificateAuthority,
-    /// Secrets of invitations not yet used.
+    /// The secrets of unused invitations.
     pub invited: Mutex<Vec<[u8; 32]>>,
-    /// Enrolments answered.
+    /// The number of successful enrolments.
     pub enrolled: Mutex<u32>,
-    vendors: Mutex<Vec<Known>>,
+    vendors: Mutex<Vec<RegisteredVendor>>,
     address: Mutex<String>,
-    more_metad: Mutex<Vec<String>>,
+    extra_metad: Mutex<Vec<String>>,
 }
 
-impl Books {
+impl ClusterRegistry {
     pub fn metad(&self, vendor: VendorId) -> Arc<FakeMetad> {
         let vendors = self.vendors.lock().unwrap();
-        let known = vendors.iter().find(|known| known.vendor == vendor).unwrap();
-        Arc::clone(&known.metad)
+        let entry = vendors.iter().find(|entry| entry.vendor == vendor).unwrap();
+        Arc::clone(&entry.metad)
     }
 
     fn directory(&self) -> Directory {
         let vendors = self.vendors.lock().unwrap();
-        let addresses = vendors.iter().map(|known| (known.vendor, known.address.clone()));
+        let addresses = vendors.iter().map(|entry| (entry.vendor, entry.address.clone()));
         Directory::new(addresses.collect(), self.metad_addresses())
     }
 
     fn metad_addresses(&self) -> Vec<String> {
-        let more = self.more_metad.lock().unwrap().clone();
+        let more = self.extra_metad.lock().unwrap().clone();
         std::iter::once(self.address.lock().unwrap().clone())
             .chain(more)
             .collect()
     }
 
-    /// Makes a metadata node known that does not answer.
+    /// Advertises an additional metadata node, which does not respond.
     pub fn add_metad(&self, address: String) {
-        self.more_metad.lock().unwrap().push(address);
+        self.extra_metad.lock().unwrap().push(address);
     }
 
-    /// Sends others to `address` when they look for `vendor`.
+    /// Changes the advertised address of `vendor`.
     pub fn move_vendor(&self, vendor: VendorId, address: String) {
         let mut vendors = self.vendors.lock().unwrap();
-        let known = vendors.iter_mut().find(|known| known.vendor == vendor).unwrap();
-        known.address = address;
+        let entry = vendors.iter_mut().find(|entry| entry.vendor == vendor).unwrap();
+        entry.address = address;
     }
 
-    /// Makes the vendor `number` known at `address`.
+    /// Advertises the vendor `number` at `address`.
     pub fn add_vendor(&self, number: u64, address: String) {
-        self.vendors.lock().unwrap().push(Known {
+        self.vendors.lock().unwrap().push(RegisteredVendor {
             vendor: VendorId(number),
             key: PublicKey::default(),
             address,
@@ -99,14 +98,14 @@ impl Books {
     fn register(&self, request: &RegisterRequest) -> RegisterReply {
         let mut vendors = self.vendors.lock().unwrap();
         let address = request.characteristics.address.clone();
-        let vendor = match vendors.iter_mut().find(|known| known.key == request.public_key) {
-            Some(known) => {
-                known.address = address;
-                known.vendor
+        let vendor = match vendors.iter_mut().find(|entry| entry.key == request.public_key) {
+            Some(entry) => {
+                entry.address = address;
+                entry.vendor
             }
             None => {
                 let number = vendors.len() as u64 + 1;
-                vendors.push(Known {
+                vendors.push(RegisteredVendor {
                     vendor: VendorId(number),
                     key: request.public_key,
                     address,
@@ -129,8 +128,8 @@ impl Books {
         VerifyingKey::from_bytes(&key.0)
             .unwrap()
             .verify(&signed, &signature)
-            .expect("the request is signed by the vendor's key");
-        let is_known = self.vendors.lock().unwrap().iter().any(|known| known.key == key);
+            .expect("the request is not signed by the vendor's key");
+        let is_known = self.vendors.lock().unwrap().iter().any(|entry| entry.key == key);
         if !is_known {
             let mut invited = self.invited.lock().unwrap();
             let at = invited.iter().position(|secret| Some(*secret) == request.secret);
@@ -159,16 +158,16 @@ impl Books {
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
     }
 
-    async fn judge(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
+    async fn evaluate_copies(&self, request: CopyVerdictRequest) -> Result<CopyVerdictReply, MetadError> {
         let reply = self.metad(request.vendor).evaluate_copies(request).await;
         reply.map_err(|error| MetadError::Unavailable(error.to_string()))
     }
 }
 
-/// Agents, a metadata service and a gateway's client.
+/// A metadata service for agents to join, and a client with a gateway's identity.
 pub struct Cluster {
-    pub home: PathBuf,
-    pub books: Arc<Books>,
+    pub dir: PathBuf,
+    pub registry: Arc<ClusterRegistry>,
     pub client: Client,
     stop: CancellationToken,
 }
@@ -187,93 +186,100 @@ fn route(path: &'static str, callers: Callers) -> Route {
     }
 }
 
-fn client_of(credentials: Credentials) -> Client {
+fn new_client(credentials: Credentials) -> Client {
     Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default())
 }
 
 impl Cluster {
-    pub async fn new(home: &Path, secret: u8) -> Self {
+    pub async fn new(dir: &Path, secret: u8) -> Self {
         let authority = CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap();
         let issue = |identity| Credentials::issued_by(&authority, identity, SystemTime::now()).unwrap();
-        let (of_metad, of_gateway) = (issue(Identity::Metad(1)), issue(Identity::Gateway(1)));
+        let (metad_credentials, gateway_credentials) =
+            (issue(Identity::Metad(1)), issue(Identity::Gateway(1)));
         let listener = TokioNetwork.listen("127.0.0.1:0").await.unwrap();
-        let books = Arc::new(Books {
+        let registry = Arc::new(ClusterRegistry {
             address: Mutex::new(listener.local_address().unwrap().to_string()),
             authority,
             invited: Mutex::default(),
             enrolled: Mutex::default(),
             vendors: Mutex::default(),
-            more_metad: Mutex::default(),
+            extra_metad: Mutex::default(),
         });
-        let api = Api::new(Arc::clone(&books))
+        let api = Api::new(Arc::clone(&registry))
             .call(
                 route(routes::ENROL, Callers::ANYONE),
-                |books: Arc<Books>, _: Peer, request: EnrolRequest| {
-                    async move { books.enrol(&request) }.boxed()
+                |registry: Arc<ClusterRegistry>, _: Peer, request: EnrolRequest| {
+                    async move { registry.enrol(&request) }.boxed()
                 },
             )
             .call(
                 route(routes::REGISTER, Callers::VENDOR),
-                |books: Arc<Books>, _: Peer, request: RegisterRequest| {
-                    async move { Ok::<RegisterReply, MetadError>(books.register(&request)) }.boxed()
+                |registry: Arc<ClusterRegistry>, _: Peer, request: RegisterRequest| {
+                    async move { Ok::<RegisterReply, MetadError>(registry.register(&request)) }.boxed()
                 },
             )
             .call(
                 route(routes::HEARTBEAT, Callers::VENDOR),
-                |books: Arc<Books>, peer: Peer, heartbeat: Heartbeat| {
+                |registry: Arc<ClusterRegistry>, peer: Peer, heartbeat: Heartbeat| {
                     assert_eq!(peer, Peer::Authenticated(Identity::Vendor(heartbeat.vendor)));
-                    async move { books.heartbeat(heartbeat).await }.boxed()
+                    async move { registry.heartbeat(heartbeat).await }.boxed()
                 },
             )
             .call(
                 route(routes::EVALUATE_COPIES, Callers::VENDOR),
-                |books: Arc<Books>, _: Peer, request: CopyVerdictRequest| {
-                    async move { books.judge(request).await }.boxed()
+                |registry: Arc<ClusterRegistry>, _: Peer, request: CopyVerdictRequest| {
+                    async move { registry.evaluate_copies(request).await }.boxed()
                 },
             );
         let stop = CancellationToken::new();
         let limits = ServerLimits::default();
-        tokio::spawn(serve(listener, of_metad, api.into_router(), limits, stop.clone()));
+        tokio::spawn(serve(
+            listener,
+            metad_credentials,
+            api.into_router(),
+            limits,
+            stop.clone(),
+        ));
         Self {
-            home: home.to_owned(),
-            books,
-            client: client_of(of_gateway),
+            dir: dir.to_owned(),
+            registry,
+            client: new_client(gateway_credentials),
             stop,
         }
     }
 
-    /// A client with a certificate of this cluster.
+    /// Returns a client with a certificate from this cluster's CA.
     pub fn client_as(&self, identity: Identity) -> Client {
-        let issued = Credentials::issued_by(&self.books.authority, identity, SystemTime::now());
-        client_of(issued.unwrap())
+        let issued = Credentials::issued_by(&self.registry.authority, identity, SystemTime::now());
+        new_client(issued.unwrap())
     }
 
-    /// A client without one.
+    /// Returns a client without a certificate.
     pub fn anonymous(&self) -> Client {
-        client_of(Credentials::anonymous(self.books.authority.fingerprint()).unwrap())
+        new_client(Credentials::anonymous(self.registry.authority.fingerprint()).unwrap())
     }
 
-    /// An invitation, as text.
+    /// Creates an invitation and returns its join token.
     pub fn invite(&self) -> String {
         let secret: [u8; 32] = rand::random();
-        self.books.invited.lock().unwrap().push(secret);
+        self.registry.invited.lock().unwrap().push(secret);
         let token = JoinToken {
-            authority: self.books.authority.fingerprint().0,
-            metad: vec![self.books.address.lock().unwrap().clone()],
+            authority: self.registry.authority.fingerprint().0,
+            metad: vec![self.registry.address.lock().unwrap().clone()],
             secret,
         };
         token.to_text()
     }
 
-    /// Settings of the agent `name` with one device of its own.
+    /// Returns the configuration of the agent `name`, with one device of its own.
     pub fn config(&self, name: &str) -> Config {
         let device = DeviceConfig {
-            path: self.home.join(format!("{name}-device")),
+            path: self.dir.join(format!("{name}-device")),
             capacity: CAPACITY,
             keep_free: ullage_vendor_agent::KeepFree::Bytes(0),
             class: "ssd".to_owned(),
         };
-        let mut config = Config::new(self.home.join(name), name.to_owned(), vec![device]);
+        let mut config = Config::new(self.dir.join(name), name.to_owned(), vec![device]);
         config.listen = "127.0.0.1:0".to_owned();
         config.admin_listen = "127.0.0.1:0".to_owned();
         config.scrub_rate = 0;
@@ -282,9 +288,9 @@ impl Cluster {
         config
     }
 
-    /// Settings with a fresh token.
-    pub fn invited(&self, name: &str) -> Config {
-        let path = self.home.join(format!("{name}.token"));
+    /// Returns a configuration with a new join token.
+    pub fn config_with_token(&self, name: &str) -> Config {
+        let path = self.dir.join(format!("{name}.token"));
         std::fs::write(&path, self.invite()).unwrap();
         Config {
             join_token_file: Some(path),
@@ -293,37 +299,37 @@ impl Cluster {
     }
 
     /// Starts an agent, without waiting for it to be ready.
-    pub async fn try_start(config: Config) -> Result<Running, AgentError> {
+    pub async fn try_start(config: Config) -> Result<RunningService, AgentError> {
         let stop = CancellationToken::new();
         let service = Service::start(config, environment(), stop.clone()).await?;
-        Ok(Running { service, stop })
+        Ok(RunningService { service, stop })
     }
 
-    /// Starts an agent and waits until it takes chunks.
-    pub async fn start(&self, config: Config) -> Running {
+    /// Starts an agent and waits until it accepts chunks.
+    pub async fn start(&self, config: Config) -> RunningService {
         let running = Self::try_start(config).await.unwrap();
         until("the agent is ready", || running.service.agent().is_ready()).await;
         running
     }
 
-    /// Vendors 1 to `count`, each knowing the others' addresses.
-    pub async fn vendors(&self, count: usize) -> Vec<Running> {
+    /// Starts vendors 1 to `count`, and waits until they know each other's addresses.
+    pub async fn vendors(&self, count: usize) -> Vec<RunningService> {
         let mut all = Vec::new();
         for number in 1..=count {
-            all.push(self.start(self.invited(&format!("v{number}"))).await);
+            all.push(self.start(self.config_with_token(&format!("v{number}"))).await);
         }
-        self.settle(&all).await;
+        self.wait_for_directory(&all).await;
         all
     }
 
-    /// Waits until all agents have the newest directory.
-    pub async fn settle(&self, agents: &[Running]) {
-        let revision = self.books.directory().revision;
+    /// Waits until all agents have the latest address directory.
+    pub async fn wait_for_directory(&self, agents: &[RunningService]) {
+        let revision = self.registry.directory().revision;
         for running in agents {
-            let metad = self.books.metad(running.vendor());
+            let metad = self.registry.metad(running.vendor());
             running.service.agent().trigger_heartbeat();
             metad
-                .until("the directory is known", |state| {
+                .until("the agent has the latest directory", |state| {
                     state
                         .heartbeats
                         .last()
@@ -343,12 +349,12 @@ pub fn environment() -> RunEnvironment {
 }
 
 /// An agent that runs as a service.
-pub struct Running {
+pub struct RunningService {
     pub service: Service,
     pub stop: CancellationToken,
 }
 
-impl Running {
+impl RunningService {
     pub fn vendor(&self) -> VendorId {
         self.service.agent().vendor().unwrap()
     }
@@ -361,7 +367,7 @@ impl Running {
         }
     }
 
-    pub async fn end(self) {
+    pub async fn shutdown(self) {
         self.stop.cancel();
         let agent = Arc::clone(self.service.agent());
         self.service.wait().await.unwrap();
@@ -369,26 +375,26 @@ impl Running {
     }
 }
 
-/// Waits until `wanted` holds, a minute at least.
-pub async fn until(what: &str, wanted: impl Fn() -> bool) {
+/// Waits until `condition` holds. Panics after at least one minute.
+pub async fn until(what: &str, condition: impl Fn() -> bool) {
     for _ in 0..12_000 {
-        if wanted() {
+        if condition() {
             return;
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    panic!("waited in vain for: {what}");
+    panic!("timed out waiting until {what}");
 }
 
-/// What came back for a chunk.
+/// The result of a chunk upload.
 #[derive(Debug)]
-pub enum Put {
+pub enum PutOutcome {
     Reports(BTreeMap<VendorId, HopReport>),
     Refused(ChunkRejection),
     Status(StatusCode),
 }
 
-impl Put {
+impl PutOutcome {
     pub fn reports(self) -> BTreeMap<VendorId, HopReport> {
         match self {
             Self::Reports(reports) => reports,
@@ -397,12 +403,12 @@ impl Put {
     }
 }
 
-/// A header whose route is `vendors`.
-pub fn routed(copy: CopyId, plaintext_bytes: u64, vendors: &[VendorId]) -> ChunkHeader {
+/// Returns a header whose route is `vendors`.
+pub fn header_with_route(copy: CopyId, plaintext_bytes: u64, vendors: &[VendorId]) -> ChunkHeader {
     let hop = |vendor: &VendorId| Hop {
         vendor: *vendor,
         lease: copy.lease,
-        grant: write_grant(*vendor, copy.lease),
+        grant: write_token(*vendor, copy.lease),
     };
     ChunkHeader {
         owner: SESSION,
@@ -414,8 +420,8 @@ pub fn routed(copy: CopyId, plaintext_bytes: u64, vendors: &[VendorId]) -> Chunk
     }
 }
 
-/// Sends a chunk as a gateway does: header, bytes in steps, digest.
-pub async fn put(client: &Client, to: &Target, header: &ChunkHeader, bytes: &Bytes) -> Put {
+/// Sends a chunk as a gateway does: the header, the bytes in pieces, and the digest.
+pub async fn put(client: &Client, to: &Target, header: &ChunkHeader, bytes: &Bytes) -> PutOutcome {
     put_with(client, to, header, bytes, Digest::of(bytes)).await
 }
 
@@ -425,7 +431,7 @@ pub async fn put_with(
     header: &ChunkHeader,
     bytes: &Bytes,
     digest: Digest,
-) -> Put {
+) -> PutOutcome {
     let mut parts = vec![framed(&codec::encode(header))];
     parts.extend((0..bytes.len()).step_by(100_000).map(|at| {
         let end = bytes.len().min(at + 100_000);
@@ -441,10 +447,10 @@ pub async fn put_with(
             StreamBody::new(parts).boxed_unsync(),
         )
         .await;
-    answered(opened.unwrap()).await
+    read_put_response(opened.unwrap()).await
 }
 
-async fn answered(response: Response<IncomingBody>) -> Put {
+async fn read_put_response(response: Response<IncomingBody>) -> PutOutcome {
     match response.status() {
         StatusCode::OK => {
             let mut reports = BTreeMap::new();
@@ -456,29 +462,29 @@ async fn answered(response: Response<IncomingBody>) -> Put {
                 };
                 assert!(
                     reports.insert(vendor, report.clone()).is_none(),
-                    "one report per hop"
+                    "a hop reported more than one outcome"
                 );
             }
-            Put::Reports(reports)
+            PutOutcome::Reports(reports)
         }
         StatusCode::CONFLICT => {
             let bytes = response.into_body().collect().await.unwrap().to_bytes();
-            Put::Refused(codec::decode(&bytes).unwrap())
+            PutOutcome::Refused(codec::decode(&bytes).unwrap())
         }
-        status => Put::Status(status),
+        status => PutOutcome::Status(status),
     }
 }
 
-/// Reads all of a copy as a gateway does.
+/// Reads a whole copy as a gateway does.
 pub async fn read(
     client: &Client,
-    from: &Running,
+    from: &RunningService,
     copy: CopyId,
     frames: u32,
 ) -> Result<Bytes, ChunkRejection> {
     let request = ReadRequest {
         session: SESSION,
-        grant: read_grant(from.vendor()),
+        grant: read_token(from.vendor()),
         copy,
         first_frame: 0,
         frames,
@@ -499,8 +505,8 @@ pub async fn read(
     }
 }
 
-/// A certificate of `secret`'s cluster, for a vendor of any number.
-pub fn credentials_of(secret: u8, identity: Identity) -> (Credentials, Fingerprint) {
+/// Issues credentials for any `identity` in the cluster whose secret is derived from `secret`.
+pub fn issue_credentials(secret: u8, identity: Identity) -> (Credentials, Fingerprint) {
     let authority = CertificateAuthority::derive(&ClusterSecret::new([secret; 32])).unwrap();
     let key = TlsKey::generate().unwrap();
     let chain: Chain = authority.issue(identity, &key.spki(), SystemTime::now()).unwrap();
@@ -511,7 +517,7 @@ pub fn credentials_of(secret: u8, identity: Identity) -> (Credentials, Fingerpri
     )
 }
 
-/// The HTTP status that an error is.
+/// Returns the HTTP status of an error.
 pub fn status<E: std::fmt::Debug>(error: &CallError<E>) -> u16 {
     match error {
         CallError::Status { status, .. } => *status,

@@ -1,5 +1,5 @@
-//! What the agent's tests and examples share: a metadata service made of plain values, a map of agents as
-//! the way between vendors, and chunks with grants.
+//! Helpers shared by the agent's tests and examples: a fake metadata service backed by plain values, an
+//! in-process transport between vendors, and chunks with access tokens.
 
 pub mod cluster;
 
@@ -39,10 +39,11 @@ use ullage_vendor_agent::{
 pub const CLUSTER: ClusterId = ClusterId(77);
 pub const SESSION: SessionId = SessionId(5);
 pub const CAPACITY: u64 = 2 << 30;
-/// Copies that the metadata service lists when tables differ: few, so that ranges are halved.
+/// The maximum number of copies that the metadata service lists when the tables differ. It is small, so that
+/// ranges have to be split.
 const LISTED_MAX: usize = 4;
 
-/// The metadata service as tests want it.
+/// A fake metadata service whose state the tests control.
 pub struct FakeMetad {
     pub vendor: VendorId,
     pub state: Mutex<MetadState>,
@@ -55,41 +56,40 @@ pub struct MetadState {
     pub quarantine_ends: u16,
     pub founded: u64,
     pub term: u64,
-    /// The node that leads.
+    /// The ID of the leader node.
     pub leader: u64,
     pub time: u64,
     pub closed: ClosedLeases,
     pub close: BTreeSet<LeaseId>,
-    pub erase: BTreeSet<CopyId>,
-    /// Those whose erasure is to be signed only when nothing is left of them.
+    pub deletion_orders: BTreeSet<CopyId>,
+    /// Copies whose deletion may be signed only after all of their bytes are gone.
     pub receipts: BTreeSet<CopyId>,
-    /// Copies that the FAT names.
-    pub named: BTreeSet<CopyId>,
-    /// Those that it names under leases which are open.
-    pub named_open: BTreeSet<CopyId>,
+    /// Copies that the FAT references.
+    pub referenced: BTreeSet<CopyId>,
+    /// Copies that the FAT references under open leases.
+    pub referenced_open: BTreeSet<CopyId>,
     pub undecided: BTreeSet<CopyId>,
-    /// Chunks that lack copies.
-    pub lacking: Vec<UnderReplicatedChunk>,
-    /// Quarantined copies of these that were offered.
+    pub under_replicated: Vec<UnderReplicatedChunk>,
+    /// Quarantined copies that the agent has offered for under-replicated chunks.
     pub offered: Vec<OfferedCopy>,
     pub outcomes: Vec<CommandOutcome>,
     pub heartbeats: Vec<Heartbeat>,
-    pub judged: Vec<CopyId>,
+    pub evaluated: Vec<CopyId>,
     pub revoked: Vec<VendorId>,
     pub directory: Directory,
-    /// Copies that reports named damaged, and found.
+    /// Copies that heartbeats have reported as damaged, and as found.
     pub damaged: BTreeSet<CopyId>,
     pub found: BTreeSet<CopyId>,
-    /// Copies that the agent is to send to others, until it has told what became of them.
+    /// Orders to send copies to other vendors. Each is repeated until the agent reports its result.
     pub send: Vec<SendOrder>,
-    /// What it told.
+    /// The reported results of send orders.
     pub sent: Vec<SendResult>,
-    /// Parts of copies that the agent is to show.
+    /// Orders to prove that parts of copies are stored.
     pub audits: Vec<AuditOrder>,
-    /// Heartbeats answered.
-    pub answered: u64,
-    /// Heartbeats are not answered.
-    pub silent: bool,
+    /// The number of heartbeats that got a response.
+    pub heartbeat_responses: u64,
+    /// If set, heartbeats fail.
+    pub unavailable: bool,
 }
 
 impl FakeMetad {
@@ -107,16 +107,16 @@ impl FakeMetad {
                 open: vec![],
             },
             close: BTreeSet::new(),
-            erase: BTreeSet::new(),
+            deletion_orders: BTreeSet::new(),
             receipts: BTreeSet::new(),
-            named: BTreeSet::new(),
-            named_open: BTreeSet::new(),
+            referenced: BTreeSet::new(),
+            referenced_open: BTreeSet::new(),
             undecided: BTreeSet::new(),
-            lacking: vec![],
+            under_replicated: vec![],
             offered: vec![],
             outcomes: vec![],
             heartbeats: vec![],
-            judged: vec![],
+            evaluated: vec![],
             revoked: vec![],
             directory: Directory::new(vec![], vec![]),
             damaged: BTreeSet::new(),
@@ -124,8 +124,8 @@ impl FakeMetad {
             send: vec![],
             sent: vec![],
             audits: vec![],
-            answered: 0,
-            silent: false,
+            heartbeat_responses: 0,
+            unavailable: false,
         };
         Arc::new(Self {
             vendor: VendorId(vendor),
@@ -137,18 +137,20 @@ impl FakeMetad {
         act(&mut self.state.lock().unwrap())
     }
 
-    /// Waits until `wanted` holds.
-    pub async fn until(&self, what: &str, wanted: impl Fn(&MetadState) -> bool) {
-        cluster::until(what, || self.with(|state| wanted(state))).await;
+    /// Waits until `condition` holds.
+    pub async fn until(&self, what: &str, condition: impl Fn(&MetadState) -> bool) {
+        cluster::until(what, || self.with(|state| condition(state))).await;
     }
 
-    /// Waits until the agent has obeyed what holds now, and has reported its devices as they are now. That takes two reports:
-    /// the first may be under way already.
+    /// Waits until the agent has applied the current state and reported the current state of its devices.
+    /// This takes two heartbeats, because the first may already be in flight.
     pub async fn exchange(&self, agent: &Agent) {
-        let before = self.with(|state| state.answered);
+        let before = self.with(|state| state.heartbeat_responses);
         agent.trigger_heartbeat();
-        self.until("two more reports", |state| state.answered >= before + 2)
-            .await;
+        self.until("two more heartbeats have arrived", |state| {
+            state.heartbeat_responses >= before + 2
+        })
+        .await;
     }
 
     pub fn order_close(&self, lease: LeaseId) {
@@ -157,11 +159,11 @@ impl FakeMetad {
         });
     }
 
-    pub async fn erase_and_wait(&self, agent: &Agent, copies: &[CopyId]) {
-        self.with(|state| state.erase.extend(copies));
+    pub async fn delete_and_wait(&self, agent: &Agent, copies: &[CopyId]) {
+        self.with(|state| state.deletion_orders.extend(copies));
         agent.trigger_heartbeat();
-        self.until("erased outcomes", |state| {
-            copies.iter().all(|copy| !state.erase.contains(copy))
+        self.until("the deletions are confirmed", |state| {
+            copies.iter().all(|copy| !state.deletion_orders.contains(copy))
         })
         .await;
     }
@@ -169,7 +171,7 @@ impl FakeMetad {
     pub async fn close_and_wait(&self, agent: &Agent, lease: LeaseId) {
         self.order_close(lease);
         agent.trigger_heartbeat();
-        self.until("lease closed", |state| !state.close.contains(&lease))
+        self.until("the lease is closed", |state| !state.close.contains(&lease))
             .await;
     }
 }
@@ -187,29 +189,29 @@ impl MetadClient for FakeMetad {
     }
 
     fn compare(&self, request: CompareRequest) -> BoxFuture<'_, Result<CompareReply, MetadError>> {
-        let named = |state: &mut MetadState| match request.open {
-            true => state.named_open.iter().copied().collect(),
-            false => state.named.iter().copied().collect(),
+        let referenced = |state: &mut MetadState| match request.open {
+            true => state.referenced_open.iter().copied().collect(),
+            false => state.referenced.iter().copied().collect(),
         };
-        let mut named: Vec<CopyId> = self.with(named);
-        named.sort_by_key(|copy| copy.to_bytes());
-        let behind = |copy: &CopyId| {
+        let mut referenced: Vec<CopyId> = self.with(referenced);
+        referenced.sort_by_key(|copy| copy.to_bytes());
+        let is_after_start = |copy: &CopyId| {
             request
                 .after
                 .is_none_or(|after| copy.to_bytes() > after.to_bytes())
         };
-        let before = |copy: &CopyId| {
+        let is_before_end = |copy: &CopyId| {
             request
                 .until
                 .is_none_or(|until| copy.to_bytes() <= until.to_bytes())
         };
-        named.retain(|copy| behind(copy) && before(copy));
-        let reply = if copies_digest(&named) == request.digest {
+        referenced.retain(|copy| is_after_start(copy) && is_before_end(copy));
+        let reply = if copies_digest(&referenced) == request.digest {
             CompareReply::Same
-        } else if named.len() > LISTED_MAX {
+        } else if referenced.len() > LISTED_MAX {
             CompareReply::Differs
         } else {
-            CompareReply::These(named)
+            CompareReply::These(referenced)
         };
         Box::pin(async { Ok(reply) })
     }
@@ -222,7 +224,7 @@ impl MetadClient for FakeMetad {
                     founded: state.founded,
                     epoch: Epoch(state.epoch),
                 },
-                lacking: state.lacking.clone(),
+                lacking: state.under_replicated.clone(),
                 next: None,
             }
         });
@@ -231,8 +233,8 @@ impl MetadClient for FakeMetad {
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         let reply = self.with(|state| {
-            if state.silent {
-                return Err(MetadError::Unavailable("told to be".to_owned()));
+            if state.unavailable {
+                return Err(MetadError::Unavailable("simulated outage".to_owned()));
             }
             for outcome in &heartbeat.outcomes {
                 match outcome {
@@ -241,14 +243,14 @@ impl MetadClient for FakeMetad {
                     }
                     CommandOutcome::Erased { copies, .. } => {
                         for copy in copies {
-                            state.erase.remove(copy);
+                            state.deletion_orders.remove(copy);
                         }
                     }
                 }
                 state.outcomes.push(outcome.clone());
             }
             let heartbeat_directory = heartbeat.directory;
-            state.answered += 1;
+            state.heartbeat_responses += 1;
             state
                 .damaged
                 .extend(heartbeat.damaged.iter().map(|damaged| damaged.copy));
@@ -271,7 +273,7 @@ impl MetadClient for FakeMetad {
                     .filter(|directory| directory.revision != heartbeat_directory),
                 closed: state.closed.clone(),
                 close: state.close.iter().copied().collect(),
-                erase: state.erase.iter().copied().take(512).collect(),
+                erase: state.deletion_orders.iter().copied().take(512).collect(),
                 interval_ms: 50,
                 leader: state.leader,
                 send: state.send.clone(),
@@ -293,19 +295,19 @@ impl MetadClient for FakeMetad {
         &self,
         request: CopyVerdictRequest,
     ) -> BoxFuture<'_, Result<CopyVerdictReply, MetadError>> {
-        let life = Some(self.with(|state| ClusterIncarnation {
+        let incarnation = Some(self.with(|state| ClusterIncarnation {
             founded: state.founded,
             epoch: Epoch(state.epoch),
         }));
         let judgements = self.with(|state| {
-            state.judged.extend(&request.copies);
+            state.evaluated.extend(&request.copies);
             request
                 .copies
                 .iter()
                 .map(|copy| {
                     if state.undecided.contains(copy) {
                         CopyVerdict::Undecided
-                    } else if state.named.contains(copy) {
+                    } else if state.referenced.contains(copy) {
                         CopyVerdict::Keep
                     } else {
                         CopyVerdict::Erase
@@ -313,11 +315,16 @@ impl MetadClient for FakeMetad {
                 })
                 .collect()
         });
-        Box::pin(async move { Ok(CopyVerdictReply { judgements, life }) })
+        Box::pin(async move {
+            Ok(CopyVerdictReply {
+                judgements,
+                life: incarnation,
+            })
+        })
     }
 }
 
-/// The way between vendors: a map.
+/// An in-process transport that forwards chunks directly to other agents.
 #[derive(Default)]
 pub struct Peers {
     pub agents: Mutex<HashMap<VendorId, Weak<Agent>>>,
@@ -348,15 +355,14 @@ impl PeerSender for Peers {
     }
 }
 
-/// A running agent.
-pub struct Running {
+pub struct RunningAgent {
     pub agent: Arc<Agent>,
     pub metad: Arc<FakeMetad>,
     stop: watch::Sender<bool>,
     task: tokio::task::JoinHandle<Result<(), AgentError>>,
 }
 
-impl Running {
+impl RunningAgent {
     pub async fn stop(self) {
         self.stop.send(true).unwrap();
         self.task.await.unwrap().unwrap();
@@ -364,10 +370,13 @@ impl Running {
     }
 }
 
-/// Drops an agent that has stopped, as its last holder. Dropped by another thread, it might still lock its directory at the next start.
+/// Waits until this is the last reference to a stopped agent, and drops it. If another thread dropped it, its
+/// directory might still be locked at the next start.
 async fn close(agent: Arc<Agent>) {
     let released = tokio::time::timeout(std::time::Duration::from_secs(60), agent.release());
-    released.await.expect("all tasks of the agent end");
+    released
+        .await
+        .expect("timed out waiting for the agent's tasks to end");
 }
 
 pub fn config(data: &Path, devices: usize) -> Config {
@@ -410,7 +419,7 @@ pub async fn start_with(
     environment: Environment,
     metad: Arc<FakeMetad>,
     peers: &Peers,
-) -> Running {
+) -> RunningAgent {
     let agent = Agent::open(config, environment).unwrap();
     peers
         .agents
@@ -420,7 +429,7 @@ pub async fn start_with(
     let (stop, stopped) = watch::channel(false);
     let task = tokio::spawn(Arc::clone(&agent).run(stopped));
     cluster::until("the agent is ready", || agent.is_ready()).await;
-    Running {
+    RunningAgent {
         agent,
         metad,
         stop,
@@ -428,7 +437,7 @@ pub async fn start_with(
     }
 }
 
-pub async fn start(data: &Path, devices: usize, metad: &Arc<FakeMetad>) -> Running {
+pub async fn start(data: &Path, devices: usize, metad: &Arc<FakeMetad>) -> RunningAgent {
     let peers = Arc::new(Peers::default());
     start_with(
         config(data, devices),
@@ -439,7 +448,7 @@ pub async fn start(data: &Path, devices: usize, metad: &Arc<FakeMetad>) -> Runni
     .await
 }
 
-pub async fn start_on(data: &Path, devices: Vec<Arc<dyn Device>>, metad: &Arc<FakeMetad>) -> Running {
+pub async fn start_on(data: &Path, devices: Vec<Arc<dyn Device>>, metad: &Arc<FakeMetad>) -> RunningAgent {
     let peers = Arc::new(Peers::default());
     let mut environment = environment(Arc::clone(metad), Arc::clone(&peers));
     environment.devices = Some(
@@ -455,7 +464,7 @@ pub fn issuer() -> SigningKey {
     SigningKey::from_bytes(&[3; 32])
 }
 
-pub fn grant_of(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
+pub fn sign_token(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
     let encoded = codec::encode(body);
     let signature = key.sign(&[ACCESS_TOKEN_CONTEXT, &encoded].concat());
     AccessToken {
@@ -465,7 +474,7 @@ pub fn grant_of(body: &AccessTokenBody, key: &SigningKey) -> AccessToken {
     }
 }
 
-pub fn write_body(vendor: VendorId, lease: LeaseId) -> AccessTokenBody {
+pub fn write_token_body(vendor: VendorId, lease: LeaseId) -> AccessTokenBody {
     AccessTokenBody {
         cluster: CLUSTER,
         epoch: Epoch(0),
@@ -480,22 +489,22 @@ pub fn write_body(vendor: VendorId, lease: LeaseId) -> AccessTokenBody {
     }
 }
 
-pub fn write_grant(vendor: VendorId, lease: LeaseId) -> AccessToken {
-    grant_of(&write_body(vendor, lease), &issuer())
+pub fn write_token(vendor: VendorId, lease: LeaseId) -> AccessToken {
+    sign_token(&write_token_body(vendor, lease), &issuer())
 }
 
-pub fn read_grant(vendor: VendorId) -> AccessToken {
-    grant_of(
+pub fn read_token(vendor: VendorId) -> AccessToken {
+    sign_token(
         &AccessTokenBody {
             action: TokenAction::Read,
-            ..write_body(vendor, LeaseId(0))
+            ..write_token_body(vendor, LeaseId(0))
         },
         &issuer(),
     )
 }
 
-/// Bytes that differ from place to place and from seed to seed.
-pub fn stored(plaintext: u64, seed: u64) -> Bytes {
+/// Returns pseudo-random bytes, determined by `seed`, of the stored size of `plaintext` bytes.
+pub fn generate_chunk(plaintext: u64, seed: u64) -> Bytes {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let bytes = units::stored_bytes(plaintext);
     (0..bytes)
@@ -525,7 +534,7 @@ pub fn header(vendor: VendorId, copy: CopyId, plaintext_bytes: u64, pieces: u32)
         route: vec![Hop {
             vendor,
             lease: copy.lease,
-            grant: write_grant(vendor, copy.lease),
+            grant: write_token(vendor, copy.lease),
         }],
         pieces,
         plaintext_bytes,
@@ -552,7 +561,7 @@ pub fn check_receipts(agent: &Agent, signed: &SignedReceipts) -> ReceiptList {
         &[RECEIPTS_CONTEXT, &signed.body].concat(),
         &ed25519_dalek::Signature::from_bytes(&signature),
     )
-    .expect("receipts are signed by the vendor");
+    .expect("the receipts are not signed by the vendor");
     codec::decode(&signed.body).unwrap()
 }
 
@@ -582,15 +591,15 @@ pub async fn put(
                 .receipts
                 .into_iter()
                 .find(|receipt| receipt.copy == copy)
-                .expect("the list names the copy"))
+                .expect("the receipt list does not contain the copy"))
         }
         HopReport::Failed { refusal, .. } => Err(refusal),
-        HopReport::Progress { .. } => panic!("a caller in the same process gets no progress reports"),
+        HopReport::Progress { .. } => panic!("an in-process caller must not get progress reports"),
     }
 }
 
 pub async fn put_ok(agent: &Arc<Agent>, copy: CopyId, plaintext: u64, pieces: u32) -> Receipt {
-    let bytes = stored(plaintext, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
+    let bytes = generate_chunk(plaintext, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
     put(agent, copy, &bytes, plaintext, pieces)
         .await
         .unwrap_or_else(|error| panic!("{copy}: {error}"))
@@ -606,7 +615,7 @@ pub async fn read(
     let vendor = agent.vendor().unwrap();
     let request = ReadRequest {
         session: SESSION,
-        grant: read_grant(vendor),
+        grant: read_token(vendor),
         copy,
         first_frame,
         frames,
@@ -620,17 +629,17 @@ pub async fn read(
     Ok(bytes)
 }
 
-/// Reads a whole copy that [`put_ok`] stored and compares it.
+/// Reads a whole copy that [`put_ok`] stored, and checks its bytes.
 pub async fn check_copy(agent: &Arc<Agent>, copy: CopyId, plaintext: u64) {
     let frames = units::frames(plaintext) as u32;
     let read = read(agent, copy, 0, frames)
         .await
         .unwrap_or_else(|error| panic!("{copy}: {error}"));
-    let expected = stored(plaintext, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
-    assert!(read == expected, "{copy} differs");
+    let expected = generate_chunk(plaintext, u64::from(copy.chunk.counter) + copy.lease.0 * 1000);
+    assert!(read == expected, "{copy} differs from what was stored");
 }
 
-/// Bytes that a directory occupies, like du.
+/// Returns the disk usage of a directory in bytes, like `du`.
 pub fn du(path: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let mut bytes = 0;
@@ -650,7 +659,7 @@ pub fn du(path: &Path) -> u64 {
     bytes
 }
 
-/// Copies a directory that may be in use, as a power cut would leave it.
+/// Copies a directory that may be in use, to approximate its state after a power failure.
 pub fn copy_tree(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).unwrap();
     for entry in std::fs::read_dir(from).unwrap() {
@@ -670,7 +679,7 @@ pub fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// The segment files of a device, oldest first.
+/// Returns the segment files of a device, oldest first.
 pub fn segments(device: &Path) -> Vec<PathBuf> {
     let mut list: Vec<PathBuf> = std::fs::read_dir(device.join("segments"))
         .unwrap()

@@ -1,9 +1,9 @@
-//! Claims and session tags of ID tokens as condition keys.
+//! Tests of the claims and session tags of ID tokens as condition keys.
 
-use super::{Issuer, present, sign};
+use super::{Issuer, assume_with_token, sign};
 use crate::front::Gateway;
 use crate::front::access::root as send_as_root;
-use crate::front::iam::{FIRST, Keys, allow, policy, provided, start};
+use crate::front::iam::{FIRST_ACCOUNT_ARN, Keys, allow, policy, start, with_string_equals};
 use jsonwebtoken::Algorithm;
 use serde_json::{Value, json};
 use ullage_s3_policy::{Policy, PolicyKind};
@@ -11,18 +11,20 @@ use ullage_s3_policy::{Policy, PolicyKind};
 const TEAM_TAG: &str = "https://aws.amazon.com/tags/principal_tags/Team";
 
 fn trusting(effect: &str, issuer: &str) -> Value {
-    json!({"Effect": effect, "Action": "sts:*", "Principal": {"Federated": format!("{FIRST}:oidc-provider/{issuer}")}})
+    json!({"Effect": effect, "Action": "sts:*", "Principal": {"Federated": format!("{FIRST_ACCOUNT_ARN}:oidc-provider/{issuer}")}})
 }
 
-/// A gateway with a provider for a new issuer, and the role `r`, which trusts every token of it.
+/// Starts a gateway with a provider for a new issuer, and the role `r`, which trusts every token from that
+/// issuer.
 async fn start_with_issuer() -> (Gateway, Keys, Issuer) {
     let issuer = Issuer::start("").await;
     let gateway =
-        Gateway::start_set(|settings| settings.config.oidc_issuers = vec![issuer.url.clone()]).await;
+        Gateway::start_with_settings(|settings| settings.config.oidc_issuers = vec![issuer.url.clone()])
+            .await;
     gateway.metad.finalize_upgrade().await;
     let root = Keys::root(&gateway);
     let url = &issuer.url;
-    root.does(&format!(
+    root.expect_ok(&format!(
         "CreateOpenIDConnectProvider Url={url} ClientIDList.member.1=store"
     ))
     .await;
@@ -41,7 +43,7 @@ fn token(issuer: &Issuer, more: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_trust_policy_can_deny_by_any_claim_or_flat_tag() {
+async fn trust_policy_can_deny_by_any_claim_or_flat_tag() {
     let (gateway, root, issuer) = start_with_issuer().await;
     let name = issuer.url.trim_start_matches("http://");
     let claim = |claim: &str| format!("{name}:{claim}");
@@ -71,39 +73,42 @@ async fn a_trust_policy_can_deny_by_any_claim_or_flat_tag() {
     ] {
         let trust = policy(&[
             trusting("Allow", name),
-            provided(trusting("Deny", name), json!({key: value})),
+            with_string_equals(trusting("Deny", name), json!({key: value})),
         ]);
-        root.does(&format!(
+        root.expect_ok(&format!(
             "UpdateAssumeRolePolicy RoleName=r PolicyDocument={trust}"
         ))
         .await;
-        present(&gateway, &token(&issuer, &claims))
+        assume_with_token(&gateway, &token(&issuer, &claims))
             .await
             .expect_error(403, "AccessDenied");
-        present(&gateway, &token(&issuer, &json!({"nested": {"a": 1}})))
+        assume_with_token(&gateway, &token(&issuer, &json!({"nested": {"a": 1}})))
             .await
             .expect(200);
     }
     let malformed = token(&issuer, &json!({TEAM_TAG: {"a": 1}}));
-    present(&gateway, &malformed)
+    assume_with_token(&gateway, &malformed)
         .await
         .expect_error(400, "InvalidIdentityToken");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_policy_sees_the_tags_and_claims_that_a_session_keeps() {
+async fn bucket_policy_sees_tags_and_claims_retained_by_session() {
     let (gateway, root, issuer) = start_with_issuer().await;
     assert_eq!(root.put("/cellar").await, 200);
     let name = issuer.url.trim_start_matches("http://");
     let claims =
         json!({TEAM_TAG: "red", "amr": ["otp", "pwd"], "https://aws.amazon.com/source_identity": "ann"});
-    let session = Keys::answered(gateway.s3, &present(&gateway, &token(&issuer, &claims)).await);
+    let session = Keys::from_response(
+        gateway.s3,
+        &assume_with_token(&gateway, &token(&issuer, &claims)).await,
+    );
     for (key, value) in [
         ("aws:PrincipalTag/team".to_owned(), "red".to_owned()),
         ("aws:SourceIdentity".to_owned(), "ann".to_owned()),
         (
             "aws:FederatedProvider".to_owned(),
-            format!("{FIRST}:oidc-provider/{name}"),
+            format!("{FIRST_ACCOUNT_ARN}:oidc-provider/{name}"),
         ),
         (format!("{name}:sub"), "job".to_owned()),
         (format!("{name}:aud"), "store".to_owned()),
@@ -111,7 +116,7 @@ async fn a_bucket_policy_sees_the_tags_and_claims_that_a_session_keeps() {
     ] {
         for (value, status) in [(value.as_str(), 403), ("other", 200)] {
             let deny = json!({"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "*"});
-            let document = policy(&[provided(deny, json!({&key: value}))]);
+            let document = policy(&[with_string_equals(deny, json!({&key: value}))]);
             send_as_root(&gateway, "PUT", "/cellar?policy", &[], &document)
                 .await
                 .expect(204);
@@ -121,7 +126,7 @@ async fn a_bucket_policy_sees_the_tags_and_claims_that_a_session_keeps() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_can_never_be_set_is_rejected_when_stored_but_still_loads() {
+async fn impossible_condition_key_is_rejected_on_write_but_still_loads() {
     let (_gateway, root) = start().await;
     let trust = trusting("Allow", "id.example.com");
     root.role("r", trust.clone()).await;
@@ -147,12 +152,12 @@ async fn a_key_that_can_never_be_set_is_rejected_when_stored_but_still_loads() {
         (&in_role, "aws:SourceIpp", false),
         (&in_role, "s3:prefixx", false),
     ] {
-        let document = policy(&[provided(statement.clone(), json!({key: "x"}))]);
+        let document = policy(&[with_string_equals(statement.clone(), json!({key: "x"}))]);
         let request = format!("{action} PolicyDocument={document}");
         if is_valid {
-            root.does(&request).await;
+            root.expect_ok(&request).await;
         } else {
-            root.fails(&request, "MalformedPolicyDocument").await;
+            root.expect_error(&request, "MalformedPolicyDocument").await;
         }
         assert!(Policy::parse(&document, *kind).is_ok(), "{key}");
     }

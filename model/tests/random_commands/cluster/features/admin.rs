@@ -1,4 +1,5 @@
-//! The operator's commands between all others. The table's invariants show that no deleted class is in use.
+//! Mixes the operator's commands with all other commands. The table's invariants check that no deleted class
+//! is in use.
 
 use crate::cluster::Cluster;
 use crate::support::{STANDARD, registration};
@@ -12,10 +13,10 @@ use ullage_model::fat::{prices, query};
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::reply::Reply;
 
-/// The class that lifecycle rules move objects to.
+/// The target class of lifecycle transitions.
 const COLD: &str = "COLD";
 /// A vendor without devices, so that its price does not affect placement.
-const TRADER: &str = "trader";
+const PRICED_VENDOR: &str = "trader";
 
 #[derive(Clone, Debug)]
 pub enum AdminAction {
@@ -55,27 +56,28 @@ pub fn trust_action() -> impl Strategy<Value = AdminAction> {
 
 impl Cluster {
     pub fn administer(&mut self, action: &AdminAction) {
-        let before = self.trader().map(|row| row.characteristics.price);
+        let before = self.priced_vendor().map(|row| row.characteristics.price);
         let command = match *action {
-            AdminAction::Restart { price } => return self.restart_trader(before, price),
+            AdminAction::Restart { price } => return self.restart_priced_vendor(before, price),
             AdminAction::DefineClass => return self.add_cold_class(),
-            AdminAction::Approve { price } => {
-                AdminCommand::ApprovePrice(self.trader().map(|row| row.vendor).unwrap_or_default(), price)
-            }
+            AdminAction::Approve { price } => AdminCommand::ApprovePrice(
+                self.priced_vendor().map(|row| row.vendor).unwrap_or_default(),
+                price,
+            ),
             AdminAction::RequireApproval(required) => AdminCommand::RequirePriceApproval(required),
             AdminAction::UpdateClass(price) => {
                 AdminCommand::UpdateClass(COLD.to_owned(), vec![ClassChange::MaxPrice(price)])
             }
             AdminAction::DeleteClass => AdminCommand::DeleteClass(COLD.to_owned()),
-            AdminAction::LimitOwners(most) => {
-                AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::MaxCopiesPerOwner(most)])
+            AdminAction::LimitOwners(limit) => {
+                AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::MaxCopiesPerOwner(limit)])
             }
             AdminAction::SetOwner { vendor, owner } => {
                 let owner = owner.map(|owner| format!("owner {owner}"));
-                AdminCommand::Trust(TrustCommand::SetOwner(self.some_vendor(vendor), owner))
+                AdminCommand::Trust(TrustCommand::SetOwner(self.pick_vendor(vendor), owner))
             }
             AdminAction::SetProbation { vendor, audits } => {
-                AdminCommand::Trust(TrustCommand::SetProbation(self.some_vendor(vendor), audits))
+                AdminCommand::Trust(TrustCommand::SetProbation(self.pick_vendor(vendor), audits))
             }
             AdminAction::SetTerms { invite, ref terms } => {
                 AdminCommand::Trust(TrustCommand::SetTerms(Digest::of(&[invite]), terms.clone()))
@@ -85,26 +87,29 @@ impl Cluster {
             (AdminAction::Approve { price }, Reply::Done) => Some(*price),
             _ => before,
         };
-        assert_eq!(self.trader().map(|row| row.characteristics.price), expected);
+        assert_eq!(
+            self.priced_vendor().map(|row| row.characteristics.price),
+            expected
+        );
     }
 
-    fn restart_trader(&mut self, before: Option<u64>, price: u64) {
-        let mut request = registration(TRADER, "x", Vec::new());
+    fn restart_priced_vendor(&mut self, before: Option<u64>, price: u64) {
+        let mut request = registration(PRICED_VENDOR, "x", Vec::new());
         request.characteristics.price = price;
         self.world.decide(&Command::RegisterVendor(request));
         let expected = match before {
             Some(before) if prices::prices(&self.world.rows).unwrap().approval_required => before.min(price),
             _ => price,
         };
-        assert_eq!(self.trader().unwrap().characteristics.price, expected);
+        assert_eq!(self.priced_vendor().unwrap().characteristics.price, expected);
     }
 
-    fn some_vendor(&self, number: u8) -> VendorId {
+    fn pick_vendor(&self, number: u8) -> VendorId {
         self.agents[usize::from(number) % self.agents.len()].vendor
     }
 
-    fn trader(&self) -> Option<VendorRow> {
+    fn priced_vendor(&self) -> Option<VendorRow> {
         let vendors = query::vendor_rows(&self.world.rows).unwrap();
-        vendors.into_iter().find(|row| row.name == TRADER)
+        vendors.into_iter().find(|row| row.name == PRICED_VENDOR)
     }
 }

@@ -1,4 +1,5 @@
-//! Renames, appends and grants: each changes what it names, and keeps the rest of the version.
+//! Renames, appends and ACL changes. Each must change only what it specifies and preserve the rest of the
+//! version.
 
 use super::key_name;
 use crate::cluster::{Cluster, ROOT};
@@ -12,11 +13,12 @@ use ullage_model::namespace::version;
 
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// Maybe onto another object, or onto itself.
+    /// The target may be another object or the source itself.
     Rename { object: u8, to: u8 },
-    /// Sends a last chunk, by this lease to these vendors, and appends the building blob.
+    /// Sends a last chunk using the lease and vendor mask in `sent`, and appends the building blob to the
+    /// object.
     Append { object: u8, sent: (u8, u8), bytes: u64 },
-    /// Sets a list that a canned one stands for, or another.
+    /// Sets an ACL, which may be equivalent to a canned one.
     Grant { object: u8, is_canned: bool },
 }
 
@@ -34,7 +36,7 @@ impl Cluster {
     pub(super) fn edit(&mut self, at: usize, action: &Action) {
         let (Action::Rename { object, .. } | Action::Append { object, .. } | Action::Grant { object, .. }) =
             *action;
-        let Some(object) = self.some_object(object) else {
+        let Some(object) = self.pick_object(object) else {
             return;
         };
         match *action {
@@ -62,7 +64,7 @@ impl Cluster {
             random: 2,
             now: self.now(),
         };
-        if self.is_taken(
+        if self.try_submit(
             at,
             SessionCommand::Edit(Box::new(EditCommand::Rename(Box::new(rename)))),
         ) {
@@ -90,7 +92,7 @@ impl Cluster {
             finalize,
             checksum: None,
         };
-        if self.is_taken(
+        if self.try_submit(
             at,
             SessionCommand::Edit(Box::new(EditCommand::Append(Box::new(append)))),
         ) {
@@ -117,9 +119,9 @@ impl Cluster {
             seen: None,
             grants: grants.clone(),
         });
-        if self.is_taken(at, SessionCommand::Grants(Box::new(set))) {
+        if self.try_submit(at, SessionCommand::Grants(Box::new(set))) {
             let Some(VersionEntry::Object(new)) = self.all_versions().remove(&(key, old.version)) else {
-                panic!("{old:?} is gone")
+                panic!("{old:?} no longer exists")
             };
             assert_eq!(new.metadata.grants(), grants);
             assert_eq!(new.content, old.content);

@@ -1,5 +1,6 @@
-//! Rotations of the KEK: once one is over, no row holds a key that an earlier KEK wrapped, whatever was copied, renamed or
-//! completed meanwhile. Wrapped keys are recognizable bytes here, and are looked for in all rows of all columns.
+//! KEK rotation. After a rotation has finished, no row may contain a key wrapped by an earlier KEK, whatever
+//! was copied, renamed or completed in the meantime. The test uses recognizable bytes for wrapped keys, and
+//! searches every row of every column for them.
 
 use crate::cluster::Cluster;
 use bytes::Bytes;
@@ -15,15 +16,17 @@ use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
 
-/// What a wrapped key begins with; its KEK follows.
-const MARK: &str = "wrapped by KEK ";
+/// The prefix of a wrapped key. The id of its KEK follows.
+const WRAPPED_KEY_PREFIX: &str = "wrapped by KEK ";
 const CHECK_VALUE: Bytes = Bytes::from_static(b"check");
 
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// All gateways announce the next KEK, and one switches to it, maybe amid the rotation before.
+    /// All gateways announce the next KEK and one switches to it, possibly while the previous rotation is
+    /// still running.
     Switch,
-    /// Rewraps so many pages. Each ends after one row with keys, so that other actions fall amid a table.
+    /// Rewraps this many pages. Each page ends after one row with keys, so that other actions run in the
+    /// middle of a table.
     Rewrap(u8),
 }
 
@@ -32,12 +35,12 @@ pub fn action() -> impl Strategy<Value = Action> {
 }
 
 impl Cluster {
-    /// A key as gateways wrap it now.
+    /// Returns a key wrapped by the current KEK.
     pub(in crate::cluster) fn wrapped_key(&self) -> WrappedKey {
         let kek = self.kek();
         WrappedKey {
             kek,
-            bytes: format!("{MARK}{:016}", kek.0).into(),
+            bytes: format!("{WRAPPED_KEY_PREFIX}{:016}", kek.0).into(),
         }
     }
 
@@ -63,7 +66,7 @@ impl Cluster {
     pub(super) fn finish_rotation(&mut self, at: usize) {
         assert!(
             (0..100).any(|_| !self.rewrap(at, usize::MAX)),
-            "the rotation does not end"
+            "the rotation did not finish"
         );
     }
 
@@ -77,7 +80,7 @@ impl Cluster {
             let check = &mut |key: &[u8], value: &[u8]| {
                 let rest = String::from_utf8_lossy(value).replace(current, "");
                 assert!(
-                    !rest.contains(MARK),
+                    !rest.contains(WRAPPED_KEY_PREFIX),
                     "{key:?} of {} was not rewrapped",
                     column.name()
                 );
@@ -113,16 +116,16 @@ impl Cluster {
         }
     }
 
-    /// Rewraps the keys of up to `rows_max` rows. Whether a rotation was under way.
+    /// Rewraps the keys of up to `rows_max` rows. Returns whether a rotation was in progress.
     fn rewrap(&mut self, at: usize, rows_max: usize) -> bool {
         let before = self.rotation().unwrap_or_default();
         let Some(mut cursor) = before.cursor.clone() else {
             return false;
         };
         let EncryptionResponse::ToRewrap(mut page) =
-            self.ask_of_keys(EncryptionQuery::ToRewrap(before.kek, cursor.clone()))
+            self.query_encryption(EncryptionQuery::ToRewrap(before.kek, cursor.clone()))
         else {
-            panic!("no page")
+            panic!("expected a page of keys to rewrap")
         };
         if page.rows.len() > rows_max {
             page.rows.truncate(rows_max);
@@ -150,19 +153,19 @@ impl Cluster {
     }
 
     fn rotation(&self) -> Option<RewrapProgress> {
-        match self.ask_of_keys(EncryptionQuery::KekStatus) {
+        match self.query_encryption(EncryptionQuery::KekStatus) {
             EncryptionResponse::KekStatus(status) => status.progress,
             other => panic!("{other:?}"),
         }
     }
 
     fn change_keys(&mut self, at: usize, command: EncryptionCommand) -> bool {
-        self.is_taken(at, SessionCommand::Encryption(Box::new(command)))
+        self.try_submit(at, SessionCommand::Encryption(Box::new(command)))
     }
 
-    fn ask_of_keys(&self, question: EncryptionQuery) -> EncryptionResponse {
-        match self.ask(&Query::Encryption(question)) {
-            QueryResponse::Encryption(answer) => *answer,
+    fn query_encryption(&self, request: EncryptionQuery) -> EncryptionResponse {
+        match self.run_query(&Query::Encryption(request)) {
+            QueryResponse::Encryption(response) => *response,
             other => panic!("{other:?}"),
         }
     }

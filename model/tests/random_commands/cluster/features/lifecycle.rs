@@ -1,4 +1,5 @@
-//! Lifecycle rules at work between all other commands. That they do just what is due is `fat/lifecycle/random.rs`'s to show.
+//! Runs lifecycle rules between all other commands. `fat/lifecycle/random.rs` checks that they do exactly the
+//! work that is due.
 
 use super::key_name;
 use crate::cluster::{Cluster, ROOT};
@@ -13,16 +14,16 @@ use ullage_model::namespace::outbox::is_pending;
 use ullage_model::namespace::rows::VersionEntry;
 use ullage_model::reply::Reply;
 
-/// The class that transitions lead to.
+/// The target class of transitions.
 const COLD: &str = "COLD";
-/// About as long as a tick.
+/// A lifecycle day that is about as long as a tick.
 const DAY: Day = Day(2000);
 
 #[derive(Clone, Debug)]
 pub enum Action {
-    /// Sets the rules; none deletes them.
+    /// Sets the rules. An empty list deletes them.
     Configure(Vec<Rule>),
-    /// So many ms later the leader takes up to three steps.
+    /// Advances time by this many milliseconds, then lets the leader take up to three steps.
     Work(u64),
 }
 
@@ -41,14 +42,14 @@ fn rule() -> impl Strategy<Value = Rule> {
     let days = || prop::option::of(1..4_u32);
     let key = prop::option::weighted(0.3, any::<u8>());
     (key, [days(), days(), days(), days(), days()]).prop_map(
-        |(key, [expire, cool, noncurrent, newer, abort_days])| Rule {
+        |(key, [expire, transition, noncurrent, newer, abort_days])| Rule {
             enabled: true,
             filter: Filter {
                 prefix: key.map(key_name),
                 ..Filter::default()
             },
             expiration: expire.map(|days| Expiration::At(ActionTime::Days(2 * days))),
-            transitions: Vec::from_iter(cool.map(|days| (ActionTime::Days(days), COLD.to_owned()))),
+            transitions: Vec::from_iter(transition.map(|days| (ActionTime::Days(days), COLD.to_owned()))),
             noncurrent_expiration: noncurrent.map(|days| Noncurrent {
                 days: Some(days),
                 newer,
@@ -84,7 +85,7 @@ impl Cluster {
                     rules,
                     now: self.now(),
                 };
-                self.is_taken(at, SessionCommand::Lifecycle(Box::new(configure)));
+                self.try_submit(at, SessionCommand::Lifecycle(Box::new(configure)));
             }
             Action::Work(ms) => {
                 self.tick(*ms);
@@ -95,25 +96,26 @@ impl Cluster {
         }
     }
 
-    /// The leader does all that is due.
+    /// Runs all lifecycle work that is due.
     pub(in crate::cluster) fn finish_lifecycle(&mut self) {
         assert!(
             (0..1000).any(|_| !self.take_lifecycle_step()),
-            "the work does not end"
+            "lifecycle work did not finish"
         );
     }
 
-    /// Whether one was due. It leaves alone what waits to be replicated.
+    /// Returns whether a step was due. Checks that the step does not touch versions whose replication is
+    /// pending.
     fn take_lifecycle_step(&mut self) -> bool {
-        let Some(step) = self.features.agenda.next(&self.world.rows, DAY).unwrap() else {
+        let Some(step) = self.features.planner.next(&self.world.rows, DAY).unwrap() else {
             return false;
         };
         let before = self.all_versions();
         assert_eq!(self.world.decide(&Command::Lifecycle(step)), Reply::Done);
         let after = self.all_versions();
-        for (place, entry) in &before {
+        for (version_key, entry) in &before {
             if matches!(entry, VersionEntry::Object(row) if is_pending(&row.metadata)) {
-                assert_eq!(after.get(place), Some(entry));
+                assert_eq!(after.get(version_key), Some(entry));
             }
         }
         self.note_aborted_uploads();

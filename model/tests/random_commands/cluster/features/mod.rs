@@ -1,4 +1,5 @@
-//! The commands of format level 6 among all others. Each file here has a family's actions, how they are drawn, and what must hold.
+//! Mixes the commands of format level 6 with all other commands. Each file in this directory has one
+//! feature's actions, their generator, and the invariants to check.
 
 pub mod admin;
 mod edits;
@@ -18,7 +19,7 @@ use ullage_model::namespace::rows::{VersionEntry, VersionRow};
 use ullage_model::query::{self, Query, QueryResponse};
 use ullage_model::reply::Reply;
 
-/// An action of one family.
+/// An action of one feature.
 #[derive(Clone, Debug)]
 pub enum Feature {
     Edit(edits::Action),
@@ -38,23 +39,23 @@ pub fn feature() -> impl Strategy<Value = Feature> {
     ]
 }
 
-/// The action that sets lifecycle rules.
+/// Generates the action that sets lifecycle rules.
 pub fn lifecycle_rules() -> impl Strategy<Value = Feature> {
     lifecycle::rules().prop_map(Feature::Lifecycle)
 }
 
-/// What the test remembers of the families.
+/// The test's own state for each feature.
 #[derive(Debug, Default)]
 pub(super) struct Features {
     rotations: u64,
-    agenda: StepPlanner,
+    planner: StepPlanner,
     locks: locks::Locks,
     outbox: outbox::Outbox,
-    /// As of the last check.
+    /// The versions as of the last check.
     versions: Versions,
 }
 
-/// The bucket's versions and delete markers, by the number of their key and their id.
+/// The bucket's versions and delete markers, by key number and version id.
 type Versions = BTreeMap<(u8, VersionId), VersionEntry>;
 
 fn key_name(key: u8) -> String {
@@ -62,10 +63,11 @@ fn key_name(key: u8) -> String {
 }
 
 impl Cluster {
-    /// Goes to the newest format level, and makes what operators provide. A bucket with object lock cannot rename or append.
-    pub fn offer_features(&mut self, with_lock: bool) {
-        self.raise();
-        self.settle_accounts(0);
+    /// Raises the format level to the newest, and creates the KEK, class and targets that an operator would
+    /// provide. A bucket with object lock does not support renaming or appending.
+    pub fn enable_features(&mut self, with_lock: bool) {
+        self.raise_format();
+        self.close_ledgers(0);
         self.add_first_kek();
         self.add_cold_class();
         self.add_targets();
@@ -85,7 +87,7 @@ impl Cluster {
         }
     }
 
-    /// What must hold after any action, of whichever level.
+    /// Checks the invariants that must hold after an action of any format level.
     pub fn check_features(&mut self) {
         let now = self.all_versions();
         let before = std::mem::take(&mut self.features.versions);
@@ -95,9 +97,10 @@ impl Cluster {
         self.features.versions = now;
     }
 
-    /// Waits for all retentions to end and takes rules and holds away, so that everything can be deleted.
+    /// Waits for all retention periods to end and removes rules and legal holds, so that everything can be
+    /// deleted.
     pub fn end_features(&mut self) {
-        self.world.pass(DAY_MS);
+        self.world.advance_time(DAY_MS);
         let session = self.world.session();
         self.add_gateway(session);
         let at = self.gateways.len() - 1;
@@ -105,21 +108,21 @@ impl Cluster {
         self.finish_lifecycle();
         self.check_features();
         self.end_outbox(at);
-        self.lift_holds(at);
+        self.remove_legal_holds(at);
         self.act_on_lifecycle(at, &lifecycle::Action::Configure(Vec::new()));
     }
 
     fn all_versions(&self) -> Versions {
-        let of = |key| {
+        let versions_of = |key| {
             self.versions(key)
                 .into_iter()
                 .map(move |entry| ((key, entry.version()), entry))
         };
-        (0..KEYS).flat_map(of).collect()
+        (0..KEYS).flat_map(versions_of).collect()
     }
 
-    /// One of the versions that are no delete markers, with the number of its key.
-    fn some_object(&self, number: u8) -> Option<(u8, VersionRow)> {
+    /// Returns one of the versions that are not delete markers, with its key number.
+    fn pick_object(&self, number: u8) -> Option<(u8, VersionRow)> {
         let objects = self
             .all_versions()
             .into_iter()
@@ -131,14 +134,15 @@ impl Cluster {
         pick(&objects, number).map(|at| objects.swap_remove(at))
     }
 
-    /// Submits a command, and takes over the bucket's settings as they are then. Whether it was not refused.
-    fn is_taken(&mut self, at: usize, command: SessionCommand) -> bool {
+    /// Submits a command and refreshes the bucket's settings version. Returns whether the command was
+    /// accepted.
+    fn try_submit(&mut self, at: usize, command: SessionCommand) -> bool {
         let reply = self.submit(at, command);
         self.bucket = self.bucket_ref(self.bucket.bucket);
         !matches!(reply, Reply::Refused(_))
     }
 
-    fn ask(&self, question: &Query) -> QueryResponse {
-        query::evaluate(&self.world.rows, question).unwrap()
+    fn run_query(&self, request: &Query) -> QueryResponse {
+        query::evaluate(&self.world.rows, request).unwrap()
     }
 }

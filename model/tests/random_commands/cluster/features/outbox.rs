@@ -1,5 +1,5 @@
-//! Notifications and replication: no version comes or goes untold, no entry goes unacknowledged, and no replica waits for an
-//! entry that is not there.
+//! Notifications and replication. Every version that is created or deleted must produce an event, no entry
+//! may leave a queue without an acknowledgement, and every pending replica must have a queue entry.
 
 use super::{Versions, key_name};
 use crate::cluster::{Cluster, ROOT};
@@ -14,9 +14,9 @@ use ullage_model::namespace::outbox::{
 use ullage_model::namespace::rows::{Replica, ReplicaState, VersionEntry};
 use ullage_model::query::{Query, QueryResponse};
 
-/// So few that queues are full now and then.
+/// Small enough for queues to fill up occasionally.
 const QUEUE_LIMIT: u64 = 8;
-/// All by which a version or a delete marker comes or goes.
+/// All events that create or remove a version or a delete marker.
 const EVENTS: [Event; 7] = [
     Event::Put,
     Event::Copy,
@@ -27,7 +27,7 @@ const EVENTS: [Event; 7] = [
     Event::ExpiredMarkerCreated,
 ];
 
-/// The two targets, in the order in which they are made.
+/// The two targets, in order of creation.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
     Events,
@@ -40,7 +40,7 @@ pub enum Action {
     Configure { kind: Kind, is_on: bool },
     /// Claims a queue, and acknowledges its first entries.
     Deliver { kind: Kind, entries: usize, fail: bool },
-    /// Begins a resync, and takes a step of it.
+    /// Starts a resync and runs one step of it.
     Resync { all: bool },
 }
 
@@ -55,13 +55,13 @@ pub fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// What the test knows of each target, by its [`Kind`].
-pub(super) type Outbox = [Known; 2];
+/// The test's state for each target, indexed by [`Kind`].
+pub(super) type Outbox = [TargetModel; 2];
 
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(super) struct TargetModel {
     has_rule: bool,
-    /// Entries that were seen and not acknowledged.
+    /// Entries that the test has seen but not yet acknowledged.
     waiting: BTreeMap<u64, Entry>,
 }
 
@@ -107,36 +107,36 @@ impl Cluster {
     }
 
     pub(super) fn check_outbox(&mut self, before: &Versions, now: &Versions) {
-        let told = self.new_entries(Kind::Events);
+        let queued = self.new_entries(Kind::Events);
         self.new_entries(Kind::Replicas);
         let [events, replicas] = &self.features.outbox;
-        for place in before.keys().chain(now.keys()) {
-            if events.has_rule && before.contains_key(place) != now.contains_key(place) {
+        for version_key in before.keys().chain(now.keys()) {
+            if events.has_rule && before.contains_key(version_key) != now.contains_key(version_key) {
                 assert!(
-                    told.iter().any(|entry| entry.key == key_name(place.0)),
-                    "no event of {place:?}"
+                    queued.iter().any(|entry| entry.key == key_name(version_key.0)),
+                    "no event was queued for {version_key:?}"
                 );
             }
         }
         let target = self.target(Kind::Replicas).id;
-        for (place, entry) in now {
+        for (version_key, entry) in now {
             let VersionEntry::Object(row) = entry else {
                 continue;
             };
             match Replica::of(&row.metadata, target).map(|replica| replica.state) {
                 None => assert!(
-                    !replicas.has_rule || before.contains_key(place),
-                    "{row:?} is not replicated"
+                    !replicas.has_rule || before.contains_key(version_key),
+                    "{row:?} was not queued for replication"
                 ),
                 Some(ReplicaState::Pending(number)) => {
-                    assert_eq!(replicas.waiting[&number].key, key_name(place.0))
+                    assert_eq!(replicas.waiting[&number].key, key_name(version_key.0))
                 }
                 Some(ReplicaState::Completed | ReplicaState::Failed) => {}
             }
         }
     }
 
-    /// Without rules, and with everything delivered, the targets can be removed.
+    /// Deletes the rules and delivers all entries, after which the targets can be removed.
     pub(super) fn end_outbox(&mut self, at: usize) {
         for kind in [Kind::Replicas, Kind::Events] {
             self.set_outbox_rule(at, kind, false);
@@ -149,7 +149,7 @@ impl Cluster {
     fn set_outbox_rule(&mut self, at: usize, kind: Kind, is_on: bool) {
         let target = is_on.then_some(self.target(kind).id).into_iter();
         let rules = match kind {
-            Kind::Events => Rules::Notification(target.map(notify_of_all).collect()),
+            Kind::Events => Rules::Notification(target.map(notify_all).collect()),
             Kind::Replicas => Rules::Replication(target.map(replicate_all).collect()),
         };
         let configuration = Configuration {
@@ -195,16 +195,17 @@ impl Cluster {
         }
     }
 
-    /// Those since the last look. All that waited then must still be there.
+    /// Returns the entries added since the last check. All entries that were waiting then must still be
+    /// queued.
     fn new_entries(&mut self, kind: Kind) -> Vec<Entry> {
         let target = self.target(kind);
-        let question = OutboxQuery::Entries {
+        let request = OutboxQuery::Entries {
             target: target.id,
             from: 0,
             limit: ENTRIES_PER_PAGE,
         };
-        let OutboxResponse::Entries(entries) = self.ask_outbox(question) else {
-            panic!("no entries")
+        let OutboxResponse::Entries(entries) = self.query_outbox(request) else {
+            panic!("expected a page of entries")
         };
         assert_eq!(entries.len() as u64, target.queue.waiting);
         let mut new = BTreeMap::from_iter(entries);
@@ -214,32 +215,32 @@ impl Cluster {
             assert_eq!(
                 new.remove(&number),
                 Some(entry),
-                "gone without an acknowledgement"
+                "an entry left the queue without an acknowledgement"
             );
         }
         new.into_values().collect()
     }
 
     fn target(&self, kind: Kind) -> Target {
-        match self.ask_outbox(OutboxQuery::Overview) {
+        match self.query_outbox(OutboxQuery::Overview) {
             OutboxResponse::Overview(mut overview) => overview.targets.swap_remove(kind as usize),
             other => panic!("{other:?}"),
         }
     }
 
     fn change_outbox(&mut self, at: usize, command: OutboxCommand) -> bool {
-        self.is_taken(at, SessionCommand::Outbox(Box::new(command)))
+        self.try_submit(at, SessionCommand::Outbox(Box::new(command)))
     }
 
-    fn ask_outbox(&self, question: OutboxQuery) -> OutboxResponse {
-        match self.ask(&Query::Outbox(question)) {
-            QueryResponse::Outbox(answer) => *answer,
+    fn query_outbox(&self, request: OutboxQuery) -> OutboxResponse {
+        match self.run_query(&Query::Outbox(request)) {
+            QueryResponse::Outbox(response) => *response,
             other => panic!("{other:?}"),
         }
     }
 }
 
-fn notify_of_all(target: TargetId) -> NotificationRule {
+fn notify_all(target: TargetId) -> NotificationRule {
     NotificationRule {
         id: String::new(),
         target,

@@ -1,0 +1,93 @@
+//! The progress of a run, shared between the driver and the simulated hosts. The driver sets the phase, and
+//! the hosts report the milestones that they have reached.
+
+use crate::plan::GATEWAYS;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The phases of a run, in order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Phase {
+    /// The cluster is starting, and no fault has been injected yet.
+    #[default]
+    Starting,
+    /// Clients send requests while faults are injected.
+    Faults,
+    /// All faults have been cleared. Each gateway must write and read an object.
+    Healed,
+    /// The clients have stopped. Each gateway reads every key.
+    Reading,
+    /// The cluster is idle.
+    Quiet,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Milestone {
+    /// The vendors have been invited and the bucket exists.
+    Prepared,
+    /// A gateway has written its first object to vendors and read it back.
+    Ready(usize),
+    /// A gateway has written and read an object after all faults were cleared.
+    Recovered(usize),
+    /// A gateway has read every key.
+    ReadAllKeys(usize),
+}
+
+/// The shared progress of a run. Clones refer to the same data.
+#[derive(Clone, Debug, Default)]
+pub struct Progress(Arc<Mutex<Inner>>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    phase: Phase,
+    marks: BTreeSet<Milestone>,
+    clients: usize,
+    failures: Vec<String>,
+}
+
+impl Progress {
+    pub fn phase(&self) -> Phase {
+        self.inner().phase
+    }
+
+    pub fn enter(&self, phase: Phase) {
+        self.inner().phase = phase;
+    }
+
+    pub fn reach(&self, milestone: Milestone) {
+        self.inner().marks.insert(milestone);
+    }
+
+    pub fn reached(&self, milestone: Milestone) -> bool {
+        self.inner().marks.contains(&milestone)
+    }
+
+    /// Returns whether all gateways have reached the milestone.
+    pub fn all_reached(&self, milestone: impl Fn(usize) -> Milestone) -> bool {
+        (0..GATEWAYS).all(|gateway| self.reached(milestone(gateway)))
+    }
+
+    /// Returns a new, unique client number.
+    pub fn next_client(&self) -> usize {
+        let mut inner = self.inner();
+        inner.clients += 1;
+        inner.clients
+    }
+
+    /// Records why a milestone has not been reached yet, for the report of a failed run.
+    pub fn record_failure(&self, message: String) {
+        let mut inner = self.inner();
+        if inner.failures.len() >= 20 {
+            inner.failures.remove(0);
+        }
+        inner.failures.push(message);
+    }
+
+    pub fn recent_failures(&self) -> Vec<String> {
+        self.inner().failures.clone()
+    }
+
+    fn inner(&self) -> MutexGuard<'_, Inner> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
