@@ -63,7 +63,7 @@ impl From<ClassRow> for Class {
         Self {
             name: row.name,
             copies: row.copies,
-            least: row.least,
+            least: row.write_quorum,
             zones: row.zones,
             device_class: row.device_class,
             max_price: row.max_price,
@@ -135,7 +135,7 @@ impl ClassRule {
         ClassRow {
             name,
             copies: self.copies,
-            least: self.least.unwrap_or_else(|| majority(self.copies)),
+            write_quorum: self.least.unwrap_or_else(|| majority(self.copies)),
             zones: self.zones,
             device_class: self.device_class,
             max_price: self.max_price,
@@ -209,7 +209,7 @@ impl ClassUpdate {
         let availability = self.min_availability.and_then(parts_per_million);
         let specified = [
             self.copies.map(ClassChange::Copies),
-            self.least.map(Some).map(ClassChange::Least),
+            self.least.map(Some).map(ClassChange::WriteQuorum),
             self.zones.map(ClassChange::Zones),
             self.device_class.map(Some).map(ClassChange::DeviceClass),
             self.max_price.map(Some).map(ClassChange::MaxPrice),
@@ -225,7 +225,7 @@ impl ClassUpdate {
         let mut changes: Vec<ClassChange> = specified.into_iter().flatten().collect();
         for field in &self.clear {
             let change = match field.as_str() {
-                "least" => ClassChange::Least(None),
+                "least" => ClassChange::WriteQuorum(None),
                 "zones" => ClassChange::Zones(0),
                 "device_class" => ClassChange::DeviceClass(None),
                 "max_price" => ClassChange::MaxPrice(None),

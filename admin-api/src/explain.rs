@@ -144,7 +144,7 @@ impl ExplanationBuilder {
     pub fn add(&mut self, offset: u64, row: &ChunkRow, mut selections: Vec<Selection>) {
         // A gateway sees only that no space is leased at an unreliable vendor, so that is the verdict that it records.
         let candidates = selections.iter_mut().flat_map(|it| &mut it.weighed);
-        for it in candidates.filter(|it| it.verdict == Verdict::NoRoom) {
+        for it in candidates.filter(|it| it.verdict == Verdict::NoSpace) {
             if let Some(parts) = self.unreliable.get(&it.vendor) {
                 (it.verdict, it.figure) = (Verdict::Unreliable, *parts);
             }
@@ -243,7 +243,7 @@ impl PlacementTotals {
 
 /// Returns the vendors of the copies that are not being deleted.
 fn current_vendors(row: &ChunkRow) -> impl Iterator<Item = VendorId> {
-    let current_vendors = row.copies.iter().filter(|copy| copy.state != CopyState::Erasing);
+    let current_vendors = row.copies.iter().filter(|copy| copy.state != CopyState::Deleting);
     current_vendors.map(|copy| copy.vendor)
 }
 

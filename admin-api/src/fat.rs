@@ -174,9 +174,9 @@ impl FatChunk {
             state: match copy.state {
                 CopyState::Good => "good",
                 CopyState::Damaged => "bad",
-                CopyState::Erasing => "erasing",
+                CopyState::Deleting => "erasing",
                 CopyState::Leaving => "leaving",
-                CopyState::Away => "away",
+                CopyState::Offline => "away",
             }
             .to_owned(),
         });

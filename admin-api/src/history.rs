@@ -136,7 +136,7 @@ fn copy_events(history: &HistoryPage, now: (ClusterTime, WallTime)) -> Vec<Histo
             event: "copied",
             from: Some(note.from),
             to: Some(note.to),
-            reason: note.why.name(),
+            reason: note.reason.name(),
         });
     let events = history.events.iter().rev();
     let events = events.flat_map(|event| {
@@ -149,7 +149,7 @@ fn copy_events(history: &HistoryPage, now: (ClusterTime, WallTime)) -> Vec<Histo
 }
 
 fn is_move(change: &PlacementChange, note: &MoveRecord) -> bool {
-    matches!(change, PlacementChange::Came { vendor, moved, .. } if *vendor == note.to && *moved == Some((note.from, note.why)))
+    matches!(change, PlacementChange::Came { vendor, moved, .. } if *vendor == note.to && *moved == Some((note.from, note.reason)))
 }
 
 /// Converts a change to a history event. Returns `None` if another change already reports the same event.
@@ -175,16 +175,16 @@ fn describe_change(event: &EventRow, change: &PlacementChange) -> Option<History
             let label = match is {
                 CopyState::Damaged if *lost => "lost",
                 CopyState::Damaged => "damaged",
-                CopyState::Erasing => "dropped",
+                CopyState::Deleting => "dropped",
                 CopyState::Good | CopyState::Leaving => "found",
                 // The vendor was removed.
-                CopyState::Away => return None,
+                CopyState::Offline => return None,
             };
             new_event(label, Some(*vendor), None, "")
         }
         PlacementChange::Gone(copy) => {
             let label = match copy.state {
-                CopyState::Erasing => "erased",
+                CopyState::Deleting => "erased",
                 // The copy was dropped without waiting for its vendor to confirm the deletion.
                 _ => "dropped",
             };
@@ -219,7 +219,7 @@ fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
     }
     let live_copies = initial_copies
         .iter()
-        .filter(|copy| copy.state != CopyState::Erasing);
+        .filter(|copy| copy.state != CopyState::Deleting);
     // The key includes the lease, because one copy can replace another on the same vendor.
     let mut open: BTreeMap<(VendorId, LeaseId), WallTime> = live_copies
         .map(|copy| ((copy.vendor, copy.lease), stored))
@@ -234,7 +234,7 @@ fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
                 PlacementChange::Turned {
                     vendor,
                     lease,
-                    is: CopyState::Erasing,
+                    is: CopyState::Deleting,
                     ..
                 }
                 | PlacementChange::Gone(CopyRow { vendor, lease, .. }) => {

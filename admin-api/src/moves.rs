@@ -68,7 +68,7 @@ impl MoveState {
             control: control.into(),
             ..Self::default()
         };
-        for totals in moves.iter().filter(|totals| kind.covers(totals.why)) {
+        for totals in moves.iter().filter(|totals| kind.covers(totals.reason)) {
             state.in_flight += totals.in_flight;
             state.moved_copies += totals.copies;
             state.moved_bytes += totals.bytes;

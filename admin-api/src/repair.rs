@@ -210,7 +210,7 @@ impl RepairOverview {
         let (mut used, mut capacity) = (0, 0);
         let has_vendor_scan = |vendor| {
             let mut plans = reply.vendors.iter();
-            plans.any(|it| it.vendor == vendor && it.plan.sweep.is_some())
+            plans.any(|it| it.vendor == vendor && it.plan.scan.is_some())
         };
         let mut is_scanning_vendor = false;
         let (mut leaving, mut distrusted) = (Vec::new(), Vec::new());
@@ -263,7 +263,7 @@ impl RepairOverview {
             vendors: vendor_count,
             used,
             capacity,
-            checking: reply.surveying || is_scanning_vendor,
+            checking: reply.scanning || is_scanning_vendor,
             report: &report,
             chunks: reply.chunks,
         };
@@ -274,7 +274,7 @@ impl RepairOverview {
             quarantined.bytes += vendor.quarantined.bytes;
         }
         let moves = reply.moves.into_iter().map(|totals| MoveTotals {
-            reason: totals.why.name().to_owned(),
+            reason: totals.reason.name().to_owned(),
             copies: totals.copies,
             bytes: totals.bytes,
             failed: totals.failed,
@@ -292,7 +292,7 @@ impl RepairOverview {
                 .chunks
                 .map(|counts| ChunkHealth::new(counts, report.unreadable)),
             findings: report.findings.into_iter().map(Finding::from).collect(),
-            surveying: reply.surveying,
+            surveying: reply.scanning,
             leaving,
             distrusted,
             oldest_ms: reply.oldest_ms,
@@ -359,7 +359,7 @@ fn vendor_plan_status(
         bytes_per_second: rate,
         in_flight: report.map_or(0, |it| it.in_flight),
         time_left,
-        strain: report.and_then(|it| it.strain).map(|pressure| match pressure {
+        strain: report.and_then(|it| it.pressure).map(|pressure| match pressure {
             VendorPressure::Full => "full".to_owned(),
             VendorPressure::Device => "device".to_owned(),
             VendorPressure::Queue => "queue".to_owned(),
@@ -395,7 +395,7 @@ pub(crate) fn plan_label(
         "removed"
     } else if plan.drain.is_some() {
         "drain"
-    } else if plan.given_up && lost_in_ms.is_none() {
+    } else if plan.declared_lost && lost_in_ms.is_none() {
         "given up"
     } else if plan.in_maintenance(now) {
         "maintenance"

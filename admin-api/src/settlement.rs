@@ -116,7 +116,7 @@ impl SettlementLine {
             read_bytes: tally.read_bytes,
             moved_in_bytes: tally.moved_in_bytes,
             moved_out_bytes: tally.moved_out_bytes,
-            heard_ms: row.heard_ms,
+            heard_ms: row.online_ms,
             of_ms,
             audits: tally.audits.into(),
         };

@@ -80,8 +80,8 @@ impl From<StatusReply> for Status {
             cluster_time_ms: reply.cluster_time.0,
             sessions: reply.sessions,
             leases: reply.leases,
-            erase_backlog: reply.erase_backlog,
-            release_queue: reply.release_backlog,
+            erase_backlog: reply.deletion_backlog,
+            release_queue: reply.garbage_backlog,
             ..Self::default()
         }
     }

@@ -332,7 +332,7 @@ impl SpaceByState {
             reserved: self.reserved + row.reserved,
             leased: self.leased + row.leased,
             used: self.used + row.used,
-            erasing: self.erasing + row.erasing,
+            erasing: self.erasing + row.deleting,
             capacity: self.capacity + row.capacity,
         }
     }

@@ -38,7 +38,7 @@ pub(crate) fn describe_evaluation(evaluation: VendorEvaluation, class: Option<&C
             describe_speed(&evaluation)
         ),
         Verdict::Failed => "selected, but did not return a signed receipt".to_owned(),
-        Verdict::Away => "was offline or had recently failed".to_owned(),
+        Verdict::Offline => "was offline or had recently failed".to_owned(),
         Verdict::Busy => "too busy".to_owned(),
         Verdict::Slow => format!("too slow: score {score}{}", describe_speed(&evaluation)),
         Verdict::Far => {
@@ -47,8 +47,8 @@ pub(crate) fn describe_evaluation(evaluation: VendorEvaluation, class: Option<&C
             format!("too far: {figure} ms round trip, above {max}")
         }
         Verdict::Zone => "another copy is in the same zone".to_owned(),
-        Verdict::NoRoom => "not enough leased space on this vendor".to_owned(),
-        Verdict::Dear => {
+        Verdict::NoSpace => "not enough leased space on this vendor".to_owned(),
+        Verdict::TooExpensive => {
             let max = limit(class.and_then(|class| class.max_price), "", &|max| figure > max);
             format!("price {figure}, above {max}")
         }
@@ -103,7 +103,7 @@ pub(crate) fn describe_others(verdict: Verdict, vendors: u32, class: Option<&Cla
         fastest: 0,
     };
     let reason = match verdict {
-        Verdict::Dear => "too expensive".to_owned(),
+        Verdict::TooExpensive => "too expensive".to_owned(),
         Verdict::Far => "too far".to_owned(),
         Verdict::Slow => "too slow".to_owned(),
         Verdict::Selected | Verdict::Spare => "eligible, but not chosen".to_owned(),
@@ -181,7 +181,7 @@ mod tests {
             "selected for a move: most free space (3.0 GiB)",
         );
         check(
-            Verdict::Dear,
+            Verdict::TooExpensive,
             false,
             (0, 14, 0),
             "price 14, above the class limit at the time",
@@ -192,6 +192,9 @@ mod tests {
             (0, 982_000, 0),
             "recent availability of only 98.2 %",
         );
-        assert_eq!(describe_others(Verdict::Dear, 12, None), "12 more: too expensive");
+        assert_eq!(
+            describe_others(Verdict::TooExpensive, 12, None),
+            "12 more: too expensive"
+        );
     }
 }

@@ -58,7 +58,7 @@ impl GetWhatIf {
         self.copies.map(|copies| ClassRow {
             name: name.to_owned(),
             copies,
-            least: majority(copies),
+            write_quorum: majority(copies),
             zones: 0,
             device_class: None,
             max_price: None,
@@ -73,7 +73,7 @@ impl GetWhatIf {
     #[must_use]
     pub fn apply_to(&self, mut class: ClassRow) -> ClassRow {
         if let Some(copies) = self.copies.filter(|copies| *copies != class.copies) {
-            (class.copies, class.least) = (copies, majority(copies));
+            (class.copies, class.write_quorum) = (copies, majority(copies));
             class.zones = class.zones.min(copies);
         }
         class.zones = self.zones.unwrap_or(class.zones);
@@ -194,7 +194,7 @@ impl Estimate {
                 region: placement.region.clone(),
                 zone: placement.zone.clone(),
                 price: placement.price,
-                room: placements().map(|placement| placement.room).sum(),
+                room: placements().map(|placement| placement.space).sum(),
                 month_micro: saturate(placements().map(|placement| placement.month_micro).sum()),
                 moved: moved.map_or(0, |(_, bytes)| *bytes),
                 refused,

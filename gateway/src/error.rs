@@ -87,7 +87,7 @@ impl From<Rejection> for Error {
             Rejection::StaleSettings => Self::StaleSettings,
             Rejection::SessionGone => Self::SessionLost,
             Rejection::SequenceForgotten(_) => Self::OutcomeUnknown(rejection.to_string()),
-            Rejection::NoRoom { .. } => Self::NoSpace(rejection.to_string()),
+            Rejection::NoSpace { .. } => Self::NoSpace(rejection.to_string()),
             other => Self::Rejected(other),
         }
     }
@@ -100,8 +100,8 @@ impl From<MetadError> for Error {
             MetadError::Overloaded => Self::SlowDown(METAD_OVERLOADED),
             MetadError::Unknown(reason) => Self::OutcomeUnknown(reason),
             MetadError::Refused(rejection) => rejection.into(),
-            MetadError::NoRoom(reason) => Self::NoSpace(reason),
-            MetadError::VendorsAway(reason) => Self::VendorsOffline(reason),
+            MetadError::NoSpace(reason) => Self::NoSpace(reason),
+            MetadError::VendorsOffline(reason) => Self::VendorsOffline(reason),
             error @ MetadError::NotLeader { .. } => Self::Unavailable(error.to_string()),
         }
     }

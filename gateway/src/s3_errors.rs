@@ -110,7 +110,7 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
             S3Error::from(ErrorCode::InvalidStorageClass).with("StorageClassRequested", class)
         }
         Rejection::NoSuchUser | Rejection::NoSuchAccessKey => ErrorCode::InvalidAccessKeyId.into(),
-        Rejection::NoRoom { .. } => ErrorCode::InsufficientStorage.into(),
+        Rejection::NoSpace { .. } => ErrorCode::InsufficientStorage.into(),
         Rejection::WindowFull => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
         Rejection::PartsChanged => S3Error::new(
             ErrorCode::OperationAborted,

@@ -112,7 +112,7 @@ async fn deleting_object_with_many_chunks_does_not_stall_other_writes() {
     stop.store(false, Ordering::SeqCst);
     let drained = async {
         eventually("the garbage queue is empty", async || {
-            node.metad.status().unwrap().release_backlog == 0
+            node.metad.status().unwrap().garbage_backlog == 0
         })
         .await;
         println!("garbage queue emptied in {:?}", began.elapsed());
@@ -140,7 +140,7 @@ async fn deleting_object_with_many_chunks_does_not_stall_other_writes() {
     assert_entry_size_is_bounded(&node);
     for vendor in &vendors {
         let space = node.space(vendor.id).await;
-        assert_eq!((space.used, space.erasing), (0, 0));
+        assert_eq!((space.used, space.deleting), (0, 0));
     }
     node.stop(data_dir.path()).await;
     let rows = fakes::rows(data_dir.path());

@@ -99,13 +99,13 @@ pub enum Command {
     ConfirmClose { lease: LeaseId, vendor: VendorId },
     /// Runs one bounded step of garbage collection: turns the copies of queued blobs into deletion orders,
     /// and pages of extents into unreferenced blobs. Returns `Reply::Progress`.
-    DrainReleases {
+    CollectGarbage {
         /// Identifies the garbage that has no readers left. Garbage that may have readers is kept, however
         /// late this command is applied.
         permit: DeletionPermit,
     },
     /// Records that a vendor has durably deleted copies.
-    AcknowledgeErased {
+    AcknowledgeDeleted {
         vendor: VendorId,
         /// The (garbage index, copy) of each deletion order. Unknown orders are skipped.
         copies: Vec<(u64, CopyId)>,
@@ -150,7 +150,7 @@ pub enum Command {
         /// BLAKE3 of the secret.
         secret: Digest,
         /// The invitation's TTL, in ms of cluster time.
-        life_ms: u64,
+        ttl_ms: u64,
     },
     /// Registers a vendor and consumes its invitation. A vendor whose public key is already registered needs
     /// no invitation. Returns `Reply::Vendor`.
@@ -187,14 +187,14 @@ pub enum Command {
     MaintainVendor {
         vendor: VendorId,
         /// The duration from now, in ms of cluster time. 0 ends the window.
-        life_ms: u64,
+        ttl_ms: u64,
     },
     /// Declares a dead vendor lost, so that its chunks are re-replicated to other vendors.
-    GiveUpVendor { vendor: VendorId },
+    DeclareVendorLost { vendor: VendorId },
     /// Runs one bounded step of a vendor scan. Returns `Reply::Progress`.
-    SweepVendor { vendor: VendorId },
+    ScanVendor { vendor: VendorId },
     /// Runs one bounded step of the placement scan over all chunks. Returns `Reply::Progress`.
-    SurveyChunks,
+    ScanPlacement,
     /// Adds a copy for which a vendor has signed a receipt, and orders the deletion of any copy that becomes
     /// surplus.
     AddCopy(AddCopy),
@@ -206,7 +206,7 @@ pub enum Command {
         vendor: VendorId,
     },
     /// Removes the surplus copies of up to `limits::CHUNKS_PER_SCAN_STEP` chunks.
-    TendChunks(Vec<ChunkLocation>),
+    RemoveSurplusCopies(Vec<ChunkLocation>),
     /// Records the software release of a vendor's agent.
     SetVendorRelease {
         vendor: VendorId,
@@ -240,11 +240,11 @@ pub enum Command {
     SetClassBounds(ClassRow3),
     /// Replaces `AddCopy` from format level 5, and also records how the vendor was selected.
     AddSelectedCopy(AddCopy, Selection),
-    /// Like `AcknowledgeErased`, for copies of checked-out objects. The vendor's signed deletion receipt is
+    /// Like `AcknowledgeDeleted`, for copies of checked-out objects. The vendor's signed deletion receipt is
     /// stored for the user.
     AcknowledgeSigned {
         vendor: VendorId,
-        /// As in `AcknowledgeErased`, but at most `limits::CHECKOUT_COPIES_PER_BATCH`.
+        /// As in `AcknowledgeDeleted`, but at most `limits::CHECKOUT_COPIES_PER_BATCH`.
         copies: Vec<(u64, CopyId)>,
         /// The proposer must have verified the signature.
         receipt: DeletionReceipt,
@@ -253,7 +253,7 @@ pub enum Command {
     ForgetCheckouts,
     /// Replicates the leader's wall clock, and closes vendors' ledger periods from earlier days, in bounded
     /// steps. Returns `Reply::Progress`.
-    SettleAccounts {
+    CloseLedgerPeriods {
         /// The leader's wall-clock time.
         now: WallTime,
     },
@@ -274,7 +274,7 @@ pub enum Command {
         outcome: AuditOutcome,
     },
     /// Runs one bounded step of pruning old placement history. Returns `Reply::Progress`.
-    ForgetPast,
+    ExpireHistory,
     /// Runs one bounded step of the work that lifecycle rules require.
     Lifecycle(LifecycleStep),
     /// Pauses, resumes or limits repair or rebalancing.
@@ -306,12 +306,12 @@ impl Command {
             Self::SetClassRow(_)
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }
-            | Self::GiveUpVendor { .. }
-            | Self::SweepVendor { .. }
-            | Self::SurveyChunks
+            | Self::DeclareVendorLost { .. }
+            | Self::ScanVendor { .. }
+            | Self::ScanPlacement
             | Self::AddCopy(_)
             | Self::DropCopy { .. }
-            | Self::TendChunks(_) => 3,
+            | Self::RemoveSurplusCopies(_) => 3,
             Self::SetVendorRelease { .. }
             | Self::NoteBackup { .. }
             | Self::RaiseEpoch { .. }
@@ -320,10 +320,10 @@ impl Command {
             Self::NoteAudit { .. }
             | Self::SetClassBounds(_)
             | Self::AddSelectedCopy(..)
-            | Self::SettleAccounts { .. }
+            | Self::CloseLedgerPeriods { .. }
             | Self::AcknowledgeSigned { .. }
             | Self::ForgetCheckouts
-            | Self::ForgetPast
+            | Self::ExpireHistory
             | Self::PlaceReserved { .. } => 5,
             Self::Lifecycle(_) => FEATURES_LEVEL,
             Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
@@ -364,8 +364,8 @@ impl Command {
             | Self::RecallLease { .. }
             | Self::ExpireLease { .. }
             | Self::ConfirmClose { .. }
-            | Self::DrainReleases { .. }
-            | Self::AcknowledgeErased { .. }
+            | Self::CollectGarbage { .. }
+            | Self::AcknowledgeDeleted { .. }
             | Self::ReportDamaged { .. }
             | Self::InSession { .. }
             | Self::Resolve { .. }
@@ -375,22 +375,22 @@ impl Command {
             | Self::EnrolVendor { .. }
             | Self::ReportFound { .. }
             | Self::SetMemberRow(_)
-            | Self::GiveUpVendor { .. }
-            | Self::SweepVendor { .. }
-            | Self::SurveyChunks
+            | Self::DeclareVendorLost { .. }
+            | Self::ScanVendor { .. }
+            | Self::ScanPlacement
             | Self::AddCopy(_)
             | Self::DropCopy { .. }
-            | Self::TendChunks(_)
+            | Self::RemoveSurplusCopies(_)
             | Self::SetVendorRelease { .. }
             | Self::RaiseEpoch { .. }
             | Self::AdoptCopies { .. }
             | Self::AddSelectedCopy(..)
             | Self::AcknowledgeSigned { .. }
             | Self::ForgetCheckouts
-            | Self::SettleAccounts { .. }
+            | Self::CloseLedgerPeriods { .. }
             | Self::PlaceReserved { .. }
             | Self::NoteAudit { .. }
-            | Self::ForgetPast
+            | Self::ExpireHistory
             | Self::Lifecycle(_)
             | Self::ReadmitVendor(_)
             | Self::ChangeDeparture { .. } => false,

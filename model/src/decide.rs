@@ -73,7 +73,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             let mut row = ClassRow::from(class.clone());
             if let Some(before) = fat::query::class(step, &row.name)? {
                 if before.copies == row.copies {
-                    row.least = before.least;
+                    row.write_quorum = before.write_quorum;
                 }
                 row.bounds = before.bounds;
             }
@@ -90,8 +90,8 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::RecallLease { lease } => fat::close::recall(step, *lease),
         Command::ExpireLease { lease } => fat::close::expire(step, *lease),
         Command::ConfirmClose { lease, vendor } => fat::close::confirm(step, *lease, *vendor),
-        Command::DrainReleases { permit } => fat::garbage::collect(step, &Namespace, permit),
-        Command::AcknowledgeErased { vendor, copies } => {
+        Command::CollectGarbage { permit } => fat::garbage::collect(step, &Namespace, permit),
+        Command::AcknowledgeDeleted { vendor, copies } => {
             fat::garbage::acknowledge(step, &Namespace, *vendor, copies, None)
         }
         Command::AcknowledgeSigned {
@@ -100,7 +100,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             receipt,
         } => fat::garbage::acknowledge_signed(step, &Namespace, *vendor, copies, receipt),
         Command::ForgetCheckouts => fat::checkout::prune(step),
-        Command::ForgetPast => fat::history::prune(step),
+        Command::ExpireHistory => fat::history::prune(step),
         Command::ReportDamaged { vendor, copies } => fat::damage::report(step, *vendor, copies),
         Command::ReportFound { vendor, copies } => fat::damage::report_found(step, *vendor, copies),
         Command::InSession {
@@ -134,7 +134,10 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             namespace::tenant_limits::reservations::set_first_default(step, step.level, *to);
             Ok(reply)
         }
-        Command::Invite { secret, life_ms } => fat::invite::invite(step, secret, *life_ms),
+        Command::Invite {
+            secret,
+            ttl_ms: life_ms,
+        } => fat::invite::invite(step, secret, *life_ms),
         Command::EnrolVendor { register, invite } => fat::invite::enrol(step, register, invite.as_ref()),
         Command::ReadmitVendor(request) => fat::vendor::readmit(step, request),
         Command::RevokeVendor { vendor } => fat::vendor::revoke(step, *vendor),
@@ -162,14 +165,17 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             forced,
         } => fat::departure::drain_by_operator(step, *vendor, *drain, *forced),
         Command::ChangeDeparture { vendor, change } => fat::departure::change(step, *vendor, *change),
-        Command::MaintainVendor { vendor, life_ms } => fat::plan::set_maintenance(step, *vendor, *life_ms),
-        Command::GiveUpVendor { vendor } => fat::plan::declare_lost(step, *vendor),
-        Command::SweepVendor { vendor } => fat::plan::scan_step(step, &Namespace, *vendor),
-        Command::SurveyChunks => fat::placement_scan::step(step),
+        Command::MaintainVendor {
+            vendor,
+            ttl_ms: life_ms,
+        } => fat::plan::set_maintenance(step, *vendor, *life_ms),
+        Command::DeclareVendorLost { vendor } => fat::plan::declare_lost(step, *vendor),
+        Command::ScanVendor { vendor } => fat::plan::scan_step(step, &Namespace, *vendor),
+        Command::ScanPlacement => fat::placement_scan::step(step),
         Command::AddCopy(add) => fat::copies::add(step, add, None),
         Command::AddSelectedCopy(add, selection) => fat::copies::add(step, add, Some(selection)),
         Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
-        Command::TendChunks(places) => fat::copies::trim_surplus(step, places),
+        Command::RemoveSurplusCopies(places) => fat::copies::trim_surplus(step, places),
         Command::SetVendorRelease { vendor, release } => fat::vendor::set_release(step, *vendor, release),
         Command::NoteBackup { time } => fat::epoch::record_backup(step, *time),
         Command::RaiseEpoch { above } => fat::epoch::raise(step, *above),
@@ -182,7 +188,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         } => fat::reservation::relocate(step, *reservation, less, more),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
         Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
-        Command::SettleAccounts { now } => fat::ledger::settle(step, *now),
+        Command::CloseLedgerPeriods { now } => fat::ledger::settle(step, *now),
         Command::Lifecycle(due) => namespace::lifecycle::apply_step(step, due),
     }
 }
@@ -362,7 +368,7 @@ fn session_transition(
         SessionCommand::ExtendReservation {
             user,
             reservation,
-            life_ms,
+            ttl_ms: life_ms,
             now,
         } => namespace::reservation::extend(step, *user, *reservation, *life_ms, *now),
         SessionCommand::ReturnReservation { user, reservation } => {

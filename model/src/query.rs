@@ -188,11 +188,11 @@ pub enum Query {
         limit: usize,
     },
     /// The placement history of at most `limits::HISTORY_SUBJECTS_PER_QUERY` chunks and vendors. Each history
-    /// starts at the event with the given log index, or at the latest event. Returns `QueryResponse::Past`.
-    /// From format level 5 on.
-    Past(Vec<(HistorySubject, Option<u64>)>),
-    /// All vendors with their space by device class. Returns `QueryResponse::Rooms`. From format level 5 on.
-    Rooms,
+    /// starts at the event with the given log index, or at the latest event. Returns
+    /// `QueryResponse::PlacementHistory`. From format level 5 on.
+    PlacementHistory(Vec<(HistorySubject, Option<u64>)>),
+    /// All vendors with their space by device class. Returns `QueryResponse::Space`. From format level 5 on.
+    Space,
     /// About accounts and their users, groups, roles and policies. Returns `QueryResponse::Identity`. From
     /// format level 6 on.
     Identity(IdentityQuery),
@@ -237,8 +237,8 @@ impl Query {
             | Self::WhatIf(_)
             | Self::Standings
             | Self::LostObjects { .. }
-            | Self::Past(_)
-            | Self::Rooms => RESERVATION_LEVEL,
+            | Self::PlacementHistory(_)
+            | Self::Space => RESERVATION_LEVEL,
             Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
                 LIMITS_LEVEL
             }
@@ -292,11 +292,11 @@ impl Query {
                 | Self::SoleCopies { .. }
                 | Self::WhatIf(_)
                 | Self::Settled { .. }
-                | Self::Past(_)
+                | Self::PlacementHistory(_)
                 | Self::Leases
                 | Self::Reservations { .. }
                 | Self::Vendors
-                | Self::Rooms
+                | Self::Space
                 | Self::Prices
                 | Self::Trust(_)
                 | Self::Users

@@ -43,24 +43,24 @@ pub enum Rejection {
     #[error("no class named {0}")]
     NoSuchClass(String),
     /// A vendor has too little free space.
-    #[error("{vendor} has {free} bytes free, not {asked}")]
-    NoRoom {
+    #[error("{vendor} has {free} bytes free, not {requested}")]
+    NoSpace {
         vendor: VendorId,
         /// The vendor's free space in bytes.
         free: u64,
         /// The requested space in bytes.
-        asked: u64,
+        requested: u64,
     },
     /// The lease is closing or closed, or belongs to another session.
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
     /// The command would commit more space than the lease has locked.
-    #[error("{lease} has not {asked} bytes left at {vendor}")]
+    #[error("{lease} has not {requested} bytes left at {vendor}")]
     LeaseExceeded {
         lease: LeaseId,
         vendor: VendorId,
         /// The requested space in bytes.
-        asked: u64,
+        requested: u64,
     },
     /// The placement of the copies violates the class.
     #[error("placement: {0}")]

@@ -104,7 +104,7 @@ pub enum IdentityReply {
     /// The change is partly complete, and needs further steps.
     More,
     /// The id of the created entity.
-    Made(UserId),
+    Created(UserId),
     /// The number of a policy's new version.
     Version(u32),
 }

@@ -40,7 +40,7 @@ pub enum CommandOutcome {
     /// those that are not kept.
     LeaseClosed { lease: LeaseId },
     /// The copies are durably deleted, or did not exist.
-    Erased {
+    Deleted {
         copies: Vec<CopyId>,
         /// The signature over [`DELETION_CONTEXT`] and `codec::encode(&DeletedCopies)`.
         signature: Signature,
@@ -80,7 +80,7 @@ pub struct Heartbeat {
     /// The results of send orders since the last acknowledged heartbeat.
     pub sent: Vec<SendResult>,
     /// Its offload request, repeated for as long as it needs one.
-    pub relief: Option<OffloadRequest>,
+    pub offload: Option<OffloadRequest>,
     /// The progress of its scrubber.
     pub scrub: ScrubState,
     /// Its software release, as printed by `ullage --version`.
@@ -90,7 +90,7 @@ pub struct Heartbeat {
     /// Copies from earlier epochs that it stores but the FAT does not list.
     pub quarantined: QuarantineUsage,
     /// The incarnation of the metadata that it follows.
-    pub life: Option<ClusterIncarnation>,
+    pub incarnation: Option<ClusterIncarnation>,
     /// Responses to [`HeartbeatReply::audits`], repeated until a heartbeat that carries them is acknowledged.
     /// `None` from vendors that do not support audits.
     pub audits: Option<Vec<AuditResponse>>,
@@ -117,12 +117,12 @@ impl Heartbeat {
             found: Vec::new(),
             directory: 0,
             sent: Vec::new(),
-            relief: None,
+            offload: None,
             scrub: ScrubState::default(),
             release: String::new(),
             leaving: false,
             quarantined: QuarantineUsage::default(),
-            life: None,
+            incarnation: None,
             audits: None,
             disks: DiskReport::default(),
             scrubs: ScrubReport::default(),
@@ -143,7 +143,7 @@ pub struct Heartbeat3 {
     pub found: Vec<CopyId>,
     pub directory: u64,
     pub sent: Vec<SendResult>,
-    pub relief: Option<OffloadRequest>,
+    pub offload: Option<OffloadRequest>,
     pub scrub: ScrubState,
 }
 
@@ -161,11 +161,11 @@ pub struct Heartbeat1 {
 
 extends!(Heartbeat1 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory
-} by Heartbeat3 { sent: Vec::new(), relief: None, scrub: ScrubState::default() });
+} by Heartbeat3 { sent: Vec::new(), offload: None, scrub: ScrubState::default() });
 follows!(Heartbeat3 after Heartbeat1, level 3);
 extends!(Heartbeat3 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub
-} by Heartbeat4 { release: String::new(), leaving: false, quarantined: QuarantineUsage::default(), life: None });
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub
+} by Heartbeat4 { release: String::new(), leaving: false, quarantined: QuarantineUsage::default(), incarnation: None });
 follows!(Heartbeat4 after Heartbeat3, level 4);
 
 /// The addresses of the other services.
@@ -216,7 +216,7 @@ pub struct HeartbeatReply {
     /// Leases whose close this vendor has yet to confirm.
     pub close: Vec<LeaseId>,
     /// Copies to delete.
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     /// The time until the next heartbeat in ms, unless the agent has something to report sooner.
     pub interval_ms: u64,
     /// The leader's node id, or 0 if it is not reported, as at format level 1. Two nodes may lead in the same
@@ -235,8 +235,8 @@ pub struct HeartbeatReply {
     /// Copies that the vendor must prove it stores; at most `audit::ORDERS_MAX`. They are repeated until it
     /// responds.
     pub audits: Vec<AuditOrder>,
-    /// The copies in [`HeartbeatReply::erase`] that need a signed deletion receipt. The vendor does not sign
-    /// while an offline device has pieces of them.
+    /// The copies in [`HeartbeatReply::deletions`] that need a signed deletion receipt. The vendor does not
+    /// sign while an offline device has pieces of them.
     pub receipts: Vec<CopyId>,
     /// Health findings about this vendor and its devices, for its own log.
     pub findings: Vec<Finding>,
@@ -259,7 +259,7 @@ pub struct HeartbeatReply3 {
     pub directory: Option<Directory>,
     pub closed: ClosedLeases,
     pub close: Vec<LeaseId>,
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     pub interval_ms: u64,
     pub leader: u64,
     pub send: Vec<SendOrder>,
@@ -276,7 +276,7 @@ pub struct HeartbeatReply2 {
     pub directory: Option<Directory>,
     pub closed: ClosedLeases,
     pub close: Vec<LeaseId>,
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     pub interval_ms: u64,
     pub leader: u64,
 }
@@ -292,20 +292,20 @@ pub struct HeartbeatReply1 {
     pub directory: Option<Directory>,
     pub closed: ClosedLeases,
     pub close: Vec<LeaseId>,
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     pub interval_ms: u64,
 }
 
 extends!(HeartbeatReply1 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms
 } by HeartbeatReply2 { leader: 0 });
 follows!(HeartbeatReply2 after HeartbeatReply1, level 2);
 extends!(HeartbeatReply2 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader
 } by HeartbeatReply3 { send: Vec::new() });
 follows!(HeartbeatReply3 after HeartbeatReply2, level 3);
 extends!(HeartbeatReply3 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send
 } by HeartbeatReply4 { leave: None, quarantine_ends: Epoch(0), founded: 0 });
 follows!(HeartbeatReply4 after HeartbeatReply3, level 4);
 

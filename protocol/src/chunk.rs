@@ -69,7 +69,7 @@ pub struct Hop {
     /// The placement lease of that copy.
     pub lease: LeaseId,
     /// The access token for that vendor and lease. A hop removes its own token before it forwards the chunk.
-    pub grant: AccessToken,
+    pub access_token: AccessToken,
 }
 
 /// The header that is sent before each chunk.
@@ -177,7 +177,7 @@ pub enum ChunkRejection {
     /// The access token is missing, forged or expired, or is for a different vendor, session, epoch or
     /// cluster.
     #[error("access token rejected: {0}")]
-    Grant(String),
+    AccessToken(String),
     /// The lease is closed on this vendor.
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
@@ -264,7 +264,7 @@ pub struct ReadRequest {
     /// The session that is reading.
     pub session: SessionId,
     /// An access token for reading from this vendor.
-    pub grant: AccessToken,
+    pub access_token: AccessToken,
     pub copy: CopyId,
     /// The first frame to read.
     pub first_frame: u32,

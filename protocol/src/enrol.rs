@@ -60,7 +60,7 @@ pub struct EnrolReply {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InviteRequest {
     /// The TTL of the invitation in ms of cluster time; at most `limits::INVITE_MS_MAX`.
-    pub life_ms: u64,
+    pub ttl_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -133,7 +133,7 @@ impl CallFailure {
             MetadError::Overloaded => Ok(Self::Overloaded),
             MetadError::Unknown(reason) => Ok(Self::Unknown(reason)),
             MetadError::NotLeader { leader } => Ok(Self::NotLeader(leader)),
-            response @ (MetadError::Refused(_) | MetadError::NoRoom(_) | MetadError::VendorsAway(_)) => {
+            response @ (MetadError::Refused(_) | MetadError::NoSpace(_) | MetadError::VendorsOffline(_)) => {
                 Err(response)
             }
         }

@@ -56,7 +56,7 @@ pub struct RenewSessionRequest {
 pub struct VendorInfo {
     pub row: VendorRow,
     /// An access token that lets the requesting session read from the vendor.
-    pub read_grant: AccessToken,
+    pub read_token: AccessToken,
 }
 
 /// The cluster state that a gateway needs. It is small, so each renewal replaces all of it.
@@ -187,7 +187,7 @@ impl From<RenewSessionReply1> for RenewSessionReply2 {
 /// A node that does not support the write quorum (`least`) rejects writes with fewer than all copies.
 fn require_all_copies(class: ClassRow1) -> ClassRow2 {
     ClassRow2 {
-        least: class.copies,
+        write_quorum: class.copies,
         ..ClassRow2::from(class)
     }
 }
@@ -217,7 +217,7 @@ pub struct AllocateRequest {
     /// than `least_bytes` per vendor.
     pub bytes: u64,
     /// The minimum useful space per vendor, in bytes.
-    pub least_bytes: u64,
+    pub min_bytes: u64,
     /// Vendors to exclude, because they have just failed for this gateway.
     pub avoid: Vec<VendorId>,
 }
@@ -227,7 +227,7 @@ pub struct AllocateRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AllocateReservedRequest {
     /// The requested space.
-    pub room: AllocateRequest,
+    pub space: AllocateRequest,
     /// The reservation to take it from.
     pub reservation: ReservationId,
     /// The user on whose behalf the data is stored.
@@ -243,7 +243,7 @@ pub struct ProvisionalRow {
     /// The locked space in bytes.
     pub bytes: u64,
     /// The access token that lets the session write to this vendor under this lease.
-    pub grant: AccessToken,
+    pub access_token: AccessToken,
 }
 
 /// A provisional FAT.
@@ -299,7 +299,7 @@ pub struct SubmitResult {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SubmitManyReply {
     /// One result for each command, in request order.
-    pub answers: Vec<Result<SubmitResult, MetadError>>,
+    pub responses: Vec<Result<SubmitResult, MetadError>>,
     /// As in [`SubmitReply`].
     pub leader: Option<String>,
 }
@@ -318,7 +318,7 @@ pub struct QueryManyReply {
     /// The log index at which the state was read.
     pub index: u64,
     /// One result for each query, in request order.
-    pub answers: Vec<Result<QueryResponse, MetadError>>,
+    pub responses: Vec<Result<QueryResponse, MetadError>>,
 }
 
 /// Requests the outcome of a sequence.
@@ -355,9 +355,9 @@ pub struct StatusReply {
     /// Open and closing leases.
     pub leases: u64,
     /// The number of unacknowledged deletion orders, capped at 10,000.
-    pub erase_backlog: u64,
+    pub deletion_backlog: u64,
     /// The number of entries in the garbage queue, capped at 10,000.
-    pub release_backlog: u64,
+    pub garbage_backlog: u64,
     /// The keys whose access tokens are valid.
     pub issuers: Vec<PublicKey>,
 }
@@ -390,7 +390,7 @@ pub enum MetadError {
     Refused(#[from] ullage_model::rejection::Rejection),
     /// The cluster has too little space, even after recalling leases.
     #[error("insufficient space: {0}")]
-    NoRoom(String),
+    NoSpace(String),
     /// Definitely not executed: this node is not the leader and cannot forward the call. See
     /// [`crate::leader`].
     #[error("this metadata node is not the leader")]
@@ -399,9 +399,9 @@ pub enum MetadError {
         leader: Option<String>,
     },
     /// Too few vendors are online for the class's write quorum. Returned from format level 3 on; lower levels
-    /// return [`MetadError::NoRoom`].
+    /// return [`MetadError::NoSpace`].
     #[error("too few vendors are online: {0}")]
-    VendorsAway(String),
+    VendorsOffline(String),
 }
 
 versioned!(
@@ -435,5 +435,5 @@ follows!(RenewSessionReply after RenewSessionReply3, level 7);
 pub struct QueryReply {
     /// The log index at which the state was read.
     pub index: u64,
-    pub answer: QueryResponse,
+    pub response: QueryResponse,
 }

@@ -22,7 +22,7 @@ pub struct ProveRequest {
     /// The requesting session.
     pub session: SessionId,
     /// An access token for reading from this vendor.
-    pub grant: AccessToken,
+    pub access_token: AccessToken,
     /// Chosen by the verifier, so that the vendor cannot have signed the receipt in advance.
     pub nonce: [u8; 32],
     /// At most [`COPIES_PER_PROOF_REQUEST`].

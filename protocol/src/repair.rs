@@ -66,7 +66,7 @@ pub enum VendorPressure {
 /// A vendor's request to have copies moved to other vendors.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffloadRequest {
-    pub why: VendorPressure,
+    pub reason: VendorPressure,
     /// The copies to move; at most `limits::COPIES_PER_OFFLOAD_REQUEST`. The vendor lists more once these
     /// have been moved.
     pub copies: Vec<CopyId>,
@@ -106,7 +106,7 @@ pub struct OfferRequest {
 pub struct OfferReply {
     /// The incarnation of the FAT that was queried. The vendor uses the reply only if this is the incarnation
     /// that it follows.
-    pub life: ClusterIncarnation,
+    pub incarnation: ClusterIncarnation,
     /// At most `limits::COPIES_PER_BATCH`.
     pub lacking: Vec<UnderReplicatedChunk>,
     /// Where to continue, if there may be more.
@@ -125,7 +125,7 @@ pub struct VendorRepairStatus {
     /// The progress of its scrubber, as last reported.
     pub scrub: ScrubState,
     /// The reason for its offload request, if it has one.
-    pub strain: Option<VendorPressure>,
+    pub pressure: Option<VendorPressure>,
     /// The software release of its agent. Empty if unknown.
     pub release: String,
     /// The leader's response, if the vendor has requested approval to shut down.
@@ -141,17 +141,17 @@ pub struct VendorRepairStatus1 {
     pub bytes_per_second: u64,
     pub in_flight: u64,
     pub scrub: ScrubState,
-    pub strain: Option<VendorPressure>,
+    pub pressure: Option<VendorPressure>,
 }
 
-extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, strain } by VendorRepairStatus {
+extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, pressure: strain } by VendorRepairStatus {
     release: String::new(), leaving: None, quarantined: QuarantineUsage::default()
 });
 
 /// The totals of the moves with one reason since this leader took over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveStatistics {
-    pub why: MoveReason,
+    pub reason: MoveReason,
     /// The copies that were moved successfully.
     pub copies: u64,
     /// Their plaintext bytes.
@@ -168,7 +168,7 @@ pub struct RepairStatusReply {
     /// The chunk counts by health. `None` before format level 3, when chunks are not counted.
     pub chunks: Option<ChunkCounts>,
     /// A scan is in progress, so the counts are incomplete.
-    pub surveying: bool,
+    pub scanning: bool,
     /// The vendors that have a plan or take part in moves.
     pub vendors: Vec<VendorRepairStatus>,
     /// Moves by reason.
@@ -196,7 +196,7 @@ pub struct RepairStatusReply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusReply2 {
     pub chunks: Option<ChunkCounts>,
-    pub surveying: bool,
+    pub scanning: bool,
     pub vendors: Vec<VendorRepairStatus>,
     pub moves: Vec<MoveStatistics>,
     pub waiting: Vec<(String, u64)>,
@@ -204,7 +204,7 @@ pub struct RepairStatusReply2 {
     pub backup: Option<WallTime>,
 }
 
-extends!(RepairStatusReply2 { chunks, surveying, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
+extends!(RepairStatusReply2 { chunks, scanning: surveying, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
     health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
     lost_after: Vec::new()
 });
@@ -213,7 +213,7 @@ extends!(RepairStatusReply2 { chunks, surveying, vendors, moves, waiting, oldest
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RepairStatusReply1 {
     pub chunks: Option<ChunkCounts>,
-    pub surveying: bool,
+    pub scanning: bool,
     pub vendors: Vec<VendorRepairStatus1>,
     pub moves: Vec<MoveStatistics>,
     pub waiting: Vec<(String, u64)>,
@@ -224,7 +224,7 @@ impl From<RepairStatusReply1> for RepairStatusReply2 {
     fn from(old: RepairStatusReply1) -> Self {
         Self {
             chunks: old.chunks,
-            surveying: old.surveying,
+            scanning: old.scanning,
             vendors: old.vendors.into_iter().map(VendorRepairStatus::from).collect(),
             moves: old.moves,
             waiting: old.waiting,
@@ -238,7 +238,7 @@ impl From<&RepairStatusReply2> for RepairStatusReply1 {
     fn from(new: &RepairStatusReply2) -> Self {
         Self {
             chunks: new.chunks,
-            surveying: new.surveying,
+            scanning: new.scanning,
             vendors: new.vendors.iter().map(VendorRepairStatus1::from).collect(),
             moves: new.moves.clone(),
             waiting: new.waiting.clone(),

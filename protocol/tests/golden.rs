@@ -194,7 +194,7 @@ fn vendors_space_and_classes() {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
-            erasing: 0,
+            deleting: 0,
         },
     );
     check(
@@ -203,7 +203,7 @@ fn vendors_space_and_classes() {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
-            erasing: 0,
+            deleting: 0,
             reserved: 1 << 30,
             byte_ms: 1 << 70,
             counted_to: ClusterTime(9),
@@ -217,7 +217,10 @@ fn vendors_space_and_classes() {
         ..class(3, 2)
     };
     check("full", &ClassRow1::from(&full));
-    let full = ClassRow { least: 2, ..full };
+    let full = ClassRow {
+        write_quorum: 2,
+        ..full
+    };
     check("full", &ClassRow2::from(&full));
     let plan = VendorPlan {
         drain: Some(ClusterTime(9)),
@@ -226,8 +229,8 @@ fn vendors_space_and_classes() {
             until: ClusterTime(60_000),
         }),
         silent: Some(ClusterTime(300)),
-        given_up: true,
-        sweep: Some(VendorScan { after: Some(COPY) }),
+        declared_lost: true,
+        scan: Some(VendorScan { after: Some(COPY) }),
     };
     check("full", &plan);
     check("empty", &VendorPlan::default());
@@ -239,7 +242,7 @@ fn chunk_health_rows() {
         at: ClusterTime(300),
         from: VendorId(1),
         to: VendorId(2),
-        why: MoveReason::Repair,
+        reason: MoveReason::Repair,
     };
     let chunk = StoredChunk {
         row: chunk(LEASE, 300, 70_000, &[VendorId(1), VendorId(2)]),
@@ -329,7 +332,7 @@ fn chunks_and_garbage_collection() {
     let place = ChunkLocation { blob: BLOB, index: 4 };
     check("sample", &place);
     let order = DeletionOrderRow {
-        room: 1 << 20,
+        space: 1 << 20,
         device_class: HDD.to_owned(),
         place,
         released: ClusterTime(77),
@@ -398,7 +401,7 @@ fn fat_commands() {
     );
     check(
         "drain",
-        &Command::DrainReleases {
+        &Command::CollectGarbage {
             permit: DeletionPermit::ALL,
         },
     );
@@ -438,7 +441,7 @@ fn membership_commands() {
     check("raise-format", &Command::RaiseFormat { to: 2 });
     let invite = Command::Invite {
         secret: Digest([9; 32]),
-        life_ms: 86_400_000,
+        ttl_ms: 86_400_000,
     };
     check("invite", &invite);
     let enrol = Command::EnrolVendor {
@@ -459,7 +462,7 @@ fn repair_commands() {
         place,
         source: (COPY, VendorId(1)),
         copy: chunk(LEASE, 300, 70_000, &[vendor]).copies.remove(0),
-        why: MoveReason::Drain,
+        reason: MoveReason::Drain,
         instead_of: Some(VendorId(1)),
     };
     let samples = [
@@ -475,13 +478,10 @@ fn repair_commands() {
                 forced: false,
             },
         ),
-        (
-            "maintain-vendor",
-            Command::MaintainVendor { vendor, life_ms: 300 },
-        ),
-        ("give-up-vendor", Command::GiveUpVendor { vendor }),
-        ("sweep-vendor", Command::SweepVendor { vendor }),
-        ("survey-chunks", Command::SurveyChunks),
+        ("maintain-vendor", Command::MaintainVendor { vendor, ttl_ms: 300 }),
+        ("give-up-vendor", Command::DeclareVendorLost { vendor }),
+        ("sweep-vendor", Command::ScanVendor { vendor }),
+        ("survey-chunks", Command::ScanPlacement),
         ("add-copy", Command::AddCopy(add)),
         (
             "drop-copy",
@@ -491,7 +491,7 @@ fn repair_commands() {
                 vendor,
             },
         ),
-        ("tend-chunks", Command::TendChunks(vec![place])),
+        ("tend-chunks", Command::RemoveSurplusCopies(vec![place])),
     ];
     for (sample, command) in samples {
         check(sample, &command);

@@ -123,7 +123,7 @@ async fn reads(agent: &Arc<Agent>, plaintext: u64, last: u32, time: Duration) ->
                     counter = counter.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
                     let request = ReadRequest {
                         session: SESSION,
-                        grant: grant.clone(),
+                        access_token: grant.clone(),
                         copy: copy(1, counter % last),
                         first_frame: 0,
                         frames: units::frames(plaintext) as u32,

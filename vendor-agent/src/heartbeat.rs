@@ -217,12 +217,12 @@ impl Heartbeats {
                 found,
                 directory: self.membership.services.revision(),
                 sent,
-                relief: self.maintenance.offload.request(),
+                offload: self.maintenance.offload.request(),
                 scrub: self.maintenance.scrubber.state(),
                 release: env!("CARGO_PKG_VERSION").to_owned(),
                 leaving: requests_shutdown,
                 quarantined,
-                life: Some(self.membership.incarnation()),
+                incarnation: Some(self.membership.incarnation()),
                 audits: Some(self.maintenance.auditor.audits.results()),
                 disks: self.storage.devices.disks(),
                 scrubs: self.maintenance.urgent_scrubber.state(),
@@ -327,7 +327,7 @@ impl Heartbeats {
             .leases
             .merge_closed(&ClosedState::from(reply.closed));
         self.data_path.leases.close(&reply.close);
-        let any_close = update.finish(reply.close, reply.erase, reply.receipts);
+        let any_close = update.finish(reply.close, reply.deletions, reply.receipts);
         if any_close || !self.membership.is_ready() {
             self.maintenance.orders.trigger_reconciliation();
         }

@@ -195,7 +195,7 @@ impl Metad {
             .query(query)
             .await
             .context("cannot look up the bucket")?;
-        let QueryResponse::Bucket(Some(found)) = reply.answer else {
+        let QueryResponse::Bucket(Some(found)) = reply.response else {
             bail!("bucket not found after it was created")
         };
         Ok(BucketRef {
@@ -331,7 +331,7 @@ impl Service for Metad {
             .await
             .context("cannot query an object")?;
         session.observed.fetch_max(reply.index, Ordering::Relaxed);
-        match reply.answer {
+        match reply.response {
             QueryResponse::Object(ObjectLookup::Object(object)) if object.spans.len() == 1 => Ok(()),
             response => bail!("unexpected response for key {number}: {response:?}"),
         }

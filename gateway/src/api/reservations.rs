@@ -87,7 +87,7 @@ impl Reservation {
         };
         let mut vendors: BTreeMap<VendorId, VendorReservation> = BTreeMap::new();
         let leased = state.leased.iter().map(|space| (space, space.bytes));
-        let reserved = row.rooms.iter().map(|space| (space, 0));
+        let reserved = row.spaces.iter().map(|space| (space, 0));
         for (space, leased) in reserved.chain(leased) {
             let share = vendors.entry(space.vendor).or_insert_with(|| VendorReservation {
                 vendor: space.vendor.0,
@@ -109,7 +109,7 @@ impl Reservation {
             left: state.left_bytes,
             short: state.short_bytes,
             max_price: row.max_price,
-            created: UnixMs(row.made.0).iso8601(),
+            created: UnixMs(row.created.0).iso8601(),
             until: UnixMs(until).iso8601(),
             vendors: vendors.into_values().collect(),
         }

@@ -9,7 +9,7 @@ use ullage_model::ids::VendorId;
 use ullage_protocol::metad::VendorInfo;
 
 /// The verdict on every vendor that is not revoked, which names the rule that the vendor violates. A vendor
-/// that satisfies all rules gets `Verdict::NoRoom`, because callers only look up vendors at which they have
+/// that satisfies all rules gets `Verdict::NoSpace`, because callers only look up vendors at which they have
 /// no leased space.
 #[derive(Clone, Debug, Default)]
 pub struct ClassVerdicts {
@@ -25,7 +25,7 @@ impl ClassVerdicts {
         let rows = vendors.values().map(|info| &info.row);
         for row in rows.filter(|row| row.state != VendorState::Revoked) {
             let (verdict, figure) = match selection::check(class, row) {
-                Ok(()) => (Verdict::NoRoom, 0),
+                Ok(()) => (Verdict::NoSpace, 0),
                 Err(reason) => (&reason).into(),
             };
             result.vendors.push(EvaluatedVendor {

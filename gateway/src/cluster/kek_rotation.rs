@@ -100,7 +100,7 @@ async fn history(session: &Session) -> Result<Option<KekHistory>, Error> {
     let reply = session
         .query(Query::Encryption(EncryptionQuery::KekHistory))
         .await?;
-    if let QueryResponse::Encryption(response) = reply.answer
+    if let QueryResponse::Encryption(response) = reply.response
         && let EncryptionResponse::KekHistory(history) = *response
     {
         return Ok(history);

@@ -504,12 +504,12 @@ impl Session {
                 sequence: sequence.number,
                 class: class.name.clone(),
                 bytes: bytes.max(min_bytes),
-                least_bytes: min_bytes,
+                min_bytes,
                 avoid: distant.iter().map(|(vendor, _)| *vendor).collect(),
             };
             let response = match reserved {
                 Some((reservation, user)) => self.context.metad.allocate_reserved(AllocateReservedRequest {
-                    room: request,
+                    space: request,
                     reservation,
                     user,
                 }),
@@ -534,7 +534,7 @@ impl Session {
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
                     backoff.wait(error).await?;
                 }
-                Err(MetadError::NoRoom(shortage)) => {
+                Err(MetadError::NoSpace(shortage)) => {
                     return Err(Error::NoSpace(note_distant_vendors(shortage, &distant, class)));
                 }
                 Err(error) => return Err(error.into()),
@@ -558,7 +558,7 @@ impl Session {
 /// and its command. The leader chooses only what the rules allow, so these rejections have no other cause. A
 /// retry under a new sequence makes it choose again.
 fn is_outdated_choice(rejection: &Rejection) -> bool {
-    matches!(rejection, Rejection::Placement(_) | Rejection::NoRoom { .. })
+    matches!(rejection, Rejection::Placement(_) | Rejection::NoSpace { .. })
 }
 
 /// Extends the `reason` why `class` has no space with the number of vendors that were excluded as too

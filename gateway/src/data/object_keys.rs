@@ -61,7 +61,7 @@ pub(super) async fn unwrap_with_kms(
     kms: &KmsEncryption,
 ) -> Result<ObjectKey, Error> {
     let query = EncryptionQuery::Key(KmsKeyName::Id(kms.key), Some(kms.version));
-    let QueryResponse::Encryption(response) = session.query(Query::Encryption(query)).await?.answer else {
+    let QueryResponse::Encryption(response) = session.query(Query::Encryption(query)).await?.response else {
         return Err(Error::UnexpectedResponse("a KMS key query"));
     };
     let EncryptionResponse::Key(Some((key, material))) = *response else {

@@ -368,7 +368,7 @@ impl SettingsCache {
     async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
         let lookup = self.buckets.start_lookup(self.context.clock.monotonic());
         let query = Query::Bucket(name.to_owned());
-        let (settings, features) = match self.keeper.session().query(query).await?.answer {
+        let (settings, features) = match self.keeper.session().query(query).await?.response {
             QueryResponse::Bucket(Some(settings)) => (settings, BucketFeatures::default()),
             QueryResponse::BucketWithFeatures(settings, features) => (settings, *features),
             QueryResponse::Bucket(None) => {

@@ -404,7 +404,7 @@ impl Store {
             let level = session.view().format_level;
             query.check_level(level).map_err(Error::Rejected)?;
         }
-        Ok(session.query(query).await?.answer)
+        Ok(session.query(query).await?.response)
     }
 
     async fn submit_as(&self, command: SessionCommand, actor: Actor) -> Result<Reply, Error> {

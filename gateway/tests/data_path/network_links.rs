@@ -233,7 +233,7 @@ impl AgentClient for SimulatedLinks {
         header: ChunkHeader,
         parts: ChunkStream,
     ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
-        let access_token: AccessTokenBody = codec::decode(&header.route[0].grant.body).unwrap();
+        let access_token: AccessTokenBody = codec::decode(&header.route[0].access_token.body).unwrap();
         assert!(
             access_token.deadline > self.metad.now(),
             "the access token has expired"

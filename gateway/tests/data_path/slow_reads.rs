@@ -53,7 +53,7 @@ impl ReadFixture {
         let class = ClassRow {
             name: "LINES".to_owned(),
             copies,
-            least: copies,
+            write_quorum: copies,
             zones: 0,
             chunk_bytes: CHUNK_BYTES_DEFAULT,
             ..classes().remove(0)

@@ -47,7 +47,7 @@ async fn start_with(
     let class = ClassRow {
         name: CLASS.to_owned(),
         copies,
-        least: write_quorum,
+        write_quorum,
         zones: 0,
         chunk_bytes: CHUNK,
         ..classes().remove(0)

@@ -283,7 +283,7 @@ async fn vendors_above_the_class_latency_limit_reserve_no_space() {
     let near = ClassRow {
         name: "NEAR".to_owned(),
         copies: 2,
-        least: 2,
+        write_quorum: 2,
         zones: 0,
         device_class: None,
         max_price: None,

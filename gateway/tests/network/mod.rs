@@ -326,12 +326,12 @@ async fn first_request_on_a_connection_carries_the_reservation() {
     let cluster = Cluster::start(3, 1).await;
     let reservation = ReservationId(999);
     let request = || AllocateReservedRequest {
-        room: AllocateRequest {
+        space: AllocateRequest {
             session: SessionId(1),
             sequence: 1 << 20,
             class: "STANDARD".to_owned(),
             bytes: CHUNK * 2,
-            least_bytes: CHUNK * 2,
+            min_bytes: CHUNK * 2,
             avoid: Vec::new(),
         },
         reservation,
@@ -348,7 +348,7 @@ async fn membership_and_invitation_calls_work_over_the_network() {
     let metad = cluster.connect(&cluster.addresses()).metad;
     let members = metad.members(MembersRequest::List).await.unwrap();
     assert_eq!(members.members.len(), 1);
-    let invitation = ullage_protocol::enrol::InviteRequest { life_ms: 1000 };
+    let invitation = ullage_protocol::enrol::InviteRequest { ttl_ms: 1000 };
     let token = metad.invite(invitation).await.unwrap().token;
     assert_eq!(token.authority, cluster.authority.fingerprint().0);
     assert_eq!(metad.status().await.unwrap().leader, Some(cluster.metad.node()));
@@ -369,7 +369,7 @@ fn header(vendor: VendorId, bytes: u64) -> ChunkHeader {
         route: vec![Hop {
             vendor,
             lease: LeaseId(1),
-            grant,
+            access_token: grant,
         }],
         pieces: 1,
         plaintext_bytes: bytes,

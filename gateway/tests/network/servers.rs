@@ -222,7 +222,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<NodeControl>, request: StreamReques
         return api::streaming_response(stream::once(async { Err(io::Error::other("cut")) }));
     }
     let reply = SubmitManyReply {
-        answers: responses,
+        responses,
         leader: node.forwarded_to.lock().unwrap().clone(),
     };
     api::unary_response(Ok::<_, MetadError>(reply), codec::FORMAT_LEVEL)
@@ -241,12 +241,9 @@ async fn query(
         index = response
             .as_ref()
             .map_or(index, |response| index.min(response.index));
-        responses.push(response.map(|response| response.answer));
+        responses.push(response.map(|response| response.response));
     }
-    Ok(QueryManyReply {
-        index,
-        answers: responses,
-    })
+    Ok(QueryManyReply { index, responses })
 }
 
 type AgentState = (Arc<Agents>, VendorId);

@@ -177,7 +177,7 @@ async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Sto
         let path = token_path(&host.scratch, vendor);
         while !path.exists() {
             let invite = InviteRequest {
-                life_ms: INVITE_MS_DEFAULT,
+                ttl_ms: INVITE_MS_DEFAULT,
             };
             match connected.metad.invite(invite).await {
                 Ok(reply) => std::fs::write(&path, reply.token.to_text()).context("write the join token")?,

@@ -149,7 +149,7 @@ mod tests {
         let class = ClassRow {
             name: "WIDE".to_owned(),
             copies: 3,
-            least: 2,
+            write_quorum: 2,
             zones: 3,
             device_class: None,
             max_price: None,

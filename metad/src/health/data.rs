@@ -107,7 +107,7 @@ fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<Strin
 fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
     let moves = &inputs.leadership.moves;
     let mut done = moves.done().into_iter();
-    let repairs = done.find(|done| done.why == MoveReason::Repair && done.in_flight > 0)?;
+    let repairs = done.find(|done| done.reason == MoveReason::Repair && done.in_flight > 0)?;
     let average = repairs
         .bytes
         .checked_div(repairs.copies)
@@ -131,7 +131,7 @@ fn is_scanning(inputs: &Inputs<'_, impl Read>) -> Result<bool, StoreError> {
     }
     for (row, spaces) in inputs.vendors {
         let holds_copies = spaces.iter().any(|(_, space)| space.used > 0);
-        if holds_copies && query::vendor_plan(inputs.rows, row.vendor)?.sweep.is_some() {
+        if holds_copies && query::vendor_plan(inputs.rows, row.vendor)?.scan.is_some() {
             return Ok(true);
         }
     }

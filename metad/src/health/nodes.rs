@@ -128,7 +128,7 @@ async fn is_disk_full(metad: &Metad, member: &Member) -> Option<bool> {
         .await
     {
         Ok(EmptyMessage) => Some(false),
-        Err(CallError::Application(MetadError::NoRoom(_))) => Some(true),
+        Err(CallError::Application(MetadError::NoSpace(_))) => Some(true),
         Err(error) => {
             tracing::debug!(%error, node = member.address, "cannot poll the disk of a metadata node");
             None

@@ -36,7 +36,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             ));
         } else if row.state == VendorState::Healthy {
             devices(row, findings);
-        } else if plan.given_up || super::reachability::verdict(inputs, row).is_none() {
+        } else if plan.declared_lost || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
             let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
             let report = inputs.leadership.soft.last_heartbeat(row.vendor);
@@ -84,7 +84,7 @@ fn offline(
          `ullage admin fat lost` lists objects."
     );
     let own_remaining_ms = own.and_then(|own| own.remaining_ms);
-    if plan.given_up && own_remaining_ms.is_none() {
+    if plan.declared_lost && own_remaining_ms.is_none() {
         let predicate = "was declared lost, so its chunks are re-replicated to other vendors";
         return vendor_finding(row, Code::VendorLost, predicate, restart);
     }

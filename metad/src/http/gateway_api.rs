@@ -75,7 +75,7 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
         routes::ALLOCATE_RESERVED,
         |metad, context, request: AllocateReservedRequest| {
             async move {
-                metad.check_session_owner(request.room.session, context).await?;
+                metad.check_session_owner(request.space.session, context).await?;
                 metad.allocate_reserved(request).await
             }
             .boxed()
@@ -352,7 +352,7 @@ impl Metad {
         };
         let responses = self.submit_many(request, check_owner).await?;
         Ok(SubmitManyReply {
-            answers: responses,
+            responses,
             leader: None,
         })
     }

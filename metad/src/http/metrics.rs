@@ -93,8 +93,8 @@ impl CallMetrics {
         let label = match result {
             Ok(_) => "done",
             Err(MetadError::Refused(_)) => "refused",
-            Err(MetadError::NoRoom(_)) => "no_room",
-            Err(MetadError::VendorsAway(_)) => "vendors_away",
+            Err(MetadError::NoSpace(_)) => "no_room",
+            Err(MetadError::VendorsOffline(_)) => "vendors_away",
             Err(MetadError::Overloaded) => "overloaded",
             Err(MetadError::Unavailable(_)) => "unavailable",
             Err(MetadError::NotLeader { .. }) => "not_leader",

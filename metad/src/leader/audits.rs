@@ -81,7 +81,7 @@ impl Audits {
             // A vendor that drops support while an audit is open has not provided the proof.
             let open = self.open(vendor);
             if let Some(open) = open {
-                self.end(vendor, &open, AuditOutcome::CannotTell);
+                self.end(vendor, &open, AuditOutcome::Inconclusive);
             }
             self.lock().unsupported.insert(vendor);
             return open.is_some();
@@ -134,7 +134,7 @@ fn evaluate(open: &OpenAudit, response: &AuditResponse) -> AuditOutcome {
     match &response.result {
         Ok(proof) if proof.digest(stored_bytes, at) == Some(open.digest) => AuditOutcome::Passed,
         Ok(_) | Err(AuditReadError::NotHere | AuditReadError::Damaged) => AuditOutcome::Wrong,
-        Err(AuditReadError::NotNow) => AuditOutcome::CannotTell,
+        Err(AuditReadError::NotNow) => AuditOutcome::Inconclusive,
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
         assert!(audits.record_responses(vendor, None) && !audits.record_responses(vendor, None));
         assert_eq!(audits.supports_audits(vendor), Some(false));
         let outcome = audits.take_finished().map(|audit| audit.outcome);
-        assert_eq!(outcome, Some(AuditOutcome::CannotTell));
+        assert_eq!(outcome, Some(AuditOutcome::Inconclusive));
         audits.record_responses(vendor, Some(Vec::new()));
         assert_eq!(audits.supports_audits(vendor), Some(true));
     }

@@ -132,7 +132,7 @@ impl SoftState {
             allowance: heartbeat.line.allowance(),
             free,
             in_flight_bytes: heartbeat.in_flight_bytes,
-            offload_request: heartbeat.relief.clone(),
+            offload_request: heartbeat.offload.clone(),
             scrub: heartbeat.scrub,
             quarantined: heartbeat.quarantined,
             disks: heartbeat.disks.clone(),

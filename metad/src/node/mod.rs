@@ -264,7 +264,7 @@ impl Metad {
             .active_leadership()
             .is_some_and(|leadership| leadership.health.rejects_data())
         {
-            return Err(MetadError::NoRoom(
+            return Err(MetadError::NoSpace(
                 "the metadata service's disk is full on too many nodes".to_owned(),
             ));
         }
@@ -274,7 +274,7 @@ impl Metad {
     /// Fails while this node's disk is nearly full.
     pub(crate) fn check_own_disk(&self) -> Result<(), MetadError> {
         if self.space.is_low() {
-            return Err(MetadError::NoRoom(
+            return Err(MetadError::NoSpace(
                 "the metadata service's disk is full".to_owned(),
             ));
         }

@@ -181,6 +181,6 @@ impl Metad {
                 "this node's clock differs from the previous leader's by more than a day; one of the clocks is wrong, or the cluster had no leader for that long"
             );
         }
-        Ok((drift >= DRIFT_MS).then_some(Command::SettleAccounts { now }))
+        Ok((drift >= DRIFT_MS).then_some(Command::CloseLedgerPeriods { now }))
     }
 }

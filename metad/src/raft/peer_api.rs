@@ -209,7 +209,7 @@ async fn read_index(core: Arc<Core>, request: ReadIndexRequest) -> Result<u64, P
     if !core.leads() {
         return Err(core.not_leader().into());
     }
-    let timeout = Duration::from_millis(request.patience_ms).min(READ_INDEX_TIMEOUT_MAX);
+    let timeout = Duration::from_millis(request.timeout_ms).min(READ_INDEX_TIMEOUT_MAX);
     Ok(core.rounds.confirm(timeout).await?)
 }
 

@@ -172,7 +172,7 @@ impl ReadIndexRounds {
 async fn request_read_index(link: &Link, leader: u64, address: &str, timeout: Duration) -> ReadIndexResult {
     let target = link.target(leader, address, ConnectionKind::Other);
     let request = ReadIndexRequest {
-        patience_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
+        timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
     };
     let response = link.call::<_, u64>(leader, &target, READ_INDEX, request, timeout);
     response.await.map_err(|error| match error {

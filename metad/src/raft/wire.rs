@@ -178,7 +178,7 @@ pub(super) struct JoinAnnouncement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ReadIndexRequest {
     /// The requester's timeout, in milliseconds.
-    pub(super) patience_ms: u64,
+    pub(super) timeout_ms: u64,
 }
 
 /// Requests the digests that a replica has retained.

@@ -114,12 +114,12 @@ impl Metad {
         let vendor = heartbeat.vendor;
         // Check this first: a vendor that joined a later incarnation must not mistake this stale metadata for
         // the current one.
-        if let Some(theirs) = heartbeat.life {
+        if let Some(theirs) = heartbeat.incarnation {
             self.reject_if_superseded(vendor, theirs)?;
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
-        if let Some(theirs) = heartbeat.life {
+        if let Some(theirs) = heartbeat.incarnation {
             self.raise_epoch_for_vendor(&leadership, vendor, theirs).await?;
         }
         let has_missing_device = |device: &DeviceReport| device.state == DeviceState::Gone;
@@ -332,7 +332,7 @@ impl Metad {
                 self.propose_from_report(vendor, Command::ConfirmClose { lease, vendor })
                     .await
             }
-            CommandOutcome::Erased { copies, signature } => {
+            CommandOutcome::Deleted { copies, signature } => {
                 self.record_deletions(leadership, row, (copies, signature)).await
             }
         }
@@ -432,7 +432,7 @@ impl Metad {
             directory: (directory.revision != known).then_some(directory),
             closed: query::closed_leases(&rows).map_err(unavailable)?,
             close,
-            erase: deletions.into_iter().map(|(_, copy)| copy).collect(),
+            deletions: deletions.into_iter().map(|(_, copy)| copy).collect(),
             interval_ms: self.config().heartbeat_ms,
             leader: self.node(),
             urgent: leadership.moves.urgent(vendor),
@@ -514,10 +514,10 @@ impl Leadership {
 fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
     let deleted = |outcome: &CommandOutcome| match outcome {
         CommandOutcome::LeaseClosed { .. } => 0,
-        CommandOutcome::Erased { copies, .. } => copies.len(),
+        CommandOutcome::Deleted { copies, .. } => copies.len(),
     };
     let offload = heartbeat
-        .relief
+        .offload
         .as_ref()
         .map_or(0, |offload| offload.copies.len());
     let scrubs = &heartbeat.scrubs;

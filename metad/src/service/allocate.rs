@@ -55,8 +55,8 @@ impl Metad {
     /// Leases space to a session. A sequence that was already decided returns the same lease.
     ///
     /// # Errors
-    /// `Refused(LeaseClosed)` if that lease has since been closed. [`MetadError::NoRoom`] if there is still
-    /// no space after leases were recalled. [`MetadError::VendorsAway`] if there would be space with all
+    /// `Refused(LeaseClosed)` if that lease has since been closed. [`MetadError::NoSpace`] if there is still
+    /// no space after leases were recalled. [`MetadError::VendorsOffline`] if there would be space with all
     /// vendors online.
     pub async fn allocate(&self, request: AllocateRequest) -> Result<ProvisionalFat, MetadError> {
         let space_request = LeaseRequest {
@@ -75,7 +75,7 @@ impl Metad {
         request: AllocateReservedRequest,
     ) -> Result<ProvisionalFat, MetadError> {
         let space_request = LeaseRequest {
-            request: &request.room,
+            request: &request.space,
             reserved: Some((request.reservation, request.user)),
         };
         self.provisional_fat(space_request).await
@@ -142,7 +142,7 @@ impl Metad {
             vendor: to.vendor,
             device_class,
             bytes,
-            grant: token,
+            access_token: token,
         }
     }
 
@@ -174,15 +174,15 @@ impl Metad {
     }
 
     /// Returns the error for a gateway that got no lease. Gateways of earlier releases know only
-    /// [`MetadError::NoRoom`].
+    /// [`MetadError::NoSpace`].
     fn shortage_error(&self, shortage: &Shortage) -> MetadError {
         let level = query::cluster(&**self.stale())
             .ok()
             .flatten()
             .map_or(0, |row| row.format_level);
         match shortage.is_caused_by_offline_vendors() && level >= REPAIR_LEVEL {
-            true => MetadError::VendorsAway(shortage.to_string()),
-            false => MetadError::NoRoom(shortage.to_string()),
+            true => MetadError::VendorsOffline(shortage.to_string()),
+            false => MetadError::NoSpace(shortage.to_string()),
         }
     }
 
@@ -317,7 +317,7 @@ pub(super) fn choice(request: &AllocateRequest) -> SpaceRequest<'_> {
     SpaceRequest {
         class: &request.class,
         bytes: request.bytes,
-        min_bytes: request.least_bytes,
+        min_bytes: request.min_bytes,
         avoid: &request.avoid,
         for_moves: false,
     }

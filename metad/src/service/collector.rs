@@ -334,7 +334,7 @@ impl Gauges {
                     ("reserved", space.reserved),
                     ("leased", space.leased),
                     ("used", space.used),
-                    ("erasing", space.erasing),
+                    ("erasing", space.deleting),
                 ] {
                     self.space
                         .with_label_values(&[name, class, state])
@@ -489,7 +489,7 @@ impl Gauges {
                 ("in_flight", done.in_flight),
             ] {
                 self.moves
-                    .with_label_values(&[done.why.name(), state])
+                    .with_label_values(&[done.reason.name(), state])
                     .set(to_i64(copies));
             }
         }

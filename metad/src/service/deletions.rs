@@ -38,7 +38,7 @@ impl Metad {
         for copies in others.chunks(COPIES_PER_BATCH) {
             let copies = copies.to_vec();
             all_accepted &= self
-                .propose_from_report(vendor, Command::AcknowledgeErased { vendor, copies })
+                .propose_from_report(vendor, Command::AcknowledgeDeleted { vendor, copies })
                 .await?;
         }
         for orders in needing_receipt.chunks(CHECKOUT_COPIES_PER_BATCH) {

@@ -152,7 +152,7 @@ impl Metad {
         let vendors = query::vendor_rows(&rows).map_err(unavailable)?;
         let cluster = self.cluster();
         let info = |row: ullage_model::fat::rows::VendorRow| VendorInfo {
-            read_grant: self.token_signer().read(TokenScope {
+            read_token: self.token_signer().read(TokenScope {
                 cluster,
                 session,
                 vendor: row.vendor,
@@ -165,7 +165,7 @@ impl Metad {
             .map_or(0, |row| row.format_level);
         let mut classes = query::classes(&rows).map_err(unavailable)?;
         for class in &mut classes {
-            class.least = placement::write_quorum(class, level);
+            class.write_quorum = placement::write_quorum(class, level);
         }
         Ok(RenewSessionReply {
             cluster_time: now,
@@ -326,7 +326,7 @@ impl Metad {
         };
         Ok(QueryReply {
             index,
-            answer: result,
+            response: result,
         })
     }
 
@@ -348,7 +348,7 @@ impl Metad {
         let results = request.queries.iter().map(run).collect();
         Ok(QueryManyReply {
             index,
-            answers: results,
+            responses: results,
         })
     }
 
@@ -391,8 +391,8 @@ impl Metad {
             cluster_time: query::cluster_time(&rows).map_err(unavailable)?,
             sessions: counts.live_sessions,
             leases: counts.leases,
-            erase_backlog: counts.deletion_orders,
-            release_backlog: counts.garbage_entries,
+            deletion_backlog: counts.deletion_orders,
+            garbage_backlog: counts.garbage_entries,
             issuers: query::issuers(&rows).map_err(unavailable)?,
         })
     }

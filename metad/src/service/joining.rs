@@ -62,7 +62,7 @@ impl Metad {
         if cluster.is_some_and(|row| row.format_level >= ADMIN_LEVEL) {
             return Ok(Command::ReadmitVendor(register));
         }
-        let invited = self.invite(InviteRequest { life_ms: JOIN_MS }).await?;
+        let invited = self.invite(InviteRequest { ttl_ms: JOIN_MS }).await?;
         Ok(Command::EnrolVendor {
             register,
             invite: Some(JoinToken::digest_of(&invited.token.secret)),
@@ -75,7 +75,7 @@ impl Metad {
     /// # Errors
     /// As [`Metad::invite`].
     pub(crate) async fn invite_by_key(&self) -> Result<JoinReply, MetadError> {
-        let invited = self.invite(InviteRequest { life_ms: JOIN_MS }).await?;
+        let invited = self.invite(InviteRequest { ttl_ms: JOIN_MS }).await?;
         Ok(JoinReply {
             token: invited.token,
             proof: Proof::default(),

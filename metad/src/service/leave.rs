@@ -63,7 +63,7 @@ impl Metad {
             let used = query::spaces(&rows, other.vendor)?;
             let is_empty = used.iter().all(|(_, space)| space.used == 0);
             let is_drained = plan.drain.is_some() && is_empty;
-            if !plan.given_up && !is_drained {
+            if !plan.declared_lost && !is_drained {
                 others.push(neighbour(&other));
             }
         }

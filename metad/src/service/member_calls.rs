@@ -31,7 +31,7 @@ impl Metad {
         let secret = self.secret();
         let command = Command::Invite {
             secret: JoinToken::digest_of(&secret),
-            life_ms: request.life_ms,
+            ttl_ms: request.ttl_ms,
         };
         match self.propose(&command).await? {
             Reply::Done => {}
@@ -42,7 +42,7 @@ impl Metad {
                 )));
             }
         }
-        tracing::info!(life_ms = request.life_ms, "vendor invitation created");
+        tracing::info!(ttl_ms = request.ttl_ms, "vendor invitation created");
         let token = JoinToken {
             authority: issuing.ca.fingerprint().0,
             metad: self.addresses()?,

@@ -51,7 +51,7 @@ impl Metad {
         let (lacking, next) =
             query::under_replicated(&rows, vendor, request.after, limit).map_err(unavailable)?;
         Ok(OfferReply {
-            life: query::incarnation(&rows).map_err(unavailable)?,
+            incarnation: query::incarnation(&rows).map_err(unavailable)?,
             lacking,
             next,
         })

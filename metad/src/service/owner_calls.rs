@@ -49,11 +49,11 @@ impl Metad {
         for (class, class_space) in query::spaces(rows, vendor)? {
             let unused = class_space
                 .capacity
-                .saturating_sub(class_space.used + class_space.erasing);
+                .saturating_sub(class_space.used + class_space.deleting);
             let reported = seen.as_ref().and_then(|seen| seen.free.get(&class));
             space.capacity += class_space.capacity;
             space.used += class_space.used;
-            space.erasing += class_space.erasing;
+            space.erasing += class_space.deleting;
             space.free += reported.map_or(unused, |reported| unused.min(*reported));
         }
         let departure = departure::get(rows, vendor)?;

@@ -45,7 +45,7 @@ impl Metad {
                 },
                 in_flight: moves.of_vendor(vendor).0 as u64,
                 scrub: seen.scrub,
-                strain: seen.offload_request.map(|request| request.why),
+                pressure: seen.offload_request.map(|request| request.reason),
                 release: releases.get(&vendor).cloned().unwrap_or_default(),
                 leaving: leadership
                     .soft
@@ -66,7 +66,7 @@ impl Metad {
             let waiting = leadership.moves.lock().waiting.clone();
             Ok(RepairStatusReply {
                 chunks: (level >= REPAIR_LEVEL).then_some(counts),
-                surveying: query::placement_scan(&rows)?.is_some(),
+                scanning: query::placement_scan(&rows)?.is_some(),
                 vendors: vendors.into_iter().map(vendor_status).collect(),
                 moves: leadership.moves.done(),
                 waiting: waiting.into_iter().collect(),

@@ -33,7 +33,7 @@ impl Metad {
     /// Reserves space for a user. A sequence that was already decided returns the same reservation.
     ///
     /// # Errors
-    /// [`MetadError::NoRoom`] if the vendors that the class allows still lack the space after leases were
+    /// [`MetadError::NoSpace`] if the vendors that the class allows still lack the space after leases were
     /// recalled.
     pub async fn reserve(&self, request: ReserveRequest) -> Result<SubmitReply, MetadError> {
         self.admit_data()?;
@@ -74,7 +74,7 @@ impl Metad {
                 let (class, wanted, chosen) = choose(&rows, leadership, &request.new, false)?;
                 if chosen.shortfall > 0 {
                     let found = capacity::plaintext_of(&class, wanted.saturating_sub(chosen.shortfall));
-                    return Ok(Err(MetadError::NoRoom(format!(
+                    return Ok(Err(MetadError::NoSpace(format!(
                         "the vendors that class {} allows have space for {}, but {} was requested; reserve less or add more vendors",
                         class.name,
                         units::format_bytes(found),
@@ -118,7 +118,7 @@ impl Metad {
         };
         // Do not lease space that the reservation list reports as missing, because the write would fail at
         // the vendor.
-        let mut spaces = row.rooms;
+        let mut spaces = row.spaces;
         for space in &mut spaces {
             space.bytes = reservation::usable_bytes(&rows, &class, space).map_err(unavailable)?;
         }
@@ -181,7 +181,7 @@ impl Metad {
         } else if is_short && level >= SHORT_LEVEL {
             MetadError::Refused(ReservationProblem::Short.of(id))
         } else if is_short || (shortage.is_caused_by_offline_vendors() && state.left_bytes > 0) {
-            MetadError::VendorsAway(format!("{id}: {shortage}"))
+            MetadError::VendorsOffline(format!("{id}: {shortage}"))
         } else {
             MetadError::Refused(ReservationProblem::UsedUp.of(id))
         })

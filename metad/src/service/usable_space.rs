@@ -68,7 +68,7 @@ mod tests {
         ClassRow {
             name: "C".to_owned(),
             copies,
-            least: copies,
+            write_quorum: copies,
             zones,
             device_class: None,
             max_price: None,

@@ -109,7 +109,7 @@ impl AuditScheduler {
                 true if !has_timed_out => return Ok(false),
                 true => AuditOutcome::Slow,
                 // The vendor went offline after the challenge. It will be challenged again.
-                false => AuditOutcome::CannotTell,
+                false => AuditOutcome::Inconclusive,
             };
             audits.end(vendor, &open, outcome);
             return Ok(true);
@@ -121,7 +121,7 @@ impl AuditScheduler {
         }
         self.due.insert(vendor, next());
         let plan = query::vendor_plan(rows, vendor)?;
-        let is_expected_online = !plan.given_up && !plan.in_maintenance(query::cluster_time(rows)?);
+        let is_expected_online = !plan.declared_lost && !plan.in_maintenance(query::cluster_time(rows)?);
         let supports_audits = audits.supports_audits(vendor);
         if row.state == VendorState::Revoked || !is_expected_online || is_online && supports_audits.is_none()
         {

@@ -19,7 +19,7 @@ impl Task for GarbageCollector {
             .deletion_permit(&rows, query::cluster_time(&rows)?)?;
         let can_drain = query::may_collect(&rows, &permit)?;
         Ok(match can_drain {
-            true => TaskAction::Step(Command::DrainReleases { permit }),
+            true => TaskAction::Step(Command::CollectGarbage { permit }),
             false => TaskAction::Idle,
         })
     }

@@ -14,7 +14,7 @@ impl Task for HistoryExpiry {
         let state = context.metad.stale();
         let rows = state.snapshot();
         Ok(match history::is_due(&rows, query::cluster_time(&rows)?)? {
-            true => TaskAction::Step(Command::ForgetPast),
+            true => TaskAction::Step(Command::ExpireHistory),
             false => TaskAction::Idle,
         })
     }

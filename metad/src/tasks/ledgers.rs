@@ -21,7 +21,7 @@ impl Task for LedgerSettlement {
         let now = context.metad.clock().wall();
         if self.settled != Some(day(now)) {
             if ledger::is_due(&**context.metad.stale(), now)? {
-                return Ok(TaskAction::Step(Command::SettleAccounts { now }));
+                return Ok(TaskAction::Step(Command::CloseLedgerPeriods { now }));
             }
             self.settled = Some(day(now));
         }

@@ -15,12 +15,12 @@ impl Task for ChunkScans {
         let state = context.metad.stale();
         let rows = &**state;
         for (vendor, plan) in query::vendor_plans(rows)? {
-            if plan.sweep.is_some() {
-                return Ok(TaskAction::Step(Command::SweepVendor { vendor }));
+            if plan.scan.is_some() {
+                return Ok(TaskAction::Step(Command::ScanVendor { vendor }));
             }
         }
         Ok(match query::placement_scan(rows)? {
-            Some(_) => TaskAction::Step(Command::SurveyChunks),
+            Some(_) => TaskAction::Step(Command::ScanPlacement),
             None => TaskAction::Idle,
         })
     }

@@ -48,7 +48,7 @@ impl Unbacked {
             now.saturating_sub(since) >= GRACE
         };
         let (mut less, mut useless) = (Vec::new(), Vec::new());
-        for space in &row.rooms {
+        for space in &row.spaces {
             let Some(free) = reported_free(context, rows, &class, space)? else {
                 continue;
             };

@@ -51,7 +51,7 @@ impl Task for UnresponsiveVendors {
                     let waited = plan.silent.map_or(0, |since| time.since(since));
                     let timeout = config.give_up_ms.saturating_sub(config.dead_ms);
                     if plan.silent.is_some()
-                        && !plan.given_up
+                        && !plan.declared_lost
                         && !plan.in_maintenance(time)
                         && waited >= timeout
                         && silence >= dead
@@ -65,7 +65,7 @@ impl Task for UnresponsiveVendors {
                         } else {
                             tracing::warn!(%vendor, name = row.name, "vendor declared lost; re-replicating its chunks");
                         }
-                        return Ok(TaskAction::Propose(Command::GiveUpVendor { vendor }));
+                        return Ok(TaskAction::Propose(Command::DeclareVendorLost { vendor }));
                     }
                     continue;
                 }

@@ -89,7 +89,7 @@ fn free(path: &Path) -> u64 {
 }
 
 fn is_full<T>(result: &Result<T, MetadError>) -> bool {
-    matches!(result, Err(MetadError::NoRoom(reason)) if reason.contains("disk is full"))
+    matches!(result, Err(MetadError::NoSpace(reason)) if reason.contains("disk is full"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

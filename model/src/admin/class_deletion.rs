@@ -111,7 +111,7 @@ impl Table {
                     .row
                     .copies
                     .iter()
-                    .any(|copy| copy.state != CopyState::Erasing);
+                    .any(|copy| copy.state != CopyState::Deleting);
                 is_live.then_some(chunk.class)
             }
             Self::Leases => {

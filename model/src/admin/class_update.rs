@@ -14,7 +14,7 @@ pub enum ClassChange {
     /// The replication factor.
     Copies(u32),
     /// The write quorum; `None` is a majority of the copies.
-    Least(Option<u32>),
+    WriteQuorum(Option<u32>),
     /// The minimum number of distinct zones.
     Zones(u32),
     /// The required device class.
@@ -42,11 +42,11 @@ pub(super) fn update(
     changes: &[ClassChange],
 ) -> Result<Reply, TransitionError> {
     let mut row = query::class(step, name)?.ok_or_else(|| Rejection::NoSuchClass(name.to_owned()))?;
-    let mut write_quorum = Some(row.least);
+    let mut write_quorum = Some(row.write_quorum);
     for change in changes.iter().cloned() {
         match change {
             ClassChange::Copies(copies) => row.copies = copies,
-            ClassChange::Least(quorum) => write_quorum = quorum,
+            ClassChange::WriteQuorum(quorum) => write_quorum = quorum,
             ClassChange::Zones(zones) => row.zones = zones,
             ClassChange::DeviceClass(device_class) => row.device_class = device_class,
             ClassChange::MaxPrice(price) => row.max_price = price,
@@ -58,6 +58,6 @@ pub(super) fn update(
             ClassChange::MaxCopiesPerOwner(max) => row.bounds.max_copies_per_owner = max,
         }
     }
-    row.least = write_quorum.unwrap_or(majority(row.copies));
+    row.write_quorum = write_quorum.unwrap_or(majority(row.copies));
     class::set(step, &row)
 }

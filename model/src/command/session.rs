@@ -180,7 +180,7 @@ pub enum SessionCommand {
         user: UserId,
         reservation: ReservationId,
         /// The new lifetime from now, in ms of cluster time.
-        life_ms: u64,
+        ttl_ms: u64,
         now: WallTime,
     },
     /// Returns a reservation, which frees its remaining space.

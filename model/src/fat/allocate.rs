@@ -148,10 +148,10 @@ pub(crate) fn lock(
             _ => space.free(),
         });
     if *bytes == 0 || *bytes > free {
-        return Err(Rejection::NoRoom {
+        return Err(Rejection::NoSpace {
             vendor: *id,
             free,
-            asked: *bytes,
+            requested: *bytes,
         }
         .into());
     }

@@ -71,7 +71,7 @@ pub fn record(
         return Ok(Reply::Done);
     }
     let challenge = standing.owed.filter(|challenge| challenge.copy == copy);
-    let is_unproven = matches!(outcome, AuditOutcome::Slow | AuditOutcome::CannotTell);
+    let is_unproven = matches!(outcome, AuditOutcome::Slow | AuditOutcome::Inconclusive);
     let outcome = match challenge {
         Some(challenge) if is_unproven && has_timed_out(&challenge, now) => AuditOutcome::Wrong,
         _ => outcome,
@@ -85,17 +85,17 @@ pub fn record(
     standing.points = match outcome {
         AuditOutcome::Passed => standing.points.saturating_sub(1),
         AuditOutcome::Slow => standing.points.saturating_add(SLOW_POINTS),
-        AuditOutcome::CannotTell if challenge.is_none() => {
+        AuditOutcome::Inconclusive if challenge.is_none() => {
             standing.points.saturating_add(INCONCLUSIVE_POINTS)
         }
         AuditOutcome::Wrong => standing.points.saturating_add(FAILED_PROOF_POINTS),
-        AuditOutcome::Offline | AuditOutcome::CannotTell | AuditOutcome::NoPart => standing.points,
+        AuditOutcome::Offline | AuditOutcome::Inconclusive | AuditOutcome::NoPart => standing.points,
     };
     standing.owed = match outcome {
         AuditOutcome::Passed | AuditOutcome::Wrong => {
             standing.owed.filter(|challenge| challenge.copy != copy)
         }
-        AuditOutcome::Slow | AuditOutcome::CannotTell => Some(OutstandingChallenge {
+        AuditOutcome::Slow | AuditOutcome::Inconclusive => Some(OutstandingChallenge {
             copy,
             since: challenge.map_or(now, |challenge| challenge.since),
             times: challenge.map_or(0, |challenge| challenge.times).saturating_add(1),
@@ -192,6 +192,6 @@ fn expected_device_class(
     let mut copies = chunk.row.copies.into_iter();
     // Damaged copies count too, because the vendor may have reported the damage in response to this audit.
     let is_this_copy = |row: &CopyRow| row.vendor == vendor && row.lease == copy.lease;
-    let found = copies.find(|row| is_this_copy(row) && row.state != CopyState::Erasing);
+    let found = copies.find(|row| is_this_copy(row) && row.state != CopyState::Deleting);
     Ok(found.map(|row| row.device_class))
 }

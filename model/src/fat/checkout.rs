@@ -239,7 +239,7 @@ impl DeletedCopies {
     /// Records the removal of a copy. `chunk` is the row before the removal. A copy that was moved away
     /// before the checkout does not belong to it.
     pub(crate) fn add(&mut self, blob: BlobId, copy: CopyId, chunk: &ChunkRow) {
-        if self.has_checkouts && chunk.copies.iter().all(|copy| copy.state == CopyState::Erasing) {
+        if self.has_checkouts && chunk.copies.iter().all(|copy| copy.state == CopyState::Deleting) {
             self.copies.entry(blob).or_default().push(copy);
         }
     }

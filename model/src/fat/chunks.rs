@@ -117,7 +117,7 @@ fn update_health_index(
 /// Evaluates a chunk's health against its class. A chunk without a known class is not evaluated.
 pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError> {
     let copies = &chunk.row.copies;
-    if copies.iter().all(|copy| copy.state == CopyState::Erasing) {
+    if copies.iter().all(|copy| copy.state == CopyState::Deleting) {
         return Ok(Health::Released);
     }
     let Some(class) = query::class(rows, &chunk.class)? else {
@@ -232,7 +232,7 @@ pub fn surplus(
     let surplus = chunk
         .copies
         .iter()
-        .filter(|copy| copy.state != CopyState::Erasing);
+        .filter(|copy| copy.state != CopyState::Deleting);
     let surplus = surplus.map(|copy| copy.vendor);
     Ok(Some(
         surplus
@@ -293,7 +293,7 @@ pub(crate) fn retire(
     chunk: &mut ChunkRow,
     vendor: VendorId,
 ) -> Result<(), StoreError> {
-    let is_live_here = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Erasing;
+    let is_live_here = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Deleting;
     let Some(at) = chunk.copies.iter().position(is_live_here) else {
         return Ok(());
     };
@@ -310,9 +310,9 @@ pub(crate) fn retire(
         return Ok(());
     }
     spaces.shift(step, space_key, bytes, Holder::Used, Holder::Erasing)?;
-    chunk.copies[at].state = CopyState::Erasing;
+    chunk.copies[at].state = CopyState::Deleting;
     let order = DeletionOrderRow {
-        room: bytes,
+        space: bytes,
         device_class: copy.device_class,
         place,
         released: released.1,

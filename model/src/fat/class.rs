@@ -119,7 +119,7 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
     if !(1..=COPIES_MAX).contains(&class.copies) {
         return invalid(format!("copies must be 1 to {COPIES_MAX}"));
     }
-    if !(1..=class.copies).contains(&class.least) {
+    if !(1..=class.copies).contains(&class.write_quorum) {
         return invalid(format!(
             "the least copies must be 1 to {}, as many as there are copies",
             class.copies

@@ -130,7 +130,7 @@ pub fn shrink(
             return Err(Rejection::LeaseExceeded {
                 lease,
                 vendor,
-                asked: requested,
+                requested,
             }
             .into());
         };

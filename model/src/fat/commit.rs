@@ -105,7 +105,7 @@ impl ChunkCommit {
         let exceeded = Rejection::LeaseExceeded {
             lease: commit_copy.lease,
             vendor: commit_copy.vendor,
-            asked,
+            requested: asked,
         };
         let Some(leased) = self.leased(step, commit_copy)? else {
             return Err(exceeded.into());

@@ -38,7 +38,7 @@ pub struct AddCopy {
     pub source: (CopyId, VendorId),
     /// The new copy.
     pub copy: CopyRow,
-    pub why: MoveReason,
+    pub reason: MoveReason,
     /// The vendor whose copy should be deleted if the chunk then has enough copies.
     pub instead_of: Option<VendorId>,
 }
@@ -109,7 +109,7 @@ pub fn add(
         at: step.at.cluster_time,
         from: add.source.1,
         to,
-        why: add.why,
+        reason: add.reason,
     });
     record_selection(&mut chunk, to, selection);
     chunks::trim_surplus(step, &mut settling.space_rows, add.place, chunk, add.instead_of)?;
@@ -189,7 +189,7 @@ pub fn drop_copy(
             others.filter(|copy| copy.state.is_readable()).count() > 0 || is_planted(Defect::LastCopyDropped)
         }
         CopyState::Leaving => {
-            let write_quorum = query::class(step, &chunk.class)?.map_or(u32::MAX, |class| class.least);
+            let write_quorum = query::class(step, &chunk.class)?.map_or(u32::MAX, |class| class.write_quorum);
             let mut good = 0;
             for copy in others.filter(|copy| copy.state == CopyState::Good) {
                 let row = query::vendor(step, copy.vendor)?;
@@ -198,7 +198,7 @@ pub fn drop_copy(
             let enough = good >= write_quorum || is_planted(Defect::BelowWriteQuorum);
             query::vendor_plan(step, vendor)?.forced && enough
         }
-        CopyState::Good | CopyState::Erasing | CopyState::Away => false,
+        CopyState::Good | CopyState::Deleting | CopyState::Offline => false,
     };
     if !dispensable {
         return Err(Rejection::Placement(format!("{name} at {vendor} is needed")).into());
@@ -215,7 +215,7 @@ pub fn drop_copy(
 fn live_chunk(step: &Step<'_>, place: ChunkLocation, copy: CopyId) -> Result<StoredChunk, TransitionError> {
     let is_live = |chunk: &StoredChunk| {
         let copies = &chunk.row.copies;
-        let has_live_copy = copies.iter().any(|copy| copy.state != CopyState::Erasing);
+        let has_live_copy = copies.iter().any(|copy| copy.state != CopyState::Deleting);
         chunk.row.chunk == copy.chunk && (has_live_copy || is_planted(Defect::AddedToGarbage))
     };
     let found: Result<_, StoreError> = chunks::get(step, place);

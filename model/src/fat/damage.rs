@@ -33,7 +33,7 @@ pub fn report(
     let reported = copies.iter().map(|damaged| (damaged.copy, damaged.lost));
     // This includes the copies of a vendor that was declared lost. It may return and report damage before its
     // vendor scan has reached them.
-    let may_be_good = |state| !matches!(state, CopyState::Damaged | CopyState::Erasing);
+    let may_be_good = |state| !matches!(state, CopyState::Damaged | CopyState::Deleting);
     let reply = change_states(step, vendor, reported, may_be_good, CopyState::Damaged)?;
     audit::on_copies_lost(step, vendor, copies)?;
     Ok(reply)

@@ -89,7 +89,7 @@ fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
     if row.state != VendorState::Dead {
         return Ok(spaces
             .iter()
-            .all(|(_, space)| space.leased == 0 && space.erasing == 0));
+            .all(|(_, space)| space.leased == 0 && space.deleting == 0));
     }
     let leases = query::leases(rows)?;
     let open = leases.iter().filter(|(lease, _)| lease.state == LeaseState::Open);

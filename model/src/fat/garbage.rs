@@ -200,7 +200,7 @@ fn order_deletion(
         .row
         .copies
         .iter()
-        .filter(|copy| copy.state != CopyState::Erasing);
+        .filter(|copy| copy.state != CopyState::Deleting);
     let vendors: Vec<VendorId> = live.map(|copy| copy.vendor).collect();
     for &vendor in &vendors {
         chunks::retire(step, spaces, released, place, &mut chunk.row, vendor)?;
@@ -262,7 +262,7 @@ pub(crate) fn acknowledge(
         step.delete(Column::DeletionOrders, key);
         step.delete(Column::Copies, keys::copy(vendor, copy));
         let from = (vendor, order.device_class.as_str());
-        spaces.shift(step, from, order.room, Holder::Erasing, Holder::Free)?;
+        spaces.shift(step, from, order.space, Holder::Erasing, Holder::Free)?;
         if remove_copy(step, vendor, copy, order.place, &mut deleted)? {
             let last = shrunk.entry(order.place.blob).or_default();
             *last = order.place.index.max(*last);

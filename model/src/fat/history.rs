@@ -99,8 +99,8 @@ fn current(rows: &dyn Read, subject: HistorySubject) -> Result<(HistoryPage, Opt
 /// Returns a copy's own state, ignoring the state that it inherits from its vendor.
 fn own_state(state: CopyState) -> CopyState {
     match state {
-        CopyState::Good | CopyState::Leaving | CopyState::Away => CopyState::Good,
-        CopyState::Damaged | CopyState::Erasing => state,
+        CopyState::Good | CopyState::Leaving | CopyState::Offline => CopyState::Good,
+        CopyState::Damaged | CopyState::Deleting => state,
     }
 }
 
@@ -113,7 +113,7 @@ pub(crate) fn record_chunk_change(
     lost: bool,
 ) -> Result<(), StoreError> {
     let copies = &chunk.row.copies;
-    let is_released = copies.iter().all(|copy| copy.state == CopyState::Erasing);
+    let is_released = copies.iter().all(|copy| copy.state == CopyState::Deleting);
     if step.level < HISTORY_LEVEL || is_released {
         return Ok(());
     }
@@ -143,7 +143,7 @@ fn changes(
         lease: is.lease,
         moved: moved
             .filter(|moved| moved.to == is.vendor)
-            .map(|moved| (moved.from, moved.why)),
+            .map(|moved| (moved.from, moved.reason)),
     });
     let mut changes: Vec<PlacementChange> = added.collect();
     for was in before {
@@ -376,5 +376,5 @@ pub fn state_at(state: CopyState, vendor: &HistoryPage, time: WallTime) -> CopyS
 /// Returns the current effective state of a vendor's good copies.
 pub fn effective_state(rows: &dyn Read, vendor: VendorId) -> Result<CopyState, StoreError> {
     let plan = query::vendor_plan(rows, vendor)?;
-    Ok(query::vendor(rows, vendor)?.map_or(CopyState::Away, |row| plan.copy_state(&row)))
+    Ok(query::vendor(rows, vendor)?.map_or(CopyState::Offline, |row| plan.copy_state(&row)))
 }

@@ -157,7 +157,7 @@ pub(crate) fn new_period(
 pub(crate) fn accrue_uptime(now: ClusterTime, state: VendorState, period: &mut OpenPeriodRow) {
     if state == VendorState::Healthy {
         let ms = now.since(period.counted_to);
-        period.heard_ms = period.heard_ms.saturating_add(ms);
+        period.online_ms = period.online_ms.saturating_add(ms);
     }
     period.counted_to = now;
 }
@@ -259,11 +259,11 @@ pub(crate) fn close(step: &mut Step<'_>, vendor: &VendorRow) -> Result<(), Store
 fn record_availability(recent: &mut Vec<UptimeSample>, settled: &ClosedPeriodRow) {
     match recent.last_mut() {
         Some(last) if last.of_ms.saturating_add(settled.of_ms) <= DAY_MS => {
-            last.heard_ms += settled.heard_ms;
+            last.online_ms += settled.online_ms;
             last.of_ms += settled.of_ms;
         }
         _ => recent.push(UptimeSample {
-            heard_ms: settled.heard_ms,
+            online_ms: settled.online_ms,
             of_ms: settled.of_ms,
         }),
     }
@@ -321,7 +321,7 @@ pub(crate) fn period_totals(
         to: wall.date(now).max(from),
         closed: now,
         of_ms: now.since(period.opened),
-        heard_ms: period.heard_ms,
+        online_ms: period.online_ms,
         held: usage,
     }
 }

@@ -44,7 +44,7 @@ impl MoveKind {
         match reason {
             MoveReason::Repair | MoveReason::Drain | MoveReason::Placement => self == Self::Repair,
             MoveReason::Balance => self == Self::Rebalance,
-            MoveReason::Relief => false,
+            MoveReason::Offload => false,
         }
     }
 }

@@ -287,7 +287,7 @@ pub fn sole_copies(
             continue;
         };
         let has_it = |row: &&CopyRow| row.vendor == vendor && chunk.row.copy_id(row) == *copy;
-        let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Away;
+        let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Offline;
         let others = sources(&vendors, &chunk).into_iter().any(|(_, at)| at != vendor);
         if !others && chunk.row.copies.iter().find(has_it).is_some_and(is_usable) {
             sole += 1;
@@ -433,7 +433,7 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
     let good = good.count();
     // An offline vendor that may return soon could take the copy that a forced drain would drop.
     let may_return = |view: &VendorView| match view.row.state {
-        VendorState::Stale | VendorState::Dead => !view.plan.given_up,
+        VendorState::Stale | VendorState::Dead => !view.plan.declared_lost,
         VendorState::Healthy | VendorState::Revoked => false,
     };
     let all_online = !vendors.all.iter().any(may_return);
@@ -445,8 +445,8 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
             CopyState::Damaged => {
                 view.takes_copies(vendors.now) && placement::has_devices_for(class, &view.row)
             }
-            CopyState::Leaving => view.plan.forced && all_online && good >= class.least as usize,
-            CopyState::Good | CopyState::Erasing | CopyState::Away => false,
+            CopyState::Leaving => view.plan.forced && all_online && good >= class.write_quorum as usize,
+            CopyState::Good | CopyState::Deleting | CopyState::Offline => false,
         }
     };
     let copy = chunk.row.copies.iter().find(is_droppable)?;

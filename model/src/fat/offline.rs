@@ -47,9 +47,9 @@ impl Offline {
                 continue;
             }
             let plan = query::vendor_plan(rows, row.vendor)?;
-            let is_lost = plan.given_up || row.state == VendorState::Revoked;
+            let is_lost = plan.declared_lost || row.state == VendorState::Revoked;
             // When its vendor scan has ended, the FAT itself counts the copies of a lost vendor as unavailable.
-            if !is_lost || plan.sweep.is_some() {
+            if !is_lost || plan.scan.is_some() {
                 outages.insert(row.vendor, Outage::Vendor);
             }
         }

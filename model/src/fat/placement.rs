@@ -223,7 +223,7 @@ pub fn required_zones(class: &ClassRow) -> usize {
 #[must_use]
 pub fn write_quorum(class: &ClassRow, level: u32) -> u32 {
     if level >= REPAIR_LEVEL {
-        class.least
+        class.write_quorum
     } else {
         class.copies
     }

@@ -84,7 +84,7 @@ pub(crate) fn is_due(before: u32, to: u32) -> bool {
 fn infer_class(rows: &dyn Read, classes: &[ClassRow], chunk: &ChunkRow) -> Result<String, StoreError> {
     let copies = || {
         let copies = chunk.copies.iter();
-        copies.filter(|copy| copy.state != CopyState::Erasing)
+        copies.filter(|copy| copy.state != CopyState::Deleting)
     };
     let mut vendors = Vec::new();
     for copy in copies() {

@@ -65,7 +65,7 @@ pub(super) fn set_drain(
     };
     let (was, is) = (before.copy_state(row), plan.copy_state(row));
     if is != was {
-        plan.sweep = Some(VendorScan::default());
+        plan.scan = Some(VendorScan::default());
     }
     history::record_vendor_change(step, id, was, is)?;
     put(step, id, &plan);
@@ -136,7 +136,7 @@ fn check_limits(
 /// Starts a scan of the vendor's copies, so that their chunks are evaluated again.
 pub(crate) fn reevaluate_copies(step: &mut Step<'_>, id: VendorId) -> Result<(), StoreError> {
     let plan = VendorPlan {
-        sweep: Some(VendorScan::default()),
+        scan: Some(VendorScan::default()),
         ..query::vendor_plan(step, id)?
     };
     put(step, id, &plan);
@@ -186,7 +186,7 @@ pub fn declare_lost(step: &mut Step<'_>, id: VendorId) -> Result<Reply, Transiti
     check_level(step)?;
     let row = vendor::require_admitted(step, id)?;
     let mut plan = query::vendor_plan(step, id)?;
-    if plan.given_up {
+    if plan.declared_lost {
         return Ok(Reply::Done);
     }
     let in_maintenance = plan.in_maintenance(step.at.cluster_time) && !is_planted(Defect::MaintenanceIgnored);
@@ -194,8 +194,8 @@ pub fn declare_lost(step: &mut Step<'_>, id: VendorId) -> Result<Reply, Transiti
         return Err(Rejection::Invalid(format!("{id} is not to be given up")).into());
     }
     let was = plan.copy_state(&row);
-    plan.given_up = true;
-    plan.sweep = Some(VendorScan::default());
+    plan.declared_lost = true;
+    plan.scan = Some(VendorScan::default());
     history::record_vendor_change(step, id, was, plan.copy_state(&row))?;
     put(step, id, &plan);
     Ok(Reply::Done)
@@ -211,7 +211,7 @@ pub(crate) fn backfill(step: &mut Step<'_>) -> Result<(), StoreError> {
                 ..VendorPlan::default()
             },
             VendorState::Revoked => VendorPlan {
-                sweep: Some(VendorScan::default()),
+                scan: Some(VendorScan::default()),
                 ..VendorPlan::default()
             },
             VendorState::Healthy | VendorState::Stale => continue,
@@ -235,7 +235,7 @@ pub(crate) fn on_vendor_change(
     match now.state {
         VendorState::Healthy | VendorState::Stale => {
             plan.silent = None;
-            plan.given_up = false;
+            plan.declared_lost = false;
         }
         VendorState::Dead => plan.silent = plan.silent.or(Some(step.at.cluster_time)),
         VendorState::Revoked => {}
@@ -247,7 +247,7 @@ pub(crate) fn on_vendor_change(
     if let Some(before) = before {
         let (was, is) = (previous.copy_state(before), plan.copy_state(now));
         if location_and_price(before) != location_and_price(now) || was != is {
-            plan.sweep = Some(VendorScan::default());
+            plan.scan = Some(VendorScan::default());
         }
         history::record_vendor_change(step, now.vendor, was, is)?;
     }
@@ -270,7 +270,7 @@ pub(crate) fn scan_step(
     check_level(step)?;
     let row = vendor::require(step, id)?;
     let mut plan = query::vendor_plan(step, id)?;
-    let Some(at) = plan.sweep else {
+    let Some(at) = plan.scan else {
         return Ok(Reply::Progress { more: false });
     };
     if row.state == VendorState::Revoked {
@@ -295,10 +295,10 @@ pub(crate) fn scan_step(
         let here = |copy: &&mut crate::fat::rows::CopyRow| copy.vendor == id && copy.lease == name.lease;
         if let Some(copy) = chunk.row.copies.iter_mut().find(here) {
             let needs_update = match copy.state {
-                CopyState::Good | CopyState::Leaving | CopyState::Away => true,
+                CopyState::Good | CopyState::Leaving | CopyState::Offline => true,
                 // A damaged copy on a vendor that will never return is the same as a missing one.
                 CopyState::Damaged => row.state == VendorState::Revoked || is_planted(Defect::DamageIgnored),
-                CopyState::Erasing => false,
+                CopyState::Deleting => false,
             };
             if needs_update {
                 copy.state = now;
@@ -307,7 +307,7 @@ pub(crate) fn scan_step(
         chunks::trim_surplus(step, &mut spaces, *place, chunk, None)?;
     }
     spaces.write(step);
-    plan.sweep = copies
+    plan.scan = copies
         .last()
         .filter(|_| more)
         .map(|(last, _)| VendorScan { after: Some(*last) });

@@ -195,7 +195,7 @@ pub struct SpaceRow {
     /// Committed: occupied by copies in the final FAT.
     pub used: u64,
     /// Deletion was ordered, and has not been acknowledged yet.
-    pub erasing: u64,
+    pub deleting: u64,
     /// Held for reservations, and not leased from them yet.
     pub reserved: u64,
     /// The bytes × ms of `used` and `erasing` from the start of the vendor's ledger period up to
@@ -211,10 +211,10 @@ pub struct SpaceRow1 {
     pub capacity: u64,
     pub leased: u64,
     pub used: u64,
-    pub erasing: u64,
+    pub deleting: u64,
 }
 
-extends!(SpaceRow1 { capacity, leased, used, erasing } by SpaceRow {
+extends!(SpaceRow1 { capacity, leased, used, deleting: erasing } by SpaceRow {
     reserved: 0,
     byte_ms: 0,
     counted_to: ClusterTime(0),
@@ -229,7 +229,7 @@ impl SpaceRow {
             .saturating_sub(self.reserved)
             .saturating_sub(self.leased)
             .saturating_sub(self.used)
-            .saturating_sub(self.erasing)
+            .saturating_sub(self.deleting)
     }
 
     /// Removes the free bytes from the capacity, for showing a vendor that cannot be written to.
@@ -240,7 +240,7 @@ impl SpaceRow {
     /// Returns the bytes that copies occupy, including those being deleted.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.used.saturating_add(self.erasing)
+        self.used.saturating_add(self.deleting)
     }
 
     /// Returns whether the row holds no information and can be deleted.
@@ -264,7 +264,7 @@ pub struct ClassRow {
     pub copies: u32,
     /// The write quorum, from 1 to `copies`: the number of copies with which a write succeeds while vendors
     /// are offline. Repair adds the rest.
-    pub least: u32,
+    pub write_quorum: u32,
     /// The number of distinct zones that the copies must cover. 0 or 1 means no constraint. Vendors without a
     /// zone do not count.
     pub zones: u32,
@@ -368,12 +368,12 @@ pub enum CopyState {
     /// Reported damaged or lost.
     Damaged,
     /// Its deletion was ordered.
-    Erasing,
+    Deleting,
     /// Readable, but on a vendor that is being drained, so it does not count towards its class. From format
     /// level 3.
     Leaving,
     /// On a vendor that was declared lost or revoked. From format level 3.
-    Away,
+    Offline,
 }
 
 impl CopyState {
@@ -432,7 +432,7 @@ pub struct ChunkLocation {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletionOrderRow {
     /// The bytes that become free.
-    pub room: u64,
+    pub space: u64,
     pub device_class: String,
     /// The chunk row from which the copy is removed.
     pub place: ChunkLocation,

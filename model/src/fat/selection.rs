@@ -13,8 +13,8 @@ use std::cmp::Reverse;
 impl From<&ExclusionReason> for (Verdict, u64) {
     fn from(unfit: &ExclusionReason) -> Self {
         match unfit {
-            ExclusionReason::State(_) => (Verdict::Away, 0),
-            ExclusionReason::Price { price, .. } => (Verdict::Dear, *price),
+            ExclusionReason::State(_) => (Verdict::Offline, 0),
+            ExclusionReason::Price { price, .. } => (Verdict::TooExpensive, *price),
             ExclusionReason::Region { .. } => (Verdict::Region, 0),
             ExclusionReason::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),
             ExclusionReason::DeviceClass { .. } => (Verdict::DeviceClass, 0),
@@ -66,7 +66,7 @@ pub fn explain_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to
         } else if let Some(limit) = Limits::of(class).excludes(&held, view.site()) {
             (limit.verdict(), free)
         } else if free < needed_space {
-            (Verdict::NoRoom, free)
+            (Verdict::NoSpace, free)
         } else if placement::required_zones(class) > 0 && zone.is_none_or(|zone| zones.contains(&zone)) {
             (Verdict::Zone, free)
         } else {

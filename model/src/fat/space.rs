@@ -135,6 +135,6 @@ fn column(row: &mut SpaceRow, holder: Holder) -> Option<&mut u64> {
         Holder::Reserved => Some(&mut row.reserved),
         Holder::Leased => Some(&mut row.leased),
         Holder::Used => Some(&mut row.used),
-        Holder::Erasing => Some(&mut row.erasing),
+        Holder::Erasing => Some(&mut row.deleting),
     }
 }

@@ -71,7 +71,7 @@ pub struct PredictedPlacement {
     pub vendor: VendorId,
     pub device_class: String,
     /// The space that its copies would use, in bytes.
-    pub room: u64,
+    pub space: u64,
     /// The cost of that space for a 30-day month, in micro-units of the cluster's currency.
     pub month_micro: u128,
 }
@@ -190,7 +190,7 @@ fn predict(
         places.push(PredictedPlacement {
             vendor,
             device_class,
-            room: space,
+            space,
             month_micro: amount(u128::from(space) * u128::from(MONTH_MS), price),
         });
     }
@@ -216,7 +216,7 @@ fn predict_moves(
     };
     let mut vendors = Vendors::read_with(step, scenario.class.bounds.min_availability.is_some())?;
     for place in places {
-        vendors.simulate_write(place.vendor, &scenario.class, place.room);
+        vendors.simulate_write(place.vendor, &scenario.class, place.space);
     }
     let each = WHAT_IF_COPIES_MAX
         .checked_div(affected_vendors.len())
@@ -324,7 +324,7 @@ impl SampleTotals {
 
 fn has_copy(chunk: &StoredChunk, vendor: VendorId) -> bool {
     let mut copies = chunk.row.copies.iter();
-    copies.any(|copy| copy.vendor == vendor && copy.state != CopyState::Erasing)
+    copies.any(|copy| copy.vendor == vendor && copy.state != CopyState::Deleting)
 }
 
 /// Returns the space that the copy of `chunk` on `vendor` uses.

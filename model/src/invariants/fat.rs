@@ -219,14 +219,14 @@ fn check_reservations(rows: &dyn Read, sums: &mut SpaceTotals) -> CheckResult {
     })?;
     for row in all {
         let id = row.reservation;
-        ensure(row.ended.is_none() || row.rooms.is_empty(), || {
+        ensure(row.ended.is_none() || row.spaces.is_empty(), || {
             format!("{id} has ended but still reserves space")
         })?;
-        ensure(row.rooms.len() <= VENDORS_PER_RESERVATION, || {
-            format!("{id} reserves space on too many vendors: {}", row.rooms.len())
+        ensure(row.spaces.len() <= VENDORS_PER_RESERVATION, || {
+            format!("{id} reserves space on too many vendors: {}", row.spaces.len())
         })?;
-        let vendors: BTreeSet<VendorId> = row.rooms.iter().map(|reserved| reserved.vendor).collect();
-        ensure(vendors.len() == row.rooms.len(), || {
+        let vendors: BTreeSet<VendorId> = row.spaces.iter().map(|reserved| reserved.vendor).collect();
+        ensure(vendors.len() == row.spaces.len(), || {
             format!("{id} lists a vendor twice")
         })?;
         for lease in row.leases {
@@ -234,7 +234,7 @@ fn check_reservations(rows: &dyn Read, sums: &mut SpaceTotals) -> CheckResult {
                 format!("{id} lists {lease}, which does not take its space from it")
             })?;
         }
-        for reserved in row.rooms {
+        for reserved in row.spaces {
             ensure(reserved.bytes > 0, || {
                 format!("{id} has an empty entry for {}", reserved.vendor)
             })?;
@@ -278,7 +278,7 @@ fn check_chunks(rows: &dyn Read, sums: &mut SpaceTotals) -> Result<Chunks, Store
             for copy in chunk
                 .copies
                 .iter()
-                .filter(|copy| copy.state != CopyState::Erasing)
+                .filter(|copy| copy.state != CopyState::Deleting)
             {
                 let bytes = disk_space(chunk.plaintext_bytes, copy.pieces);
                 sums.entry((copy.vendor, copy.device_class.clone()))
@@ -334,7 +334,7 @@ fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> Che
                 .map(|chunk| &chunk.row);
             let bytes = chunk.and_then(|chunk| {
                 let erasing = |copy: &&crate::fat::rows::CopyRow| {
-                    copy.vendor == vendor && chunk.copy_id(copy) == name && copy.state == CopyState::Erasing
+                    copy.vendor == vendor && chunk.copy_id(copy) == name && copy.state == CopyState::Deleting
                 };
                 let copy = chunk.copies.iter().find(erasing)?;
                 Some((
@@ -342,18 +342,18 @@ fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> Che
                     disk_space(chunk.plaintext_bytes, copy.pieces),
                 ))
             });
-            let ordered_space = Some((order.device_class.clone(), order.room));
+            let ordered_space = Some((order.device_class.clone(), order.space));
             ensure(bytes == ordered_space, || {
                 format!(
                     "the deletion order for {name} on {vendor} does not match the chunk, which has {bytes:?}"
                 )
             })?;
-            sums.entry((vendor, order.device_class)).or_default().erasing += order.room;
+            sums.entry((vendor, order.device_class)).or_default().deleting += order.space;
             Ok(())
         },
     )?;
     let erasing = chunks.values().flat_map(|chunk| &chunk.row.copies);
-    let erasing = erasing.filter(|copy| copy.state == CopyState::Erasing).count();
+    let erasing = erasing.filter(|copy| copy.state == CopyState::Deleting).count();
     ensure(erasing == ordered.len(), || {
         format!(
             "{erasing} copies are being deleted, but there are {} deletion orders",
@@ -395,7 +395,7 @@ fn check_owners(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
             .row
             .copies
             .iter()
-            .all(|copy| copy.state == CopyState::Erasing)
+            .all(|copy| copy.state == CopyState::Deleting)
     };
     let owners = owners(rows)?;
     for (blob, owned) in &owners {
@@ -511,7 +511,7 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let mut unhealthy = BTreeSet::new();
     let plans = query::vendor_plans(rows)?;
     let no_scan_running =
-        query::placement_scan(rows)?.is_none() && plans.iter().all(|(_, plan)| plan.sweep.is_none());
+        query::placement_scan(rows)?.is_none() && plans.iter().all(|(_, plan)| plan.scan.is_none());
     for (&(blob, index), chunk) in chunks {
         if let Some(number) = counts.of(chunk.health) {
             *number += 1;
@@ -533,7 +533,7 @@ fn check_health(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
             let of_vendor = vendor.as_ref().map(|row| plan.copy_state(row));
             let follows = match copy.state {
                 CopyState::Damaged => vendor.is_some_and(|row| row.state != VendorState::Revoked),
-                CopyState::Erasing => true,
+                CopyState::Deleting => true,
                 state => of_vendor == Some(state),
             };
             ensure(follows, || {

@@ -527,7 +527,7 @@ impl NamespaceCheck {
                     || format!("the chunks of {blob} are not contiguous"),
                 );
             }
-            let erasing = row.copies.iter().all(|copy| copy.state == CopyState::Erasing);
+            let erasing = row.copies.iter().all(|copy| copy.state == CopyState::Deleting);
             ensure(erasing || self.garbage_blobs.contains(&blob), || {
                 format!("{blob} has a chunk, but is neither owned nor in the garbage queue")
             })

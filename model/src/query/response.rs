@@ -63,7 +63,7 @@ pub enum QueryResponse {
     AccessKeys(Vec<(String, UserId)>),
     /// Leases with their rows.
     Leases(Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>),
-    /// Vendors with their space by device class, in the layout of format level 1. See `QueryResponse::Rooms`
+    /// Vendors with their space by device class, in the layout of format level 1. See `QueryResponse::Space`
     /// for the current layout.
     Vendors(Vec<(VendorRow, Vec<(String, SpaceRow1)>)>),
     /// Classes in the layout of format level 1. A gateway gets the complete rows through its session.
@@ -109,9 +109,9 @@ pub enum QueryResponse {
     Standings(Vec<(VendorId, StandingRow)>),
     /// The history of each subject in request order, and the time from which the history is complete, if it
     /// is recorded at all.
-    Past(Vec<HistoryPage>, Option<WallTime>),
+    PlacementHistory(Vec<HistoryPage>, Option<WallTime>),
     /// Vendors with their space by device class.
-    Rooms(Vec<(VendorRow, Vec<(String, SpaceRow)>)>),
+    Space(Vec<(VendorRow, Vec<(String, SpaceRow)>)>),
     /// Replaces `Bucket` for a bucket that uses features of format level 6. A gateway that cannot decode this
     /// could not evaluate requests to that bucket correctly either.
     BucketWithFeatures(BucketSettings, Box<BucketFeatures>),
@@ -206,12 +206,12 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
                     .collect(),
             )
         }
-        Query::Rooms => QueryResponse::Rooms(fat::query::vendors(rows)?),
+        Query::Space => QueryResponse::Space(fat::query::vendors(rows)?),
         Query::Classes => {
             QueryResponse::Classes(fat::query::classes(rows)?.iter().map(ClassRow1::from).collect())
         }
-        Query::Past(subquery) => {
-            QueryResponse::Past(fat::history::pages(rows, subquery)?, fat::history::since(rows)?)
+        Query::PlacementHistory(subquery) => {
+            QueryResponse::PlacementHistory(fat::history::pages(rows, subquery)?, fat::history::since(rows)?)
         }
         Query::Moves(places) => QueryResponse::Moves(fat::query::moves(rows, places)?),
         Query::WhatIf(subquery) => {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::audit::{AUDITS_LEVEL, DISTRUST_POINTS};
-use ullage_model::fat::rows::AuditOutcome::{self, CannotTell, NoPart, Offline, Passed, Slow, Wrong};
+use ullage_model::fat::rows::AuditOutcome::{self, Inconclusive, NoPart, Offline, Passed, Slow, Wrong};
 use ullage_model::fat::rows::{Audits, ChunkLocation, CopyState, Health, StandingRow};
 use ullage_model::fat::{keys, query};
 use ullage_model::ids::{ChunkId, CopyId, LeaseId, VendorId};
@@ -94,7 +94,7 @@ fn ignores_audit_of_a_copy_that_the_vendor_no_longer_has_to_store() {
     assert_eq!(fixture.world.decide(&drain(true)), Reply::Done);
     fixture.run_scans();
     assert_eq!(fixture.replicate(place), Some(2));
-    for outcome in [Wrong, Slow, CannotTell, Passed] {
+    for outcome in [Wrong, Slow, Inconclusive, Passed] {
         assert_eq!(
             fixture.world.decide(&note_audit(vendor, moved, outcome)),
             Reply::Done,
@@ -136,7 +136,7 @@ fn occasional_audit_failures_are_tolerated_but_frequent_ones_are_not() {
         (1000, Wrong),
         (60, Wrong),
         (12, Slow),
-        (5, CannotTell),
+        (5, Inconclusive),
         (1, Offline),
     ] {
         assert_eq!(
@@ -151,7 +151,7 @@ fn occasional_audit_failures_are_tolerated_but_frequent_ones_are_not() {
         (40, Wrong, 400),
         (1, Slow, 12),
         (8, Slow, 400),
-        (3, CannotTell, 400),
+        (3, Inconclusive, 400),
     ] {
         let after = distrusted_after(period, outcome);
         assert!(
@@ -201,7 +201,7 @@ fn audit_for_days(days: u64, mut outcome_of: impl FnMut(usize, u64) -> AuditOutc
 #[test]
 fn inconclusive_or_slow_responses_do_not_protect_a_vendor_with_missing_copies() {
     let two_days = Some(2 * 96);
-    for outcome in [CannotTell, Slow] {
+    for outcome in [Inconclusive, Slow] {
         let lacks_all = audit_for_days(7, |_, _| outcome);
         assert!(
             lacks_all.is_some() && lacks_all < two_days,
@@ -221,7 +221,7 @@ fn vendor_with_all_its_copies_stays_trusted_despite_outages() {
     // The vendor restarts frequently, and some audits coincide with a restart.
     let restarted = audit_for_days(30, |_, _| {
         if random().is_multiple_of(6) {
-            CannotTell
+            Inconclusive
         } else {
             Passed
         }
@@ -231,7 +231,7 @@ fn vendor_with_all_its_copies_stays_trusted_despite_outages() {
     let device_offline = |copy: usize, number: u64| copy.is_multiple_of(2) && number % 96 < 47;
     let device_offline = audit_for_days(60, |copy, number| {
         if device_offline(copy, number) {
-            CannotTell
+            Inconclusive
         } else {
             Passed
         }
@@ -239,7 +239,7 @@ fn vendor_with_all_its_copies_stays_trusted_despite_outages() {
     assert_eq!(device_offline, None);
     // The vendor is online only at night, and is audited just as it goes offline.
     let night = audit_for_days(30, |_, number| match number % 96 {
-        0 => CannotTell,
+        0 => Inconclusive,
         1..60 => Offline,
         _ => Passed,
     });
@@ -253,9 +253,9 @@ fn copy_reported_as_damaged_is_not_audited_again() {
     let copy = fixture.copy(place, 0);
     let owed =
         |fixture: &ClusterFixture| query::challenged_copy(&fixture.world.rows, fixture.vendors[0]).unwrap();
-    audit(&mut fixture, 0, place, CannotTell);
+    audit(&mut fixture, 0, place, Inconclusive);
     assert_eq!(owed(&fixture).map(|(copy, _)| copy), Some(copy));
-    audit(&mut fixture, 0, place, CannotTell);
+    audit(&mut fixture, 0, place, Inconclusive);
     let points_before = standing(&fixture, 0).points;
     fixture.damage(place, 0);
     assert_eq!(owed(&fixture), None);

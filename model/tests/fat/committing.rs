@@ -100,7 +100,7 @@ fn copies_in_one_command_cannot_together_exceed_the_lease() {
     let exceeded = Rejection::LeaseExceeded {
         lease,
         vendor,
-        asked: each,
+        requested: each,
     };
     assert_eq!(fixture.rejection(chunks(3)), exceeded);
     assert_eq!(fixture.commit(0, chunks(2)), Reply::Done);
@@ -108,7 +108,7 @@ fn copies_in_one_command_cannot_together_exceed_the_lease() {
     let exceeded = Rejection::LeaseExceeded {
         lease,
         vendor,
-        asked: disk_space(1, 1),
+        requested: disk_space(1, 1),
     };
     assert_eq!(fixture.rejection(more), exceeded);
 }
@@ -185,7 +185,7 @@ fn rejects_copy_on_a_vendor_outside_the_lease() {
     let exceeded = Rejection::LeaseExceeded {
         lease: fixture.lease,
         vendor,
-        asked: disk_space(10, 1),
+        requested: disk_space(10, 1),
     };
     assert_eq!(fixture.rejection(vec![stray]), exceeded);
 }
@@ -294,9 +294,9 @@ fn only_unknown_copies_of_closed_leases_of_this_epoch_may_be_deleted() {
             vendor,
             copies: copies.clone(),
         };
-        query::evaluate_copies(&world.rows, &request).unwrap().judgements
+        query::evaluate_copies(&world.rows, &request).unwrap().verdicts
     };
-    use CopyVerdict::{Erase, Keep, Undecided};
+    use CopyVerdict::{Delete, Keep, Undecided};
     assert_eq!(
         verdicts(&fixture.world, vendor),
         [Keep, Undecided, Undecided, Undecided, Undecided]
@@ -307,14 +307,14 @@ fn only_unknown_copies_of_closed_leases_of_this_epoch_may_be_deleted() {
         .submit(session, SessionCommand::ReturnLease { lease });
     assert_eq!(
         verdicts(&fixture.world, vendor),
-        [Keep, Erase, Undecided, Undecided, Undecided]
+        [Keep, Delete, Undecided, Undecided, Undecided]
     );
     // A copy is known only on the vendor that stores it.
-    assert_eq!(verdicts(&fixture.world, fixture.vendors[1])[0], Erase);
+    assert_eq!(verdicts(&fixture.world, fixture.vendors[1])[0], Delete);
     fixture.world.confirm_closes(vendor);
     assert_eq!(
         verdicts(&fixture.world, vendor),
-        [Keep, Erase, Undecided, Undecided, Undecided]
+        [Keep, Delete, Undecided, Undecided, Undecided]
     );
 }
 

@@ -55,8 +55,8 @@ pub fn restored(world: &World, now: WallTime) -> World {
 pub fn verdict(world: &World, vendor: VendorId, copy: CopyId) -> CopyVerdict {
     let copies = vec![copy];
     let reply = query::evaluate_copies(&world.rows, &CopyVerdictRequest { vendor, copies }).unwrap();
-    assert_eq!(reply.life, Some(query::incarnation(&world.rows).unwrap()));
-    reply.judgements[0]
+    assert_eq!(reply.incarnation, Some(query::incarnation(&world.rows).unwrap()));
+    reply.verdicts[0]
 }
 
 #[test]
@@ -75,7 +75,7 @@ fn copies_unknown_to_a_restored_fat_are_kept_until_the_quarantine_ends() {
     let slice = before.slice(blob(session, 0), 0, vec![kept]);
     assert_eq!(before.submit(session, slice), Reply::Done);
     before.submit(session, SessionCommand::ReturnLease { lease });
-    assert_eq!(verdict(&before, vendor, later), CopyVerdict::Erase);
+    assert_eq!(verdict(&before, vendor, later), CopyVerdict::Delete);
 
     let mut world = restored(&before, NOW);
     assert_eq!(
@@ -100,7 +100,7 @@ fn copies_unknown_to_a_restored_fat_are_kept_until_the_quarantine_ends() {
         Reply::Done
     );
     assert_eq!(verdict(&world, vendor, named), CopyVerdict::Keep);
-    assert_eq!(verdict(&world, vendor, later), CopyVerdict::Erase);
+    assert_eq!(verdict(&world, vendor, later), CopyVerdict::Delete);
     let current_lease = LeaseId(Epoch(1).id((1 << 48) - 1));
     assert_eq!(
         verdict(
@@ -207,7 +207,7 @@ pub(crate) fn create_identity(world: &mut World, account: Option<AccountId>, nam
     let session = world.session();
     let reply = world.submit(session, SessionCommand::Identity(Box::new(command)));
     if let Reply::Identity(reply) = &reply
-        && let IdentityReply::Made(id) = **reply
+        && let IdentityReply::Created(id) = **reply
     {
         return id;
     }

@@ -71,9 +71,9 @@ impl ClusterFixture {
     pub fn run_scans(&mut self) {
         loop {
             let plans = query::vendor_plans(&self.world.rows).unwrap();
-            let command = match plans.iter().find(|(_, plan)| plan.sweep.is_some()) {
-                Some((vendor, _)) => Command::SweepVendor { vendor: *vendor },
-                None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
+            let command = match plans.iter().find(|(_, plan)| plan.scan.is_some()) {
+                Some((vendor, _)) => Command::ScanVendor { vendor: *vendor },
+                None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::ScanPlacement,
                 None => return,
             };
             assert!(matches!(self.world.decide(&command), Reply::Progress { .. }));
@@ -167,7 +167,7 @@ impl ClusterFixture {
             place,
             source,
             copy: chunk(lease, 0, 1000, &[to]).copies.remove(0),
-            why: reason,
+            reason,
             instead_of: None,
         }
     }

@@ -53,12 +53,12 @@ fn space_moves_from_used_to_pending_deletion_to_free() {
     assert!(!query::may_collect(&world.rows, &DeletionPermit::ALL).unwrap());
     for vendor in [a, b] {
         assert_eq!(
-            (world.space(vendor).used, world.space(vendor).erasing),
+            (world.space(vendor).used, world.space(vendor).deleting),
             (0, bytes)
         );
     }
     world.acknowledge_deletions(a);
-    assert_eq!((world.space(a).erasing, world.space(b).erasing), (0, bytes));
+    assert_eq!((world.space(a).deleting, world.space(b).deleting), (0, bytes));
     let row: Option<StoredChunk> = world
         .rows
         .row(Column::Chunks, &keys::chunk(blob(session, 0), 0))
@@ -83,7 +83,7 @@ fn garbage_queue_is_scanned_only_from_the_drained_index() {
     assert_eq!(query::collected_index(&world.rows).unwrap(), 0);
     abandon(&mut world, session);
     let garbage_index = world.index;
-    let more = world.decide(&Command::DrainReleases {
+    let more = world.decide(&Command::CollectGarbage {
         permit: DeletionPermit::ALL,
     });
     assert_eq!(more, Reply::Progress { more: true });
@@ -131,7 +131,7 @@ fn garbage_queue_is_drained_in_bounded_steps() {
     let orders = |world: &World| query::counts(&world.rows, u64::MAX).unwrap().deletion_orders;
     for (more, ordered) in [(true, 256), (true, 512), (false, 514)] {
         assert_eq!(
-            world.decide(&Command::DrainReleases {
+            world.decide(&Command::CollectGarbage {
                 permit: DeletionPermit::ALL
             }),
             Reply::Progress { more }
@@ -139,7 +139,7 @@ fn garbage_queue_is_drained_in_bounded_steps() {
         assert_eq!(orders(&world), ordered);
     }
     assert_eq!(
-        world.decide(&Command::DrainReleases {
+        world.decide(&Command::CollectGarbage {
             permit: DeletionPermit::ALL
         }),
         Reply::Progress { more: false }
@@ -147,7 +147,7 @@ fn garbage_queue_is_drained_in_bounded_steps() {
     world.acknowledge_deletions(a);
     world.acknowledge_deletions(b);
     assert_eq!(orders(&world), 0);
-    assert_eq!(world.space(a).erasing, 0);
+    assert_eq!(world.space(a).deleting, 0);
 }
 
 #[test]
@@ -161,7 +161,7 @@ fn one_step_collects_many_small_blobs() {
     assert_eq!(world.decide(&Command::EndSession { session }), Reply::Done);
     world.abandon(session);
     assert_eq!(
-        world.decide(&Command::DrainReleases {
+        world.decide(&Command::CollectGarbage {
             permit: DeletionPermit::ALL
         }),
         Reply::Progress { more: false }
@@ -229,7 +229,7 @@ fn acknowledgements_without_a_matching_order_change_nothing() {
         chunk: chunk(lease, 0, 1, &[]).chunk,
         lease,
     };
-    let early = Command::AcknowledgeErased {
+    let early = Command::AcknowledgeDeleted {
         vendor: a,
         copies: vec![(world.index, name)],
     };
@@ -239,18 +239,18 @@ fn acknowledgements_without_a_matching_order_change_nothing() {
     world.collect_garbage();
     let orders = query::deletion_orders(&world.rows, a, &DeletionPermit::ALL, 9).unwrap();
     let twice = [orders.clone(), orders.clone()].concat();
-    let command = Command::AcknowledgeErased {
+    let command = Command::AcknowledgeDeleted {
         vendor: a,
         copies: twice,
     };
     assert_eq!(world.decide(&command), Reply::Done);
     assert_eq!(world.decide(&command), Reply::Done);
     assert_eq!(
-        (world.space(a).erasing, world.space(b).erasing),
+        (world.space(a).deleting, world.space(b).deleting),
         (0, disk_space(CHUNK_BYTES_MIN, 1))
     );
     let many = vec![orders[0]; COPIES_PER_BATCH + 1];
-    let too_many = Command::AcknowledgeErased {
+    let too_many = Command::AcknowledgeDeleted {
         vendor: a,
         copies: many,
     };
@@ -302,7 +302,10 @@ fn damage_report_marks_only_the_named_copy_and_can_be_withdrawn() {
     world.collect_garbage();
     assert_eq!(world.decide(&report(copy)), Reply::Done);
     assert_eq!(world.decide(&found(copy)), Reply::Done);
-    assert_eq!(states(&world), [(a, CopyState::Erasing), (b, CopyState::Erasing)]);
+    assert_eq!(
+        states(&world),
+        [(a, CopyState::Deleting), (b, CopyState::Deleting)]
+    );
     let place: Option<ChunkLocation> = world.rows.row(Column::Copies, &keys::copy(a, copy)).unwrap();
     assert!(
         place.is_some(),

@@ -16,10 +16,10 @@ fn leased_space_stays_locked_until_the_vendor_confirms_the_close() {
     let vendor = world.vendor("one", "a", 100);
     let (one, two) = (world.session(), world.session());
     let lease = world.lease(one, &[vendor], 70);
-    let no_space = Rejection::NoRoom {
+    let no_space = Rejection::NoSpace {
         vendor,
         free: 30,
-        asked: 31,
+        requested: 31,
     };
     assert_eq!(world.submit_rejected(two, allocate(&[vendor], 31)), no_space);
     world.lease(two, &[vendor], 30);
@@ -181,7 +181,7 @@ fn shrinking_a_lease_frees_space_immediately() {
     let exceeded = Rejection::LeaseExceeded {
         lease,
         vendor,
-        asked: 16,
+        requested: 16,
     };
     assert_eq!(world.submit_rejected(session, shrink(16)), exceeded);
     assert_eq!(world.submit(session, shrink(15)), Reply::Done);
@@ -210,7 +210,7 @@ fn shrink_that_names_a_vendor_twice_cannot_return_more_than_is_locked() {
         Rejection::LeaseExceeded {
             lease,
             vendor,
-            asked: 40
+            requested: 40
         }
     );
     assert_eq!(world.space(vendor).leased, 60);

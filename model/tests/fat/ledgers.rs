@@ -26,7 +26,7 @@ const BYTES: u64 = 1 << 20;
 /// Settles the ledgers, with the leader's wall clock at `now`.
 pub fn settle(world: &mut World, now: u64) {
     let now = WallTime(now);
-    while world.decide(&Command::SettleAccounts { now }) == (Reply::Progress { more: true }) {}
+    while world.decide(&Command::CloseLedgerPeriods { now }) == (Reply::Progress { more: true }) {}
 }
 
 /// Advances the time under a leader whose clock is correct. All sessions expire.
@@ -97,7 +97,7 @@ fn day_is_settled_exactly_once_when_the_next_day_starts() {
     );
     assert_eq!(settled[0].held.len(), 1);
     assert_eq!(settled[0].held[0].byte_ms, u128::from(space * 11 * HOUR));
-    assert_eq!(settled[0].heard_ms, 12 * HOUR);
+    assert_eq!(settled[0].online_ms, 12 * HOUR);
     assert_eq!(open[0].held[0].byte_ms, u128::from(space * HOUR));
 }
 
@@ -120,7 +120,7 @@ fn time_without_a_leader_counts_for_neither_payment_nor_availability() {
         (vec![(12, 73)], vec![(73, 74)])
     );
     for ledger in [&settled[0], &open[0]] {
-        assert_eq!((ledger.heard_ms, ledger.of_ms), (HOUR, HOUR));
+        assert_eq!((ledger.online_ms, ledger.of_ms), (HOUR, HOUR));
         assert_eq!(ledger.held[0].byte_ms, u128::from(space * HOUR));
     }
 }
@@ -200,7 +200,7 @@ fn upgraded_cluster_keeps_ledgers_from_the_time_of_the_upgrade() {
     let vendor = world.vendor("one", "a", 1 << 30);
     let session = world.session();
     let space = store(&mut world, vendor, session, 0);
-    let early = Command::SettleAccounts { now: WallTime(DAY) };
+    let early = Command::CloseLedgerPeriods { now: WallTime(DAY) };
     assert!(world.rejected(&early).to_string().contains("upgrade finalize"));
     world.advance_time(HOUR);
     raise_to(&mut world, FORMAT_LEVEL);
@@ -279,7 +279,7 @@ fn availability_is_the_share_of_time_that_a_vendor_was_online() {
     assert_eq!(availability(&world, vendor), PARTS / 2);
     advance_time(&mut world, 8 * HOUR);
     let (settled, _) = ledger_periods(&world.rows);
-    assert_eq!((settled[0].heard_ms, settled[0].of_ms), (10 * HOUR, 12 * HOUR));
+    assert_eq!((settled[0].online_ms, settled[0].of_ms), (10 * HOUR, 12 * HOUR));
     // After seven days, the outage no longer counts.
     for _ in 0..7 {
         advance_time(&mut world, DAY_MS);

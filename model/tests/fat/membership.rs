@@ -26,7 +26,7 @@ fn invite(world: &mut World, number: u64) {
     let secret = secret(number);
     let command = Command::Invite {
         secret,
-        life_ms: TTL_MS,
+        ttl_ms: TTL_MS,
     };
     assert_eq!(world.decide(&command), Reply::Done);
 }
@@ -127,7 +127,10 @@ fn invitations_are_limited_in_ttl_and_number() {
     world.skip_invariants = true;
     for life_ms in [0, INVITE_MS_MAX + 1] {
         let secret = secret(0);
-        let rejection = world.rejected(&Command::Invite { secret, life_ms });
+        let rejection = world.rejected(&Command::Invite {
+            secret,
+            ttl_ms: life_ms,
+        });
         assert!(matches!(rejection, Rejection::Invalid(_)));
     }
     for number in 0..INVITES_MAX as u64 {
@@ -137,7 +140,7 @@ fn invitations_are_limited_in_ttl_and_number() {
         let secret = secret(number);
         let rejection = world.rejected(&Command::Invite {
             secret,
-            life_ms: TTL_MS,
+            ttl_ms: TTL_MS,
         });
         assert!(matches!(rejection, Rejection::Invalid(_)));
     }
@@ -147,7 +150,7 @@ fn invitations_are_limited_in_ttl_and_number() {
     }
     let rejection = Command::Invite {
         secret: secret(0),
-        life_ms: TTL_MS,
+        ttl_ms: TTL_MS,
     };
     assert_eq!(
         World::default().rejected(&rejection),
@@ -302,7 +305,7 @@ fn format_level_is_raised_only_when_every_member_supports_it() {
         decide(
             &world.rows,
             at,
-            &Command::DrainReleases {
+            &Command::CollectGarbage {
                 permit: DeletionPermit::ALL
             }
         )

@@ -124,7 +124,7 @@ fn vendor_state_change_is_one_event_regardless_of_its_number_of_copies() {
     fixture.world.advance_time(HOUR);
     fixture.set_vendor_state(0, VendorState::Dead);
     assert_eq!(
-        fixture.world.decide(&Command::GiveUpVendor { vendor }),
+        fixture.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     fixture.run_scans();
@@ -137,7 +137,7 @@ fn vendor_state_change_is_one_event_regardless_of_its_number_of_copies() {
     for place in places {
         let at = |time| copies_at(&fixture.world.rows, HistorySubject::Chunk(place), time)[&name(place)];
         assert_eq!(at(noon), CopyState::Good);
-        assert_eq!(at(declared_lost), CopyState::Away);
+        assert_eq!(at(declared_lost), CopyState::Offline);
         assert_eq!(at(now(&fixture)), CopyState::Good);
     }
 }
@@ -170,7 +170,7 @@ fn oldest_history_expires_first() {
     let before = history_row(&fixture).events;
     fixture.world.advance_time(HISTORY_RETENTION_MS / 2 + 1);
     assert!(history::is_due(&fixture.world.rows, fixture.world.now()).unwrap());
-    let forget = Command::ForgetPast;
+    let forget = Command::ExpireHistory;
     assert_eq!(fixture.world.decide(&forget), Reply::Progress { more: false });
     assert_eq!(history_row(&fixture).events, before / 2);
     assert_eq!(history::since(&fixture.world.rows).unwrap(), Some(first));
@@ -215,7 +215,7 @@ fn temporarily_wrong_clock_hides_no_history() {
     // Even the events recorded under a wrong clock expire on time.
     fixture.world.advance_time(HISTORY_RETENTION_MS + 1);
     assert_eq!(
-        fixture.world.decide(&Command::ForgetPast),
+        fixture.world.decide(&Command::ExpireHistory),
         Reply::Progress { more: false }
     );
     let two = WallTime(noon.0 + 2 * HOUR);
@@ -232,7 +232,7 @@ fn no_history_is_recorded_below_its_format_level() {
     assert!(
         fixture
             .world
-            .rejected(&Command::ForgetPast)
+            .rejected(&Command::ExpireHistory)
             .to_string()
             .contains("format level")
     );

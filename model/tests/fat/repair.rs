@@ -49,7 +49,7 @@ pub fn under_replicated_write_is_accepted_and_repaired_later() {
     );
     let moves = cluster.chunk(under_replicated).moves;
     assert_eq!(moves.len(), 1);
-    assert_eq!(moves[0].why, MoveReason::Repair);
+    assert_eq!(moves[0].reason, MoveReason::Repair);
 }
 
 #[test]
@@ -68,8 +68,8 @@ pub fn repair_is_disabled_until_the_format_level_is_raised() {
     let full = world.slice(blob(session, 0), 0, vec![chunk(lease, 1, 1000, &vendors)]);
     assert_eq!(world.submit(session, full), Reply::Done);
     for command in [
-        Command::SurveyChunks,
-        Command::SweepVendor { vendor: vendors[0] },
+        Command::ScanPlacement,
+        Command::ScanVendor { vendor: vendors[0] },
         Command::DrainVendor {
             vendor: vendors[0],
             drain: true,
@@ -84,7 +84,7 @@ pub fn repair_is_disabled_until_the_format_level_is_raised() {
     raise_to_repair_level(&mut world);
     assert_eq!(query::chunk_counts(&world.rows).unwrap(), ChunkCounts::default());
     assert_eq!(
-        world.decide(&Command::SurveyChunks),
+        world.decide(&Command::ScanPlacement),
         Reply::Progress { more: false }
     );
     assert_eq!(
@@ -100,22 +100,25 @@ pub fn copies_of_an_offline_vendor_count_until_it_is_declared_lost() {
     let place = cluster.store(&[0, 1]);
     let vendor = cluster.vendors[1];
     assert!(matches!(
-        cluster.world.rejected(&Command::GiveUpVendor { vendor }),
+        cluster.world.rejected(&Command::DeclareVendorLost { vendor }),
         Rejection::Invalid(_)
     ));
     cluster.set_vendor_state(1, VendorState::Dead);
     cluster.run_scans();
     assert_eq!(cluster.health(place), Health::Full);
     assert_eq!(cluster.need(place), Need::Nothing);
-    let maintenance = |life_ms| Command::MaintainVendor { vendor, life_ms };
+    let maintenance = |life_ms| Command::MaintainVendor {
+        vendor,
+        ttl_ms: life_ms,
+    };
     assert_eq!(cluster.world.decide(&maintenance(10_000)), Reply::Done);
     assert!(matches!(
-        cluster.world.rejected(&Command::GiveUpVendor { vendor }),
+        cluster.world.rejected(&Command::DeclareVendorLost { vendor }),
         Rejection::Invalid(_)
     ));
     cluster.world.advance_time(10_000);
     assert_eq!(
-        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     cluster.run_scans();
@@ -137,7 +140,7 @@ pub fn returning_vendor_cancels_repairs_that_have_not_started() {
     cluster.set_vendor_state(1, VendorState::Dead);
     let vendor = cluster.vendors[1];
     assert_eq!(
-        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     cluster.run_scans();
@@ -157,7 +160,7 @@ pub fn damage_reported_by_a_returning_vendor_survives_the_vendor_scan() {
     cluster.set_vendor_state(1, VendorState::Dead);
     let vendor = cluster.vendors[1];
     assert_eq!(
-        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     cluster.run_scans();
@@ -205,7 +208,7 @@ pub fn drain_empties_a_vendor_and_is_rejected_if_it_would_violate_a_class() {
             .chunk(places[0])
             .moves
             .iter()
-            .all(|note| note.why == MoveReason::Drain)
+            .all(|note| note.reason == MoveReason::Drain)
     );
     // Once the drain is cancelled, the vendor is treated like any other.
     let cancel = Command::DrainVendor {
@@ -308,7 +311,7 @@ pub fn copies_of_a_removed_vendor_are_replaced_and_its_space_is_freed() {
     assert_eq!(cluster.replicate(place), Some(2));
     let space = cluster.world.space(vendor);
     assert_eq!(
-        (space.used, space.erasing),
+        (space.used, space.deleting),
         (0, 0),
         "a removed vendor does not have to acknowledge deletions"
     );
@@ -412,7 +415,7 @@ pub fn reports_why_a_chunk_cannot_be_repaired() {
     cluster.set_vendor_state(1, VendorState::Dead);
     let vendor = cluster.vendors[1];
     assert_eq!(
-        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     cluster.run_scans();

@@ -81,7 +81,7 @@ fn new_reservation(owner: UserId, chunks: u64) -> NewReservation {
         class: STANDARD.to_owned(),
         bytes: chunks * CHUNK_BYTES_MIN,
         max_price: None,
-        life_ms: HOUR,
+        ttl_ms: HOUR,
         now: WallTime(1),
         avoid: Vec::new(),
     }
@@ -187,10 +187,10 @@ fn reserved_space_is_not_available_to_others() {
         let requested = free + 1;
         assert_eq!(
             world.submit_rejected(session, allocate(&[vendor, another], requested)),
-            Rejection::NoRoom {
+            Rejection::NoSpace {
                 vendor,
                 free,
-                asked: requested
+                requested
             }
         );
     }
@@ -312,7 +312,7 @@ fn reservation_can_be_extended_and_returned() {
     let extend = |ttl_ms| SessionCommand::ExtendReservation {
         user: ANNA,
         reservation: id,
-        life_ms: ttl_ms,
+        ttl_ms,
         now: WallTime(5),
     };
     let deadline = |at| Reply::Deadline(ClusterTime(at));
@@ -441,7 +441,7 @@ fn space_reserved_on_a_lost_vendor_moves_to_other_vendors() {
     replenish(&mut world, id);
     let now = state(&world, id);
     assert_eq!((now.short_bytes, now.left_bytes), (0, 30 * CHUNK_BYTES_MIN));
-    assert!(row(&world, id).rooms.iter().all(|space| space.vendor != lost));
+    assert!(row(&world, id).spaces.iter().all(|space| space.vendor != lost));
     assert_eq!(world.space(lost).reserved, 0);
     // The space must really be there: with two vendors left, each needs space for a copy of every chunk.
     assert!(world.space(vendors[1]).reserved >= 30 * chunk_space());
@@ -589,7 +589,7 @@ fn reserved_space_moves_off_devices_that_the_class_no_longer_allows() {
     assert_eq!(state(&world, id).left_bytes, 20 * CHUNK_BYTES_MIN);
     assert!(
         row(&world, id)
-            .rooms
+            .spaces
             .iter()
             .all(|space| space.device_class == "ssd")
     );
@@ -670,7 +670,7 @@ fn reservation_can_be_used_up_to_the_last_chunk() {
         let vendor_zones = vendors.iter().copied().zip(layout.iter().map(|(zone, _)| *zone));
         let zone: BTreeMap<VendorId, &str> = vendor_zones.collect();
         for number in 0..chunks {
-            let reserved_spaces = row(&world, id).rooms;
+            let reserved_spaces = row(&world, id).spaces;
             let spaces = reserved_spaces.iter().map(|space| {
                 let site = Site {
                     zone: Some(("", zone[&space.vendor])),

@@ -85,7 +85,7 @@ fn rejections_are_stored_as_outcomes() {
     let (mut world, vendor, session) = fixture();
     let command = numbered(session, 0, allocate(&[vendor], 1 << 30));
     let rejected = world.decide(&command);
-    assert!(matches!(rejected, Reply::Refused(Rejection::NoRoom { .. })));
+    assert!(matches!(rejected, Reply::Refused(Rejection::NoSpace { .. })));
     let devices = vec![crate::support::device(0, crate::support::HDD, 1 << 40)];
     world.decide(&Command::UpdateDevices { vendor, devices });
     assert_eq!(world.decide(&command), rejected);
@@ -219,7 +219,7 @@ fn ending_a_session_frees_all_its_space() {
     world.acknowledge_deletions(vendor);
     world.confirm_closes(vendor);
     let space = world.space(vendor);
-    assert_eq!((space.leased, space.used, space.erasing), (10, 0, 0));
+    assert_eq!((space.leased, space.used, space.deleting), (10, 0, 0));
 }
 
 #[test]

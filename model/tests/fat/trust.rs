@@ -168,10 +168,7 @@ fn invitation_assigns_the_owner_and_starts_probation() {
         submit(&mut cluster, set_terms("ann", 5)),
         Reply::Refused(Rejection::NotInvited)
     );
-    cluster.world.decide(&Command::Invite {
-        secret,
-        life_ms: 1000,
-    });
+    cluster.world.decide(&Command::Invite { secret, ttl_ms: 1000 });
     for (owner, audits) in [("", 5), (" ann", 5), ("a\nb", 5), ("ann", 0)] {
         let reply = submit(&mut cluster, set_terms(owner, audits));
         assert!(
@@ -363,7 +360,8 @@ fn lease_includes_small_owners_and_writes_continue_while_one_is_offline() {
 #[test]
 fn vendors_on_probation_hold_one_copy_and_never_the_only_one() {
     let mut cluster = cluster(class(2, 0), &["", "", ""]);
-    let write_quorum = AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::Least(Some(1))]);
+    let write_quorum =
+        AdminCommand::UpdateClass(STANDARD.to_owned(), vec![ClassChange::WriteQuorum(Some(1))]);
     assert_eq!(submit(&mut cluster, write_quorum), Reply::Done);
     let earlier = cluster.store(&[1, 2]);
     set_probation(&mut cluster, 1, Some(3));

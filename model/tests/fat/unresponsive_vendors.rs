@@ -67,7 +67,7 @@ fn rejects_new_copy_on_a_vendor_that_has_since_died() {
     let mut fixture = ClusterFixture::new(class(2, 0), &["", "", ""]);
     let place = fixture.store(&[0, 1]);
     let source = (fixture.copy(place, 0), fixture.vendors[0]);
-    let mut add = fixture.add_copy_command(place, source, fixture.vendors[2], MoveReason::Relief);
+    let mut add = fixture.add_copy_command(place, source, fixture.vendors[2], MoveReason::Offload);
     add.instead_of = Some(fixture.vendors[0]);
     fixture.set_vendor_state(2, VendorState::Dead);
     let rejected = fixture.world.rejected(&Command::AddCopy(add));
@@ -127,11 +127,11 @@ fn vendors_lost_before_the_upgrade_are_detected_after_it() {
         "the vendor must be eligible to be declared lost"
     );
     while matches!(
-        world.decide(&Command::SweepVendor { vendor: revoked }),
+        world.decide(&Command::ScanVendor { vendor: revoked }),
         Reply::Progress { more: true }
     ) {}
     while matches!(
-        world.decide(&Command::SurveyChunks),
+        world.decide(&Command::ScanPlacement),
         Reply::Progress { more: true }
     ) {}
     let counts = query::chunk_counts(&world.rows).unwrap();
@@ -282,7 +282,7 @@ fn chunks_from_before_the_upgrade_get_the_class_whose_rules_they_meet() {
     set(&mut world, "GOLD", 4, 0);
     raise_to_repair_level(&mut world);
     while matches!(
-        world.decide(&Command::SurveyChunks),
+        world.decide(&Command::ScanPlacement),
         Reply::Progress { more: true }
     ) {}
     let class_of = |blob| {

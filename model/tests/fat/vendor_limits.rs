@@ -75,7 +75,7 @@ fn vendor_near_its_limit_is_not_a_target_and_at_its_limit_is_not_a_source() {
     cluster.set_vendor_state(1, VendorState::Dead);
     let vendor = cluster.vendors[1];
     assert_eq!(
-        cluster.world.decide(&Command::GiveUpVendor { vendor }),
+        cluster.world.decide(&Command::DeclareVendorLost { vendor }),
         Reply::Done
     );
     cluster.run_scans();

@@ -121,7 +121,7 @@ fn rejects_invalid_devices_and_unknown_vendors() {
             vendor: unknown,
             state: VendorState::Dead,
         },
-        Command::AcknowledgeErased {
+        Command::AcknowledgeDeleted {
             vendor: unknown,
             copies: vec![],
         },

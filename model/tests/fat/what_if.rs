@@ -87,7 +87,8 @@ fn predicts_where_data_is_placed_and_how_much_fits() {
     let bytes = 40 * CHUNK_BYTES_MIN;
     let predicted = predict(&world, &standard, bytes, &[]);
     assert_eq!(predicted.short_bytes, 0);
-    let predicted: BTreeMap<VendorId, u64> = predicted.places.iter().map(|it| (it.vendor, it.room)).collect();
+    let predicted: BTreeMap<VendorId, u64> =
+        predicted.places.iter().map(|it| (it.vendor, it.space)).collect();
     assert_eq!(predicted.values().sum::<u64>(), 80 * full_chunk_space());
     assert_eq!(store_full_chunks(&mut world, 40), 40);
     for vendor in &vendors {
@@ -310,11 +311,11 @@ fn reports_the_constraint_that_each_vendor_violates() {
     let predicted = predict(&world, &new_class, 10 * CHUNK_BYTES_MIN, &[]);
     let expected = [
         (good, None),
-        (expensive, Some((Verdict::Dear, 9000))),
+        (expensive, Some((Verdict::TooExpensive, 9000))),
         (far, Some((Verdict::Region, 0))),
     ];
     assert_eq!(predicted.vendors, expected);
-    let places = predicted.places.iter().map(|it| (it.vendor, it.room));
+    let places = predicted.places.iter().map(|it| (it.vendor, it.space));
     assert_eq!(places.collect::<Vec<_>>(), [(good, 10 * full_chunk_space())]);
     assert!(predicted.places[0].month_micro > 0);
 }

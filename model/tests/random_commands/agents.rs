@@ -91,7 +91,7 @@ impl Agent {
             assert_eq!(world.decide(&command), Reply::Done);
         }
         let copies = others;
-        let command = Command::AcknowledgeErased { vendor, copies };
+        let command = Command::AcknowledgeDeleted { vendor, copies };
         assert_eq!(world.decide(&command), Reply::Done);
     }
 
@@ -107,11 +107,11 @@ impl Agent {
             vendor: self.vendor,
             copies,
         };
-        let verdicts = query::evaluate_copies(&world.rows, &request).unwrap().judgements;
+        let verdicts = query::evaluate_copies(&world.rows, &request).unwrap().verdicts;
         for (copy, verdict) in request.copies.iter().zip(verdicts) {
             match verdict {
                 CopyVerdict::Keep => {}
-                CopyVerdict::Erase => drop(self.copies.remove(copy)),
+                CopyVerdict::Delete => drop(self.copies.remove(copy)),
                 CopyVerdict::Undecided => {
                     panic!("the FAT has no verdict on {copy} although its lease is closing")
                 }

@@ -160,7 +160,7 @@ impl Cluster {
             Action::CloseLedgers { ms } => self.close_ledgers(ms),
             Action::CollectGarbage => {
                 assert!(matches!(
-                    self.world.decide(&Command::DrainReleases {
+                    self.world.decide(&Command::CollectGarbage {
                         permit: DeletionPermit::ALL
                     }),
                     Reply::Progress { .. }
@@ -391,7 +391,7 @@ impl Cluster {
         let check = &mut |_: &[u8], value: &[u8]| {
             let chunk = decode_row::<StoredChunk>(Column::Chunks, value).unwrap().row;
             let is_good = |copy: &&ullage_model::fat::rows::CopyRow| {
-                !matches!(copy.state, CopyState::Damaged | CopyState::Erasing)
+                !matches!(copy.state, CopyState::Damaged | CopyState::Deleting)
             };
             for copy in chunk.copies.iter().filter(is_good) {
                 let agent = self
@@ -434,7 +434,7 @@ impl Cluster {
         self.repair_all();
         for agent in &self.agents {
             let space = self.space_of(agent);
-            assert_eq!((space.leased, space.erasing), (0, 0), "{}", agent.vendor);
+            assert_eq!((space.leased, space.deleting), (0, 0), "{}", agent.vendor);
             let known = self.copies_of(agent.vendor);
             let all_known = agent.copies.keys().all(|copy| known.contains_key(copy));
             assert!(all_known, "{} stores a copy that is not in the FAT", agent.vendor);
@@ -479,7 +479,7 @@ impl Cluster {
                 self.world.submit(session, SessionCommand::Admin(Box::new(end)));
             }
             let space = self.space_of(&self.agents[at]);
-            assert_eq!((space.leased, space.used, space.erasing), (0, 0, 0));
+            assert_eq!((space.leased, space.used, space.deleting), (0, 0, 0));
             if space.capacity > 0 {
                 let all = self.allocate_command(1 << at, space.capacity);
                 let reply = self.world.submit(session, all);

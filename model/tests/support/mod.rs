@@ -57,7 +57,7 @@ pub fn class(copies: u32, zones: u32) -> ClassRow {
     ClassRow {
         name: STANDARD.to_owned(),
         copies,
-        least: copies / 2 + 1,
+        write_quorum: copies / 2 + 1,
         zones,
         device_class: None,
         max_price: None,
@@ -276,7 +276,7 @@ impl World {
     /// Runs garbage collection until its queue is empty.
     pub fn collect_garbage(&mut self) {
         for _ in 0..10_000 {
-            match self.decide(&Command::DrainReleases {
+            match self.decide(&Command::CollectGarbage {
                 permit: DeletionPermit::ALL,
             }) {
                 Reply::Progress { more: true } => {}
@@ -311,7 +311,7 @@ impl World {
                 return;
             }
             assert_eq!(
-                self.decide(&Command::AcknowledgeErased { vendor, copies }),
+                self.decide(&Command::AcknowledgeDeleted { vendor, copies }),
                 Reply::Done
             );
         }

@@ -57,7 +57,7 @@ fn live_chunks(rows: &Memory) -> BTreeMap<HistorySubject, (ChunkId, Copies)> {
                 let row = query::vendor(rows, copy.vendor).unwrap().unwrap();
                 let plan = query::vendor_plan(rows, copy.vendor).unwrap();
                 match copy.state {
-                    CopyState::Damaged | CopyState::Erasing => copy.state,
+                    CopyState::Damaged | CopyState::Deleting => copy.state,
                     _ => plan.copy_state(&row),
                 }
             };
@@ -65,7 +65,7 @@ fn live_chunks(rows: &Memory) -> BTreeMap<HistorySubject, (ChunkId, Copies)> {
             let copies: Copies = copies
                 .map(|copy| ((copy.vendor, copy.lease), state(copy)))
                 .collect();
-            if copies.values().any(|state| *state != CopyState::Erasing) {
+            if copies.values().any(|state| *state != CopyState::Deleting) {
                 let place = HistorySubject::Chunk(place(key));
                 found.insert(place, (chunk.row.chunk, copies));
             }

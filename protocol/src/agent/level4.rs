@@ -22,12 +22,12 @@ pub struct Heartbeat4 {
     pub found: Vec<CopyId>,
     pub directory: u64,
     pub sent: Vec<SendResult>,
-    pub relief: Option<OffloadRequest>,
+    pub offload: Option<OffloadRequest>,
     pub scrub: ScrubState,
     pub release: String,
     pub leaving: bool,
     pub quarantined: QuarantineUsage,
-    pub life: Option<ClusterIncarnation>,
+    pub incarnation: Option<ClusterIncarnation>,
 }
 
 /// [`super::HeartbeatReply`] at format level 4.
@@ -41,7 +41,7 @@ pub struct HeartbeatReply4 {
     pub directory: Option<Directory>,
     pub closed: ClosedLeases,
     pub close: Vec<LeaseId>,
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     pub interval_ms: u64,
     pub leader: u64,
     pub send: Vec<SendOrder>,
@@ -51,10 +51,10 @@ pub struct HeartbeatReply4 {
 }
 
 extends!(Heartbeat4 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub, release, leaving, quarantined, life
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub, release, leaving, quarantined, incarnation: life
 } by Heartbeat5 { audits: None });
 follows!(Heartbeat5 after Heartbeat4, level 5);
 extends!(HeartbeatReply4 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send, leave, quarantine_ends, founded
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send, leave, quarantine_ends, founded
 } by HeartbeatReply5 { audits: Vec::new(), receipts: Vec::new() });
 follows!(HeartbeatReply5 after HeartbeatReply4, level 5);

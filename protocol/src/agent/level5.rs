@@ -28,12 +28,12 @@ pub struct Heartbeat5 {
     pub found: Vec<CopyId>,
     pub directory: u64,
     pub sent: Vec<SendResult>,
-    pub relief: Option<OffloadRequest>,
+    pub offload: Option<OffloadRequest>,
     pub scrub: ScrubState,
     pub release: String,
     pub leaving: bool,
     pub quarantined: QuarantineUsage,
-    pub life: Option<ClusterIncarnation>,
+    pub incarnation: Option<ClusterIncarnation>,
     pub audits: Option<Vec<AuditResponse>>,
 }
 
@@ -48,7 +48,7 @@ pub struct HeartbeatReply5 {
     pub directory: Option<Directory>,
     pub closed: ClosedLeases,
     pub close: Vec<LeaseId>,
-    pub erase: Vec<CopyId>,
+    pub deletions: Vec<CopyId>,
     pub interval_ms: u64,
     pub leader: u64,
     pub send: Vec<SendOrder>,
@@ -60,15 +60,15 @@ pub struct HeartbeatReply5 {
 }
 
 extends!(Heartbeat5 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, relief, scrub, release,
-    leaving, quarantined, life, audits
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub, release,
+    leaving, quarantined, incarnation: life, audits
 } by Heartbeat {
     disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default(),
     line: LinkReport::default()
 });
 follows!(Heartbeat after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, erase, interval_ms, leader, send,
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send,
     leave, quarantine_ends, founded, audits, receipts
 } by HeartbeatReply {
     findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),

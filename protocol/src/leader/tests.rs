@@ -196,7 +196,7 @@ fn does_not_retry_rejection_or_overload() {
             "{next:?}"
         );
     }
-    let response = MetadError::NoRoom("full".to_owned());
+    let response = MetadError::NoSpace("full".to_owned());
     assert_eq!(CallFailure::of(response.clone()), Err(response));
     assert!(matches!(
         Attempts::new(RetryPolicy::ReadOnly, 1000).first(&MetadAddresses::new([])),

@@ -53,7 +53,7 @@ fn rows() {
 fn commands() {
     let changes = vec![
         ClassChange::Copies(3),
-        ClassChange::Least(Some(2)),
+        ClassChange::WriteQuorum(Some(2)),
         ClassChange::Zones(2),
         ClassChange::DeviceClass(Some(HDD.into())),
         ClassChange::MaxPrice(None),
@@ -135,7 +135,7 @@ fn query() {
         "prices",
         &QueryReply {
             index: 70_000,
-            answer: response,
+            response,
         },
     );
 }

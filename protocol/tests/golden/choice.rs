@@ -28,7 +28,7 @@ pub fn selection() -> Selection {
             score: 900,
             figure: 1 << 40,
         }],
-        others: vec![(Verdict::Dear, 300)],
+        others: vec![(Verdict::TooExpensive, 300)],
     }
 }
 
@@ -61,7 +61,7 @@ fn constraints_and_selections() {
         place,
         source: (COPY, VendorId(1)),
         copy: chunk(LEASE, 300, 70_000, &[VENDOR]).copies.remove(0),
-        why: MoveReason::Drain,
+        reason: MoveReason::Drain,
         instead_of: None,
     };
     check("add-selected-copy", &Command::AddSelectedCopy(add, selection()));
@@ -90,12 +90,12 @@ fn reservations() {
         bytes: 1 << 40,
         max_price: Some(5000),
         until: ClusterTime(60_000),
-        made: NOW,
+        created: NOW,
         ends: WallTime(NOW.0 + 60_000),
         ended: Some(ClusterTime(50_000)),
         used: 300,
         leases: vec![LEASE],
-        rooms: vec![VendorReservation {
+        spaces: vec![VendorReservation {
             vendor: VENDOR,
             device_class: HDD.to_owned(),
             bytes: 1 << 30,
@@ -117,7 +117,7 @@ fn reservations() {
         class: "STANDARD".to_owned(),
         bytes: 1 << 40,
         max_price: Some(5000),
-        life_ms: 60_000,
+        ttl_ms: 60_000,
         now: NOW,
         avoid: vec![VendorId(300)],
     };
@@ -130,7 +130,7 @@ fn reservations() {
     let extend = SessionCommand::ExtendReservation {
         user,
         reservation,
-        life_ms: 60_000,
+        ttl_ms: 60_000,
         now: NOW,
     };
     check("extend-reservation", &in_session(extend));
@@ -189,7 +189,7 @@ fn audits() {
     let note = Command::NoteAudit {
         vendor: VENDOR,
         copy: COPY,
-        outcome: AuditOutcome::CannotTell,
+        outcome: AuditOutcome::Inconclusive,
     };
     check("note-audit", &note);
 }

@@ -463,7 +463,7 @@ fn leader_commands() {
         ),
         (
             "acknowledge-erased",
-            Command::AcknowledgeErased {
+            Command::AcknowledgeDeleted {
                 vendor: VENDOR,
                 copies: vec![(300, COPY)],
             },

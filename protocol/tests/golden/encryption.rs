@@ -238,7 +238,7 @@ fn queries_and_responses() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer: QueryResponse::Encryption(Box::new(response)),
+                response: QueryResponse::Encryption(Box::new(response)),
             },
         );
     }

@@ -148,7 +148,7 @@ fn queries() {
         check(
             name,
             &QueryReply {
-                answer: QueryResponse::Grants(Box::new(response)),
+                response: QueryResponse::Grants(Box::new(response)),
                 index: 9,
             },
         );

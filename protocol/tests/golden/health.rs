@@ -73,12 +73,12 @@ fn heartbeat() {
         found: vec![CopyId::default()],
         directory: 302,
         sent: Vec::new(),
-        relief: None,
+        offload: None,
         scrub: ScrubState::default(),
         release: "0.3.0".into(),
         leaving: true,
         quarantined: QuarantineUsage::default(),
-        life: None,
+        incarnation: None,
         audits: Some(Vec::new()),
     };
     let disk = DeviceDisk {
@@ -124,7 +124,7 @@ fn heartbeat_reply() {
         directory: None,
         closed: ClosedLeases::default(),
         close: Vec::new(),
-        erase: Vec::new(),
+        deletions: Vec::new(),
         interval_ms: 301,
         leader: 1 << 50,
         send: Vec::new(),
@@ -155,7 +155,7 @@ fn heartbeat_reply() {
 fn leader_status() {
     let old = RepairStatusReply2 {
         chunks: None,
-        surveying: true,
+        scanning: true,
         vendors: Vec::new(),
         moves: Vec::new(),
         waiting: vec![("reason".into(), 5)],

@@ -191,7 +191,7 @@ fn commands() {
     }
     check(
         "identity-made",
-        &Reply::Identity(Box::new(IdentityReply::Made(ID))),
+        &Reply::Identity(Box::new(IdentityReply::Created(ID))),
     );
     check(
         "identity-version",
@@ -266,7 +266,7 @@ fn queries() {
             &name,
             &QueryReply {
                 index: 70_000,
-                answer: response,
+                response,
             },
         );
     }

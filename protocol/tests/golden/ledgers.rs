@@ -38,11 +38,11 @@ fn ledger_rows() {
     let open_period = OpenPeriodRow {
         opened: ClusterTime(300),
         from: wall.first,
-        heard_ms: 400,
+        online_ms: 400,
         counted_to: ClusterTime(70_000),
         tallies: vec![tally.clone()],
         recent: vec![UptimeSample {
-            heard_ms: 5,
+            online_ms: 5,
             of_ms: 600,
         }],
     };
@@ -56,7 +56,7 @@ fn ledger_rows() {
         to: wall.wall,
         closed: ClusterTime(70_000),
         of_ms: 500,
-        heard_ms: 400,
+        online_ms: 400,
         held: vec![DeviceClassUsage {
             byte_ms: 1 << 70,
             tally,
@@ -67,7 +67,7 @@ fn ledger_rows() {
 
 #[test]
 fn ledger_commands() {
-    let settle = Command::SettleAccounts {
+    let settle = Command::CloseLedgerPeriods {
         now: WallTime(1_797_928_200_000),
     };
     check("settle-accounts", &settle);

@@ -188,7 +188,7 @@ fn queries() {
         "lifecycle-status",
         &QueryReply {
             index: 70_000,
-            answer: response,
+            response,
         },
     );
 }

@@ -182,7 +182,7 @@ fn responses_to_older_gateways() {
         capacity: 1 << 40,
         leased: 300,
         used: 5,
-        erasing: 7,
+        deleting: 7,
     };
     let leased = LeaseVendorRow {
         device_class: HDD.to_owned(),
@@ -202,7 +202,7 @@ fn responses_to_older_gateways() {
         at: ClusterTime(300),
         from: VendorId(1),
         to: VENDOR,
-        why: MoveReason::Drain,
+        reason: MoveReason::Drain,
     };
     let access_key = AccessKeyRow {
         user: USER,
@@ -298,7 +298,7 @@ fn responses_to_older_gateways() {
             sample,
             &QueryReply {
                 index: 5000,
-                answer: response,
+                response,
             },
         );
     }
@@ -435,7 +435,7 @@ fn session_lease_and_status_messages_of_older_gateways() {
         leases: vec![lease()],
         vendors: vec![VendorInfo {
             row: vendor(),
-            read_grant: access_token(),
+            read_token: access_token(),
         }],
         classes: vec![ClassRow2::from(&class(3, 2))],
         inline: InlineRow {
@@ -464,7 +464,7 @@ fn session_lease_and_status_messages_of_older_gateways() {
         sequence: 300,
         class: "STANDARD".to_owned(),
         bytes: 1 << 33,
-        least_bytes: 1 << 20,
+        min_bytes: 1 << 20,
         avoid: vec![VENDOR],
     };
     check("sample", &allocate);
@@ -480,14 +480,14 @@ fn session_lease_and_status_messages_of_older_gateways() {
             last: 4,
             lost: 5,
         }),
-        surveying: true,
+        scanning: true,
         vendors: vec![VendorRepairStatus {
             vendor: VENDOR,
             plan: VendorPlan::default(),
             bytes_per_second: 300,
             in_flight: 5,
             scrub,
-            strain: Some(VendorPressure::Queue),
+            pressure: Some(VendorPressure::Queue),
             release: "0.3.0".to_owned(),
             leaving: Some(ShutdownApproval::NotYet("why".to_owned())),
             quarantined: QuarantineUsage {
@@ -496,7 +496,7 @@ fn session_lease_and_status_messages_of_older_gateways() {
             },
         }],
         moves: vec![MoveStatistics {
-            why: MoveReason::Drain,
+            reason: MoveReason::Drain,
             copies: 300,
             bytes: 5,
             failed: 6,
@@ -515,7 +515,7 @@ fn heartbeats_of_older_vendors_and_their_replies() {
         vendor: VENDOR,
         devices: vec![device(300, HDD, 1 << 40)],
         in_flight_bytes: 300,
-        outcomes: vec![CommandOutcome::Erased {
+        outcomes: vec![CommandOutcome::Deleted {
             copies: vec![COPY],
             signature: Signature(Bytes::from_static(&[8; 64])),
         }],
@@ -526,8 +526,8 @@ fn heartbeats_of_older_vendors_and_their_replies() {
         found: vec![COPY],
         directory: 300,
         sent: Vec::new(),
-        relief: Some(OffloadRequest {
-            why: VendorPressure::Device,
+        offload: Some(OffloadRequest {
+            reason: VendorPressure::Device,
             copies: vec![COPY],
         }),
         scrub: ScrubState {
@@ -540,7 +540,7 @@ fn heartbeats_of_older_vendors_and_their_replies() {
             copies: 300,
             bytes: 5,
         },
-        life: None,
+        incarnation: None,
     };
     check("sample", &report);
     let response = HeartbeatReply4 {
@@ -559,7 +559,7 @@ fn heartbeats_of_older_vendors_and_their_replies() {
             open: vec![LEASE],
         },
         close: vec![LEASE],
-        erase: vec![COPY],
+        deletions: vec![COPY],
         interval_ms: 300,
         leader: 1 << 50,
         send: Vec::new(),

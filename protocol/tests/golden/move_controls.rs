@@ -41,13 +41,7 @@ fn row_commands_and_messages() {
     assert!(Query::MoveControls.check_level(6).is_err());
     check("move-controls", &Query::MoveControls);
     let response = QueryResponse::MoveControls(CONTROLS);
-    check(
-        "move-controls",
-        &QueryReply {
-            index: 9,
-            answer: response,
-        },
-    );
+    check("move-controls", &QueryReply { index: 9, response });
     let short = ReservationProblem::Short.of(ReservationId(4));
     check("reservation-short", &Reply::Refused(short));
 }

@@ -48,7 +48,7 @@ fn check_query(sample: &str, query: OutboxQuery, response: OutboxResponse) {
         sample,
         &QueryReply {
             index: 9,
-            answer: QueryResponse::Outbox(Box::new(response)),
+            response: QueryResponse::Outbox(Box::new(response)),
         },
     );
 }

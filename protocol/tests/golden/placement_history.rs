@@ -38,7 +38,7 @@ fn events() {
     check("of-chunk", &event(chunk_changes));
     let vendor_changes = vec![PlacementChange::Counts {
         was: CopyState::Good,
-        is: CopyState::Away,
+        is: CopyState::Offline,
     }];
     check("of-vendor", &event(vendor_changes));
     let history = PlacementHistoryRow {
@@ -48,5 +48,5 @@ fn events() {
         time: ClusterTime(300),
     };
     check("sample", &history);
-    check("forget-past", &Command::ForgetPast);
+    check("forget-past", &Command::ExpireHistory);
 }

@@ -172,7 +172,7 @@ fn queries_and_responses() {
         check(
             name,
             &QueryReply {
-                answer: QueryResponse::Reports(Box::new(response)),
+                response: QueryResponse::Reports(Box::new(response)),
                 index: 70_000,
             },
         );

@@ -53,7 +53,7 @@ fn reservation() -> NewReservation {
         class: "STANDARD".into(),
         bytes: 1 << 40,
         max_price: None,
-        life_ms: 60_000,
+        ttl_ms: 60_000,
         now: NOW,
         avoid: Vec::new(),
     }
@@ -167,7 +167,7 @@ fn queries() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer: response,
+                response,
             },
         );
     }

@@ -119,7 +119,7 @@ fn queries() {
             name,
             &QueryReply {
                 index: 70_000,
-                answer: response,
+                response,
             },
         );
     }

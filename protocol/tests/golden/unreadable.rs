@@ -24,7 +24,7 @@ fn unreadable_objects() {
     };
     let reply = QueryReply {
         index: 70_000,
-        answer: QueryResponse::UnreadableObjects(vec![object], after),
+        response: QueryResponse::UnreadableObjects(vec![object], after),
     };
     check("unreadable-objects", &reply);
 }

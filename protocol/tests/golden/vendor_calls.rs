@@ -21,8 +21,8 @@ fn copy_verdicts() {
     };
     check("sample", &request);
     let reply = CopyVerdictReply {
-        judgements: vec![CopyVerdict::Keep, CopyVerdict::Erase, CopyVerdict::Undecided],
-        life: Some(ClusterIncarnation {
+        verdicts: vec![CopyVerdict::Keep, CopyVerdict::Delete, CopyVerdict::Undecided],
+        incarnation: Some(ClusterIncarnation {
             founded: 300,
             epoch: Epoch(2),
         }),

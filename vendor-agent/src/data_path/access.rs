@@ -44,7 +44,7 @@ impl Access {
     ) -> Result<TokenContext, ChunkRejection> {
         let context = self.context(Some(token), session).await?;
         if self.tokens.check(token, &context)?.action != TokenAction::Read {
-            return Err(ChunkRejection::Grant("it does not allow reads".to_owned()));
+            return Err(ChunkRejection::AccessToken("it does not allow reads".to_owned()));
         }
         Ok(context)
     }

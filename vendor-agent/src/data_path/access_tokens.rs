@@ -67,13 +67,13 @@ impl TokenValidator {
     /// Returns the body of `token` if the token is valid in `context`.
     ///
     /// # Errors
-    /// `ChunkRejection::Grant` with the reason.
+    /// `ChunkRejection::AccessToken` with the reason.
     pub fn check(
         &self,
         token: &AccessToken,
         context: &TokenContext,
     ) -> Result<AccessTokenBody, ChunkRejection> {
-        let reject = |reason: String| Err(ChunkRejection::Grant(reason));
+        let reject = |reason: String| Err(ChunkRejection::AccessToken(reason));
         if !lock(&self.issuers).contains(&token.issuer) {
             return reject("its issuer is unknown".to_owned());
         }
@@ -103,7 +103,7 @@ impl TokenValidator {
     }
 
     fn verify(&self, token: &AccessToken) -> Result<AccessTokenBody, ChunkRejection> {
-        let reject = |reason: &str| ChunkRejection::Grant(reason.to_owned());
+        let reject = |reason: &str| ChunkRejection::AccessToken(reason.to_owned());
         let signature: [u8; 64] = token
             .signature
             .0
@@ -121,7 +121,7 @@ impl TokenValidator {
         key.verify_strict(&message, &Signature::from_bytes(&signature))
             .map_err(|_| reject("its signature is invalid"))?;
         let body: AccessTokenBody =
-            codec::decode(&token.body).map_err(|error| ChunkRejection::Grant(error.to_string()))?;
+            codec::decode(&token.body).map_err(|error| ChunkRejection::AccessToken(error.to_string()))?;
         let mut verified = lock(&self.verified);
         if verified.len() >= VERIFIED_MAX {
             // Evict an arbitrary half. A token that is still in use is simply verified again.

@@ -104,7 +104,7 @@ impl Leases {
         }
         let used = inner.uses.entry(copy.lease).or_default();
         if used.space.saturating_add(space) > cap {
-            return Err(ChunkRejection::Grant(format!(
+            return Err(ChunkRejection::AccessToken(format!(
                 "{} of the {cap} bytes allowed under {} are already used, and the chunk needs {space} more",
                 used.space, copy.lease
             )));

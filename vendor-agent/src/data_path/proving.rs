@@ -31,7 +31,10 @@ pub(crate) struct Prover {
 impl Prover {
     /// See [`crate::Agent::prove`].
     pub(crate) async fn prove(&self, request: ProveRequest) -> Result<ProveReply, ChunkRejection> {
-        let context = self.access.check_read(&request.grant, request.session).await?;
+        let context = self
+            .access
+            .check_read(&request.access_token, request.session)
+            .await?;
         if request.copies.len() > COPIES_PER_PROOF_REQUEST {
             let reason = format!(
                 "{} copies were requested, but the limit is {COPIES_PER_PROOF_REQUEST}",

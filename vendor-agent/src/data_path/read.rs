@@ -146,7 +146,9 @@ impl Reader {
     }
 
     async fn begin_read(self: &Arc<Self>, request: &ReadRequest) -> Result<CopyRead, ChunkRejection> {
-        self.access.check_read(&request.grant, request.session).await?;
+        self.access
+            .check_read(&request.access_token, request.session)
+            .await?;
         self.traffic.check_read()?;
         let entry = self.find_live_copy(request.copy).await?;
         let plaintext_bytes = entry.pieces.first().map_or(0, |(_, piece)| piece.plaintext_bytes);

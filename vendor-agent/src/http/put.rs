@@ -30,7 +30,10 @@ pub(super) async fn put(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -
     if let Peer::Authenticated(Identity::Vendor(vendor)) = peer
         && agent.membership.services.is_revoked(vendor)
     {
-        return error_response(&ChunkRejection::Grant(format!("{vendor} is revoked")), level);
+        return error_response(
+            &ChunkRejection::AccessToken(format!("{vendor} is revoked")),
+            level,
+        );
     }
     let mut reader = FrameReader::new(request.into_body());
     let header: ChunkHeader = match reader.message(HEADER_BYTES_MAX).await {

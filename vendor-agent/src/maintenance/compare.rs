@@ -302,7 +302,7 @@ impl Comparer {
                 .zip(self.quarantine.fetch_verdicts(copies.to_vec()).await?)
             {
                 match verdict {
-                    CopyVerdict::Erase => gone.push(*copy),
+                    CopyVerdict::Delete => gone.push(*copy),
                     CopyVerdict::Undecided if self.quarantine.applies_to(*copy) => {
                         let known = self.storage.find(*copy).await?;
                         findings.totals.copies += 1;

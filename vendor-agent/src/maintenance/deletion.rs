@@ -116,7 +116,7 @@ impl Deleter {
                 .signer
                 .signature(DELETION_CONTEXT, &codec::encode(&list));
             let copies = list.copies;
-            pending.push_outcome(CommandOutcome::Erased { copies, signature });
+            pending.push_outcome(CommandOutcome::Deleted { copies, signature });
             self.report.notify_one();
         }
     }

@@ -215,7 +215,7 @@ impl LeaseCloser {
         let writable = self.storage.devices.writable();
         for (entry, verdict) in entries.iter().zip(verdicts) {
             match verdict {
-                CopyVerdict::Erase => erase.push(entry.copy),
+                CopyVerdict::Delete => erase.push(entry.copy),
                 CopyVerdict::Keep => {
                     let piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
                     // On a device that is not writable, the marker is written later. It only saves a query.

@@ -64,7 +64,7 @@ impl Offers {
             .offer(request)
             .await
             .map_err(|error| metad_error(&error))?;
-        if reply.life == self.membership.incarnation() {
+        if reply.incarnation == self.membership.incarnation() {
             Ok(reply)
         } else {
             Err(metad_error(

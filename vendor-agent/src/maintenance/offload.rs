@@ -102,7 +102,7 @@ impl Offload {
                 None => None,
                 Some((why, devices)) => match self.copies_on(&devices, &mut after).await {
                     Ok(copies) if copies.is_empty() => None,
-                    Ok(copies) => Some(OffloadRequest { why, copies }),
+                    Ok(copies) => Some(OffloadRequest { reason: why, copies }),
                     Err(error) => {
                         tracing::warn!(%error, "cannot list the copies to offload");
                         None

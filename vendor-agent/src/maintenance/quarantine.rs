@@ -76,20 +76,20 @@ impl Quarantine {
             .await;
         let reply = reply.map_err(|error| AgentError::Metad(error.to_string()))?;
         if reply
-            .life
+            .incarnation
             .is_some_and(|life| life != self.membership.incarnation())
         {
             return Err(AgentError::Metad(
                 "the response is from a different incarnation of the metadata".to_owned(),
             ));
         }
-        if reply.judgements.len() != requested {
-            let received = reply.judgements.len();
+        if reply.verdicts.len() != requested {
+            let received = reply.verdicts.len();
             return Err(AgentError::Metad(format!(
                 "the response has {received} verdicts for {requested} copies"
             )));
         }
-        Ok(reply.judgements)
+        Ok(reply.verdicts)
     }
 
     /// Whether a stored copy on which the metadata service is undecided counts as quarantined.

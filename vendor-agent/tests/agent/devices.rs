@@ -159,7 +159,7 @@ async fn deletion_receipt_for_an_offline_device_is_signed_only_after_it_returns(
     // device.
     metad.with(|state| {
         for outcome in &state.outcomes {
-            if let CommandOutcome::Erased { copies, .. } = outcome
+            if let CommandOutcome::Deleted { copies, .. } = outcome
                 && copies.iter().any(|copy| receipt_copies.contains(copy))
             {
                 assert!(

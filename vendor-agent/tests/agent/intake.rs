@@ -120,7 +120,7 @@ async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
         route: vec![Hop {
             vendor,
             lease: LeaseId(1),
-            grant,
+            access_token: grant,
         }],
         ..header(vendor, copy(1, 1), 100, 1)
     };
@@ -193,20 +193,20 @@ async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
     for (what, body) in bodies {
         let rejection = put_rejection(agent, with(sign_token(&body, &issuer()))).await;
         assert!(
-            matches!(rejection, ChunkRejection::Grant(_)),
+            matches!(rejection, ChunkRejection::AccessToken(_)),
             "{what}: {rejection:?}"
         );
     }
     let unknown_key = ed25519_dalek::SigningKey::from_bytes(&[4; 32]);
     assert!(matches!(
         put_rejection(agent, with(sign_token(&good, &unknown_key))).await,
-        ChunkRejection::Grant(_)
+        ChunkRejection::AccessToken(_)
     ));
     let mut forged = sign_token(&good, &unknown_key);
     forged.issuer = sign_token(&good, &issuer()).issuer;
     assert!(matches!(
         put_rejection(agent, with(forged)).await,
-        ChunkRejection::Grant(_)
+        ChunkRejection::AccessToken(_)
     ));
     // A previously verified signature is not accepted for a different token body.
     let valid_token = sign_token(&good, &issuer());
@@ -229,7 +229,7 @@ async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
     .body;
     assert!(matches!(
         put_rejection(agent, with(changed)).await,
-        ChunkRejection::Grant(_)
+        ChunkRejection::AccessToken(_)
     ));
     // A token that was valid is rejected after it expires.
     metad.with(|state| state.time = 3_000_000);
@@ -240,7 +240,7 @@ async fn invalid_access_tokens_are_rejected_and_nothing_is_stored() {
     };
     assert!(matches!(
         put_rejection(agent, late).await,
-        ChunkRejection::Grant(_)
+        ChunkRejection::AccessToken(_)
     ));
     assert_eq!(agent.list_copies(None, 10).await.unwrap().len(), 1);
     running.stop().await;
@@ -358,7 +358,7 @@ async fn lease_limit_applies_to_disk_space_and_survives_a_restart() {
         route: vec![Hop {
             vendor,
             lease: LeaseId(1),
-            grant: sign_token(&body, &issuer()),
+            access_token: sign_token(&body, &issuer()),
         }],
         ..header(vendor, copy(1, counter), 8192, 1)
     };
@@ -393,7 +393,7 @@ async fn lease_limit_applies_to_disk_space_and_survives_a_restart() {
     assert!(matches!(report, Some(HopReport::Stored { .. })));
     assert!(matches!(
         put_rejection(&running.agent, capped(4)).await,
-        ChunkRejection::Grant(_)
+        ChunkRejection::AccessToken(_)
     ));
     running.stop().await;
 }

@@ -44,7 +44,7 @@ async fn deletions_are_durable_signed_idempotent_and_free_space() {
     let outcomes = metad.with(|state| state.outcomes.clone());
     let key = ed25519_dalek::VerifyingKey::from_bytes(&running.agent.public_key().0).unwrap();
     for outcome in outcomes {
-        let CommandOutcome::Erased { copies, signature } = outcome else {
+        let CommandOutcome::Deleted { copies, signature } = outcome else {
             panic!("{outcome:?}")
         };
         let list = DeletedCopies {

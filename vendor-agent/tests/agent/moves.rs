@@ -42,7 +42,7 @@ impl VendorPair {
         let hop = Hop {
             vendor: to,
             lease: MOVED,
-            grant: write_token(to, MOVED),
+            access_token: write_token(to, MOVED),
         };
         SendOrder {
             copy,

@@ -177,7 +177,7 @@ async fn chunks_are_accepted_only_from_gateways_and_vendors_of_this_cluster() {
         .await;
     let from_revoked = sent(cluster.client_as(Identity::Vendor(revoked))).await;
     assert!(
-        matches!(from_revoked, PutOutcome::Refused(ChunkRejection::Grant(_))),
+        matches!(from_revoked, PutOutcome::Refused(ChunkRejection::AccessToken(_))),
         "{from_revoked:?}"
     );
     assert!(
@@ -342,7 +342,7 @@ async fn forwarded_header_reveals_nothing_about_earlier_hops() {
     let forwarded: ChunkHeader = codec::decode(&bytes).unwrap();
     let hops: Vec<VendorId> = forwarded.route.iter().map(|hop| hop.vendor).collect();
     assert_eq!(hops, [VendorId(2), VendorId(3)]);
-    let grant = &header.route[0].grant.body;
+    let grant = &header.route[0].access_token.body;
     assert!(
         !bytes.windows(grant.len()).any(|window| window == grant),
         "the first hop's access token was forwarded"
@@ -434,18 +434,18 @@ async fn chunk_is_rejected_before_its_body_is_read() {
     let (name, bytes) = (copy(1, 1), generate_chunk(1000, 1));
     // The access token was issued for the other vendor.
     let mut header = header_with_route(name, 1000, &ids(&agents)[..1]);
-    header.route[0].grant = header_with_route(name, 1000, &ids(&agents)[1..])
+    header.route[0].access_token = header_with_route(name, 1000, &ids(&agents)[1..])
         .route
         .remove(0)
-        .grant;
+        .access_token;
     let rejection = put(&cluster.client, &agents[0].target(), &header, &bytes).await;
     assert!(
-        matches!(rejection, PutOutcome::Refused(ChunkRejection::Grant(_))),
+        matches!(rejection, PutOutcome::Refused(ChunkRejection::AccessToken(_))),
         "{rejection:?}"
     );
     // A rejection by the next hop is attributed to that hop, not to the link.
     let mut header = header_with_route(name, 1000, &ids(&agents));
-    header.route[1].grant = header.route[0].grant.clone();
+    header.route[1].access_token = header.route[0].access_token.clone();
     let reports = put(&cluster.client, &agents[0].target(), &header, &bytes)
         .await
         .reports();
@@ -459,7 +459,7 @@ async fn chunk_is_rejected_before_its_body_is_read() {
             rejection,
             HopReport::Failed {
                 from: None,
-                refusal: ChunkRejection::Grant(_),
+                refusal: ChunkRejection::AccessToken(_),
                 ..
             }
         ),

@@ -97,7 +97,11 @@ async fn unknown_copies_are_quarantined_and_orders_from_before_the_restore_are_i
     };
     metad
         .until("several heartbeats report the new incarnation", |state| {
-            state.heartbeats.len() > 5 && state.heartbeats.iter().all(|it| it.life == Some(incarnation))
+            state.heartbeats.len() > 5
+                && state
+                    .heartbeats
+                    .iter()
+                    .all(|it| it.incarnation == Some(incarnation))
         })
         .await;
     metad.with(|state| {
@@ -149,7 +153,7 @@ async fn access_tokens_use_the_restored_cluster_time_after_restoring_an_old_back
     metad
         .until("the agent follows the new incarnation", |state| {
             let last = state.heartbeats.last();
-            last.and_then(|it| it.life)
+            last.and_then(|it| it.incarnation)
                 .is_some_and(|incarnation| incarnation.epoch == Epoch(1))
         })
         .await;
@@ -159,7 +163,7 @@ async fn access_tokens_use_the_restored_cluster_time_after_restoring_an_old_back
         epoch: Epoch(1),
         ..write_token_body(vendor, copy.lease)
     };
-    header.route[0].grant = sign_token(&body, &issuer());
+    header.route[0].access_token = sign_token(&body, &issuer());
     let reports = running
         .agent
         .put_chunk(header, parts(&generate_chunk(100_000, 1), 100_000));

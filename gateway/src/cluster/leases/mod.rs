@@ -457,7 +457,11 @@ impl ClassLeases {
                 .ok()
                 .map(|body| body.deadline)
         };
-        let token_deadline = fat.rows.iter().filter_map(|row| deadline_of(&row.grant)).min();
+        let token_deadline = fat
+            .rows
+            .iter()
+            .filter_map(|row| deadline_of(&row.access_token))
+            .min();
         // Never retire the new lease, because it may have exactly the space that the others lack.
         let active = self.leases.iter().filter(|lease| !lease.retiring).count();
         if active >= LEASES_PER_CLASS {
@@ -483,7 +487,7 @@ impl ClassLeases {
                     vendor: row.vendor,
                     device_class: row.device_class,
                     unused: row.bytes,
-                    access_token: row.grant,
+                    access_token: row.access_token,
                 })
                 .collect(),
         });

@@ -31,7 +31,7 @@ fn pool(bytes: u64) -> Arc<LeasePool> {
         vendor: VendorId(vendor),
         device_class: "ssd".to_owned(),
         bytes,
-        grant: token.clone(),
+        access_token: token.clone(),
     };
     let fat = ProvisionalFat {
         lease: LeaseId(1),
@@ -53,7 +53,7 @@ fn class(device_class: Option<&str>) -> ClassRow {
     ClassRow {
         name: "A".to_owned(),
         copies: 1,
-        least: 1,
+        write_quorum: 1,
         zones: 0,
         device_class: device_class.map(str::to_owned),
         max_price: None,

@@ -141,7 +141,7 @@ async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<Sub
             leader: None,
         })
     };
-    reply.answers.into_iter().map(result).collect()
+    reply.responses.into_iter().map(result).collect()
 }
 
 async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<QueryReply, MetadError>> {
@@ -151,12 +151,12 @@ async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<Query
     match response.await {
         Ok(QueryManyReply {
             index,
-            answers: results,
+            responses: results,
         }) => {
             let reply = |result| {
                 Ok(QueryReply {
                     index,
-                    answer: result?,
+                    response: result?,
                 })
             };
             results.into_iter().map(reply).collect()

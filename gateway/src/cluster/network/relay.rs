@@ -119,11 +119,11 @@ impl Relay {
 
     fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRejection> {
         let Peer::Authenticated(Identity::Vendor(sender)) = peer else {
-            return Err(ChunkRejection::Grant(format!("{peer} is not a vendor")));
+            return Err(ChunkRejection::AccessToken(format!("{peer} is not a vendor")));
         };
         match self.agents.port.is_revoked(sender) {
             Some(false) => {}
-            Some(true) => return Err(ChunkRejection::Grant(format!("{sender} is revoked"))),
+            Some(true) => return Err(ChunkRejection::AccessToken(format!("{sender} is revoked"))),
             None => return Err(link(&format!("the gateway does not know {sender} yet"))),
         }
         if !take_slot(&mut self.running(), sender) {

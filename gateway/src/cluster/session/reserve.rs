@@ -13,7 +13,7 @@ impl Session {
     /// gateway.
     ///
     /// # Errors
-    /// `NoRoom` if there is not enough space, a rejection, or an error if the metadata service does not
+    /// `NoSpace` if there is not enough space, a rejection, or an error if the metadata service does not
     /// respond.
     pub async fn reserve(&self, new: NewReservation, by_operator: bool) -> Result<ReservationId, Error> {
         let mut outdated = 0;
@@ -63,7 +63,7 @@ impl Session {
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
                     backoff.wait(error).await?;
                 }
-                Err(MetadError::NoRoom(shortage)) => {
+                Err(MetadError::NoSpace(shortage)) => {
                     let shortage = match class {
                         Some(class) => note_distant_vendors(shortage, &distant, class),
                         None => shortage,

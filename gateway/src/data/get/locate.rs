@@ -101,7 +101,7 @@ impl Locator {
                 bytes,
             })
             .await?;
-        match reply.answer {
+        match reply.response {
             QueryResponse::Located(spans) => Ok(spans),
             _ => Err(Error::UnexpectedResponse("a chunk location query")),
         }

@@ -116,7 +116,7 @@ impl RegisteredRead {
 
     async fn look_up(&self, name: &ObjectName, range: ByteRange) -> Result<QueryResponse, Error> {
         let range = Some((range, PageSize(FIRST_PAGE_CHUNKS)));
-        Ok(self.session.query(name.query(range)).await?.answer)
+        Ok(self.session.query(name.query(range)).await?.response)
     }
 }
 
@@ -145,7 +145,7 @@ pub async fn head(
     let session = engine.keeper.live_session().await?;
     // A page size of 0 omits the locations of the part's bytes.
     let range = part.map(|number| (ByteRange::Part(number), PageSize(0)));
-    Lookup::from_response(session.query(name.query(range)).await?.answer, |response| {
+    Lookup::from_response(session.query(name.query(range)).await?.response, |response| {
         FoundVersion {
             name: versioning.visible_name(response.version.name()),
             version: response.version,

@@ -49,7 +49,7 @@ impl<'a> ReadTransfer<'a> {
         let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::UnknownVendor)?;
         let request = ReadRequest {
             session: session.id,
-            grant: info.read_grant.clone(),
+            access_token: info.read_token.clone(),
             copy: segment.row.copy_id(copy),
             // Chunks have at most 512 frames.
             first_frame: u32::try_from(segment.span.first + frames).unwrap_or(u32::MAX),

@@ -65,7 +65,7 @@ pub struct CopiesNeeded<'a> {
 pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<PlacedChunk, Error> {
     let needed = CopiesNeeded {
         copies: plan.class.copies as usize,
-        write_quorum: plan.class.least as usize,
+        write_quorum: plan.class.write_quorum as usize,
         tried: &[],
         holders: &[],
     };
@@ -404,7 +404,13 @@ mod tests {
                 issuer: PublicKey::default(),
                 signature: Signature(Bytes::new()),
             };
-            (vendor, Arc::new(VendorInfo { row, read_grant }))
+            (
+                vendor,
+                Arc::new(VendorInfo {
+                    row,
+                    read_token: read_grant,
+                }),
+            )
         };
         ClusterView {
             cluster_time: ClusterTime(0),
@@ -429,7 +435,7 @@ mod tests {
         ClassRow {
             name: "A".to_owned(),
             copies,
-            least: copies,
+            write_quorum: copies,
             zones,
             device_class: None,
             max_price: None,

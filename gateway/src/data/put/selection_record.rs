@@ -30,7 +30,7 @@ impl SelectionInput<'_> {
         let mut evaluated = self.candidates(class, view);
         let candidate_ids: Vec<VendorId> = evaluated.iter().map(|it| it.vendor).collect();
         for (it, ms) in evaluated.iter_mut().zip(paths.write_ms(&candidate_ids)) {
-            if !matches!(it.verdict, Verdict::Dear | Verdict::Region) {
+            if !matches!(it.verdict, Verdict::TooExpensive | Verdict::Region) {
                 it.figure = ms;
             }
         }
@@ -59,7 +59,7 @@ impl SelectionInput<'_> {
             uncount(other.verdict);
             let is_far = far.iter().find(|(vendor, _)| *vendor == other.vendor);
             selection.add(match is_far {
-                Some(&(_, ms)) if other.verdict == Verdict::NoRoom => EvaluatedVendor {
+                Some(&(_, ms)) if other.verdict == Verdict::NoSpace => EvaluatedVendor {
                     verdict: Verdict::Far,
                     figure: ms,
                     ..*other
@@ -106,7 +106,7 @@ impl SelectionInput<'_> {
                     Some(AvoidReason::Outlier | AvoidReason::TooSlow) => Verdict::Slow,
                     Some(AvoidReason::AlreadyTried) => Verdict::Failed,
                     Some(AvoidReason::State(_) | AvoidReason::CoolingDown | AvoidReason::Failing) => {
-                        Verdict::Away
+                        Verdict::Offline
                     }
                     None if zone_of(&vendor).is_some_and(|zone| zones.contains(&zone)) => Verdict::Zone,
                     None => Verdict::Spare,

@@ -198,7 +198,7 @@ impl<'a> ChunkSender<'a> {
     /// it. This does not count as a failure of their vendors. Any data that they have received is deleted
     /// when the lease closes.
     fn abandon_slow_copies(&mut self, began: Duration) {
-        if self.pending.is_empty() || self.validated.len() < self.plan.class.least as usize {
+        if self.pending.is_empty() || self.validated.len() < self.plan.class.write_quorum as usize {
             return;
         }
         let now = self.now();
@@ -292,7 +292,7 @@ impl<'a> ChunkSender<'a> {
             route.push(Hop {
                 vendor: pending.placement.vendor,
                 lease: pending.placement.lease,
-                grant: pending.placement.access_token.clone(),
+                access_token: pending.placement.access_token.clone(),
             });
         }
         let header = ChunkHeader {
@@ -404,7 +404,7 @@ impl<'a> ChunkSender<'a> {
                     problem: ReservationProblem::Short,
                     ..
                 }),
-            ) if stored_or_pending >= self.plan.class.least as usize
+            ) if stored_or_pending >= self.plan.class.write_quorum as usize
                 && self.rejecting_vendors_are_offline()
                 && self.has_proven_vendor() =>
             {

@@ -28,7 +28,7 @@ impl SettingsCache {
         }
         let lookup = self.account_quotas.start_lookup(now);
         let query = Query::Limits(LimitsQuery::AccountQuota(account));
-        if let QueryResponse::Limits(response) = Box::pin(session.query(query)).await?.answer
+        if let QueryResponse::Limits(response) = Box::pin(session.query(query)).await?.response
             && let LimitsResponse::AccountQuota(row) = *response
         {
             self.account_quotas.put(&name, lookup, row, 0);

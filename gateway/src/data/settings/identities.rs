@@ -108,7 +108,7 @@ impl SettingsCache {
     /// omits the secret if there is more to know about the signer, in which case a second query is needed.
     async fn signer(&self, access_key: &str) -> Result<Option<(WrappedKey, Box<Rights>)>, Error> {
         let query = Query::AccessKey(access_key.to_owned());
-        let QueryResponse::AccessKey(found) = self.keeper.session().query(query).await?.answer else {
+        let QueryResponse::AccessKey(found) = self.keeper.session().query(query).await?.response else {
             return Err(Error::UnexpectedResponse("get access key"));
         };
         if found
@@ -148,7 +148,13 @@ impl SettingsCache {
     }
 
     async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
-        match self.keeper.session().query(Query::Identity(query)).await?.answer {
+        match self
+            .keeper
+            .session()
+            .query(Query::Identity(query))
+            .await?
+            .response
+        {
             QueryResponse::Identity(response) => Ok(*response),
             _ => Err(Error::UnexpectedResponse("identity query")),
         }

@@ -179,7 +179,7 @@ impl Store {
         };
         let request = ReadRequest {
             session: session.id,
-            grant: info.read_grant.clone(),
+            access_token: info.read_token.clone(),
             copy,
             first_frame: 0,
             frames: 1,

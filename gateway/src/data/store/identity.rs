@@ -113,7 +113,7 @@ impl Store {
 
     /// Like [`Store::change_identities`], for a command that creates an identity. Returns the new ID.
     pub async fn create_identity(&self, command: IdentityCommand) -> Result<UserId, Error> {
-        expect_response!(self.change_identities(command).await?, IdentityReply::Made(id) => id, "create identity")
+        expect_response!(self.change_identities(command).await?, IdentityReply::Created(id) => id, "create identity")
     }
 
     /// Prepares an access key for a command by sealing its secret under the KEK.

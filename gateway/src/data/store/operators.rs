@@ -121,7 +121,7 @@ impl Store {
 
     async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
         if self.view().format_level >= SpaceRow::LEVEL {
-            return expect_response!(self.query(Query::Rooms).await?, QueryResponse::Rooms(vendors) => vendors, "vendor space");
+            return expect_response!(self.query(Query::Space).await?, QueryResponse::Space(vendors) => vendors, "vendor space");
         }
         // The query may be served by a metadata node that runs an earlier release.
         let vendors = expect_response!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
@@ -323,7 +323,7 @@ impl Store {
     pub async fn maintain_vendor(&self, vendor: VendorId, duration_ms: u64) -> Result<(), Error> {
         let command = Command::MaintainVendor {
             vendor,
-            life_ms: duration_ms,
+            ttl_ms: duration_ms,
         };
         self.operate(command, "set vendor maintenance").await
     }
@@ -383,7 +383,7 @@ impl Store {
 
     /// Creates a join token that admits one vendor and expires after `ttl_ms` of cluster time.
     pub async fn invite(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
-        let request = InviteRequest { life_ms: ttl_ms };
+        let request = InviteRequest { ttl_ms };
         Ok(self.engine.context.metad.invite(request).await?.token)
     }
 

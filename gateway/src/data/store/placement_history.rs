@@ -79,8 +79,8 @@ impl Store {
         requests: Vec<(HistorySubject, Option<u64>)>,
     ) -> Result<(Vec<HistoryPage>, Option<WallTime>), Error> {
         let count = requests.len();
-        let response = self.query(Query::Past(requests)).await?;
-        let (pages, since) = expect_response!(response, QueryResponse::Past(pages, since) => (pages, since), "get placement history")?;
+        let response = self.query(Query::PlacementHistory(requests)).await?;
+        let (pages, since) = expect_response!(response, QueryResponse::PlacementHistory(pages, since) => (pages, since), "get placement history")?;
         match pages.len() == count {
             true => Ok((pages, since)),
             false => Err(Error::UnexpectedResponse("get placement history")),

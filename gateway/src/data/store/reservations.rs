@@ -42,7 +42,7 @@ impl Store {
             class: reserve.class,
             bytes: reserve.bytes,
             max_price: reserve.max_price,
-            life_ms: reserve.ttl_ms,
+            ttl_ms: reserve.ttl_ms,
             now: self.engine.context.clock.wall(),
             avoid: Vec::new(),
         };
@@ -67,7 +67,7 @@ impl Store {
         let command = SessionCommand::ExtendReservation {
             user,
             reservation,
-            life_ms: ttl_ms,
+            ttl_ms,
             now: self.wall(),
         };
         let reply = self.submit(command, None).await?;

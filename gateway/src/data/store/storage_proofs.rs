@@ -73,7 +73,7 @@ impl Store {
         let vendor = info.row.vendor;
         let request = ProveRequest {
             session: session.id,
-            grant: info.read_grant.clone(),
+            access_token: info.read_token.clone(),
             nonce,
             copies: copies.iter().map(|it| it.copy).collect(),
         };

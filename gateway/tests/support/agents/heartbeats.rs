@@ -59,9 +59,9 @@ impl Agents {
                         self.close(&service, vendor, lease).await;
                         outcomes.push(CommandOutcome::LeaseClosed { lease });
                     }
-                    let copies = reply.erase;
+                    let copies = reply.deletions;
                     if let Some(signature) = self.delete_and_sign(vendor, &copies) {
-                        outcomes.push(CommandOutcome::Erased { copies, signature });
+                        outcomes.push(CommandOutcome::Deleted { copies, signature });
                     }
                     if outcomes.is_empty() {
                         interval_ms = reply.interval_ms;
@@ -87,9 +87,9 @@ impl Agents {
                 copies: copies.to_vec(),
             };
             let reply = Box::pin(service.evaluate_copies(request)).await.unwrap();
-            for (copy, verdict) in copies.iter().zip(reply.judgements) {
+            for (copy, verdict) in copies.iter().zip(reply.verdicts) {
                 assert_ne!(verdict, CopyVerdict::Undecided);
-                if verdict == CopyVerdict::Erase {
+                if verdict == CopyVerdict::Delete {
                     self.with(vendor, |agent| agent.copies.remove(copy));
                 }
             }

@@ -261,7 +261,7 @@ impl Agents {
                 from,
                 refusal,
             };
-            match self.store(vendor, &own.grant.body, &header, own.lease, &parts, fault) {
+            match self.store(vendor, &own.access_token.body, &header, own.lease, &parts, fault) {
                 Ok(receipts) => drop(reports.send(HopReport::Stored { vendor, receipts })),
                 Err(refusal) => drop(reports.send(failed(vendor, None, refusal))),
             }
@@ -368,7 +368,7 @@ impl Agents {
 
     fn read_frames(&self, vendor: VendorId, request: &ReadRequest) -> Result<Bytes, ChunkRejection> {
         self.reads.fetch_add(1, Ordering::Relaxed);
-        let grant: AccessTokenBody = codec::decode(&request.grant.body).unwrap();
+        let grant: AccessTokenBody = codec::decode(&request.access_token.body).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, request.session));
         assert_eq!(grant.action, TokenAction::Read);
         self.with(vendor, |agent| {

@@ -76,7 +76,7 @@ impl Agents {
         vendor: VendorId,
         request: &ProveRequest,
     ) -> Result<ProveReply, ChunkRejection> {
-        let grant: AccessTokenBody = codec::decode(&request.grant.body).unwrap();
+        let grant: AccessTokenBody = codec::decode(&request.access_token.body).unwrap();
         assert_eq!((grant.vendor, grant.session), (vendor, request.session));
         self.with(vendor, |agent| {
             if agent.down {

@@ -225,9 +225,9 @@ impl Metad {
             let mut fat = self.lossy(self.with_outdated_choice(call)).await?;
             if self.short_lived_tokens {
                 for row in &mut fat.rows {
-                    let mut body: AccessTokenBody = codec::decode(&row.grant.body).unwrap();
+                    let mut body: AccessTokenBody = codec::decode(&row.access_token.body).unwrap();
                     body.deadline = self.now().plus(LEASE_MS);
-                    row.grant.body = codec::encode(&body);
+                    row.access_token.body = codec::encode(&body);
                 }
             }
             Ok(fat)

@@ -242,7 +242,7 @@ pub fn classes() -> Vec<ClassRow> {
     let class = |name: &str, copies, zones, chunk_bytes| ClassRow {
         name: name.to_owned(),
         copies,
-        least: copies,
+        write_quorum: copies,
         zones,
         device_class: None,
         max_price: None,

@@ -159,7 +159,7 @@ impl Moves {
         let done = MoveReason::ALL.into_iter().map(|reason| {
             let (copies, bytes, failed) = inner.tally.of(reason);
             MoveStatistics {
-                why: reason,
+                reason,
                 copies,
                 bytes,
                 failed,

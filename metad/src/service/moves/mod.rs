@@ -120,7 +120,7 @@ impl Metad {
                 score: 0,
                 state: CopyState::Good,
             },
-            why: copy.reason,
+            reason: copy.reason,
             instead_of: copy.instead_of,
         };
         let level = query::cluster(&**self.stale())?.map_or(0, |row| row.format_level);

@@ -54,7 +54,7 @@ impl Limits {
         let restricted = leadership.soft.traffic_states(TrafficState::NearLimit);
         for view in &mut vendors.all {
             view.traffic = restricted.get(&view.row.vendor).copied().unwrap_or_default();
-            if view.plan.given_up {
+            if view.plan.declared_lost {
                 let setting = lost_after::get(rows, (&view.row, &view.plan), timeouts, vendors.now)?;
                 if setting.is_some_and(|setting| setting.remaining_ms.is_some()) {
                     limits.expected_back.insert(view.row.vendor);
@@ -105,7 +105,7 @@ impl<R: Read> PlannerInputs<'_, R> {
     pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
         let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
         let is_expected =
-            |copy: &&CopyRow| copy.state == CopyState::Away && expected_back.contains(&copy.vendor);
+            |copy: &&CopyRow| copy.state == CopyState::Offline && expected_back.contains(&copy.vendor);
         let expected = copies.iter().filter(is_expected).count();
         // A drain cannot finish before its chunks have all their copies.
         let is_draining = copies.iter().any(|copy| copy.state == CopyState::Leaving);

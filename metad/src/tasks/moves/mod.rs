@@ -430,7 +430,7 @@ impl MovePlanner {
             if !with_surplus.is_empty() {
                 // The remaining chunks are found again in the next step.
                 with_surplus.truncate(CHUNKS_PER_SCAN_STEP);
-                let command = Box::new(Command::TendChunks(with_surplus));
+                let command = Box::new(Command::RemoveSurplusCopies(with_surplus));
                 return Ok(PlanOutcome::Command(command, PendingMoveCommand::Other));
             }
             if throttled {

@@ -35,13 +35,13 @@ impl MovePlanner {
         let under_pressure: BTreeSet<VendorId> = requests.iter().map(|(vendor, _)| *vendor).collect();
         let full = requests
             .iter()
-            .filter(|(_, request)| request.why == VendorPressure::Full);
+            .filter(|(_, request)| request.reason == VendorPressure::Full);
         let full: BTreeSet<VendorId> = full.map(|(vendor, _)| *vendor).collect();
         for (vendor, request) in requests {
             let disks = soft.vendor(vendor).unwrap_or_default().disks;
             let urgent = disks.devices.iter().any(|disk| disk.offloading);
             // Moving a copy within a full file system frees no space there.
-            let neighbours = match request.why {
+            let neighbours = match request.reason {
                 VendorPressure::Full => soft.space.sharing_full_file_systems(&disks),
                 _ => BTreeSet::new(),
             };
@@ -72,7 +72,7 @@ impl MovePlanner {
                 let route = MoveRoute {
                     sources,
                     targets: targets.into_iter().filter(is_better).collect(),
-                    reason: MoveReason::Relief,
+                    reason: MoveReason::Offload,
                     instead_of: Some(vendor),
                 };
                 if let SendOutcome::NeedsCommand(command, pending) =

@@ -193,7 +193,7 @@ fn send_order(
     let hop = Hop {
         vendor: placed.vendor,
         lease: placed.lease,
-        grant: inputs.context.metad.token_signer().sign(to, action),
+        access_token: inputs.context.metad.token_signer().sign(to, action),
     };
     SendOrder {
         copy,

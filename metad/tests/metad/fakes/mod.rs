@@ -168,8 +168,8 @@ impl Node {
     }
 
     pub async fn vendors(&self) -> Vec<(VendorId, ullage_model::fat::rows::VendorState, SpaceRow)> {
-        match self.query(Query::Rooms).await {
-            QueryResponse::Rooms(vendors) => vendors
+        match self.query(Query::Space).await {
+            QueryResponse::Space(vendors) => vendors
                 .into_iter()
                 .map(|(row, spaces)| {
                     let space = spaces.into_iter().find(|(class, _)| class == HDD);
@@ -198,7 +198,7 @@ impl Node {
             .query(query)
             .await
             .expect("the query should succeed")
-            .answer
+            .response
     }
 
     /// Advances cluster time by `ms` in a single tick.
@@ -335,16 +335,16 @@ impl Vendor {
         for lease in &reply.close {
             self.close(node, *lease).await;
         }
-        if !reply.erase.is_empty() {
+        if !reply.deletions.is_empty() {
             let mut stored = self.stored_copies.lock().unwrap();
-            for copy in &reply.erase {
+            for copy in &reply.deletions {
                 stored.remove(copy);
             }
             drop(stored);
-            let signed = self.deletion_receipt(reply.erase.clone());
+            let signed = self.deletion_receipt(reply.deletions.clone());
             self.outcomes.lock().unwrap().push(signed);
         }
-        reply.close.len() + reply.erase.len()
+        reply.close.len() + reply.deletions.len()
     }
 
     /// Closes a lease as an agent does: it first has the leader evaluate the copies that were stored under
@@ -370,7 +370,7 @@ impl Vendor {
                 .evaluate_copies(request)
                 .await
                 .expect("the copies should be evaluated")
-                .judgements;
+                .verdicts;
             let mut stored = self.stored_copies.lock().unwrap();
             for (copy, verdict) in copies.iter().zip(verdicts) {
                 assert_ne!(
@@ -378,7 +378,7 @@ impl Vendor {
                     CopyVerdict::Undecided,
                     "a copy under a closed lease must get a verdict"
                 );
-                if verdict == CopyVerdict::Erase {
+                if verdict == CopyVerdict::Delete {
                     stored.remove(copy);
                 }
             }
@@ -397,7 +397,7 @@ impl Vendor {
         };
         let signed = [DELETION_CONTEXT, &codec::encode(&list)].concat();
         let signature = Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes()));
-        CommandOutcome::Erased { copies, signature }
+        CommandOutcome::Deleted { copies, signature }
     }
 }
 
@@ -503,7 +503,7 @@ impl Gateway {
             sequence: self.next_sequence(),
             class: DEFAULT_CLASS.to_owned(),
             bytes,
-            least_bytes: bytes,
+            min_bytes: bytes,
             avoid: Vec::new(),
         }
     }

@@ -119,21 +119,21 @@ async fn stores_finds_and_deletes_an_object_and_frees_its_space() {
         QueryResponse::Object(ObjectLookup::Nothing)
     ));
     eventually("the garbage queue is empty", async || {
-        node.metad.status().unwrap().release_backlog == 0
+        node.metad.status().unwrap().garbage_backlog == 0
     })
     .await;
     assert_eq!(node.metric("ullage_metad_erase_backlog_copies", &[]), Some(2.0));
 
     // A read that started before the deletion may still be in progress.
     gateway.renew(&node, deleted_at).await.unwrap();
-    assert_eq!(vendors[0].report(&node).await.unwrap().erase, []);
+    assert_eq!(vendors[0].report(&node).await.unwrap().deletions, []);
     gateway.renew(&node, deleted_at + 1).await.unwrap();
-    let erase = vendors[0].report(&node).await.unwrap().erase;
+    let erase = vendors[0].report(&node).await.unwrap().deletions;
     assert_eq!(erase.len(), 1);
     assert!(vendors[0].stored_copies.lock().unwrap().contains(&erase[0]));
     send_heartbeats(&node, &vendors).await;
     send_heartbeats(&node, &vendors).await;
-    assert_eq!(node.space(vendors[0].id).await.erasing, 0);
+    assert_eq!(node.space(vendors[0].id).await.deleting, 0);
     assert_eq!(node.metric("ullage_metad_erase_backlog_copies", &[]), Some(0.0));
     for vendor in &vendors {
         let copies = Query::Copies {
@@ -277,12 +277,12 @@ async fn forged_deletion_receipt_and_invalid_close_do_not_block_valid_outcomes()
     gateway.renew(&node, deleted_at + 1).await.unwrap();
     let mut erase = Vec::new();
     eventually("deletion orders arrive", async || {
-        erase = vendors[0].report(&node).await.unwrap().erase;
+        erase = vendors[0].report(&node).await.unwrap().deletions;
         !erase.is_empty()
     })
     .await;
     let forged = match vendors[1].deletion_receipt(erase.clone()) {
-        CommandOutcome::Erased { signature, .. } => CommandOutcome::Erased {
+        CommandOutcome::Deleted { signature, .. } => CommandOutcome::Deleted {
             copies: erase.clone(),
             signature,
         },
@@ -302,13 +302,13 @@ async fn forged_deletion_receipt_and_invalid_close_do_not_block_valid_outcomes()
         },
     ];
     let reply = vendors[0].report(&node).await.unwrap();
-    assert_eq!(reply.erase, erase, "the deletion must be ordered again");
+    assert_eq!(reply.deletions, erase, "the deletion must be ordered again");
     assert_eq!(
         reply.close,
         [],
         "the valid outcome in the same heartbeat must be accepted"
     );
-    assert!(node.space(vendors[0].id).await.erasing > 0);
+    assert!(node.space(vendors[0].id).await.deleting > 0);
 
     vendors[0]
         .outcomes
@@ -316,7 +316,7 @@ async fn forged_deletion_receipt_and_invalid_close_do_not_block_valid_outcomes()
         .unwrap()
         .push(vendors[0].deletion_receipt(erase));
     vendors[0].report(&node).await.unwrap();
-    assert_eq!(node.space(vendors[0].id).await.erasing, 0);
+    assert_eq!(node.space(vendors[0].id).await.deleting, 0);
     node.stop(data_dir.path()).await;
 }
 
@@ -329,11 +329,11 @@ async fn recalls_leases_before_reporting_no_space() {
 
     // No space is returned, so the request fails after a wait. The next request fails without waiting again.
     let full = node.metad.allocate(other.allocate_request(64 << 20)).await;
-    assert!(matches!(full, Err(MetadError::NoRoom(_))), "{full:?}");
+    assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
     let began = std::time::Instant::now();
     assert!(matches!(
         node.metad.allocate(other.allocate_request(64 << 20)).await,
-        Err(MetadError::NoRoom(_))
+        Err(MetadError::NoSpace(_))
     ));
     assert!(began.elapsed() < Duration::from_secs(1));
     let renewal = gateway.renew(&node, 0).await.unwrap();
@@ -346,7 +346,7 @@ async fn recalls_leases_before_reporting_no_space() {
     let began = std::time::Instant::now();
     assert!(matches!(
         node.metad.allocate(other.allocate_request(2 * GIB)).await,
-        Err(MetadError::NoRoom(_))
+        Err(MetadError::NoSpace(_))
     ));
     let unknown = ullage_protocol::metad::AllocateRequest {
         class: "NONE".to_owned(),
@@ -423,7 +423,7 @@ async fn unresponsive_vendor_becomes_stale_then_dead_and_recovers_after_two_hear
     assert_eq!(state(&vendors[0]).await, VendorState::Healthy);
     let rejected = node.metad.allocate(gateway.allocate_request(1 << 20)).await;
     assert!(
-        matches!(rejected, Err(MetadError::VendorsAway(_))),
+        matches!(rejected, Err(MetadError::VendorsOffline(_))),
         "two copies need two online vendors"
     );
     node.clock.advance(config.dead_ms);
@@ -541,7 +541,7 @@ async fn restart_during_unfinished_operations_changes_nothing() {
     gateway.delete(&node, "long").await;
     node.metad.end_session(gateway.session).await.unwrap();
     wait_until_all_space_is_free(&node, &vendors).await;
-    let drain = Command::DrainReleases {
+    let drain = Command::CollectGarbage {
         permit: DeletionPermit::ALL,
     };
     assert_eq!(
@@ -581,13 +581,13 @@ async fn deletion_orders_waiting_for_an_offline_device_do_not_block_others() {
     eventually("the deletion of every copy has been ordered", async || {
         gateway.renew(&node, deleted_at + 1).await.unwrap();
         // The vendor receives the orders but cannot acknowledge them yet.
-        ordered.extend(vendors[0].report(&node).await.unwrap().erase);
+        ordered.extend(vendors[0].report(&node).await.unwrap().deletions);
         ordered.len() == copies
     })
     .await;
     eventually("all copies are deleted", async || {
         send_heartbeats(&node, &vendors).await;
-        node.space(vendors[0].id).await.erasing == 0
+        node.space(vendors[0].id).await.deleting == 0
     })
     .await;
     node.stop(data_dir.path()).await;

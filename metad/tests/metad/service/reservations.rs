@@ -24,7 +24,7 @@ fn reserve_request(gateway: &Gateway, bytes: u64) -> ReserveRequest {
             class: "STANDARD".to_owned(),
             bytes,
             max_price: None,
-            life_ms: 3_600_000,
+            ttl_ms: 3_600_000,
             now: WallTime(1),
             avoid: Vec::new(),
         },
@@ -68,7 +68,7 @@ async fn recalls_leases_for_a_reservation_but_never_recalls_reserved_leases() {
     let other = Gateway::open(&node).await;
     let began = Instant::now();
     let too_much = node.metad.reserve(reserve_request(&other, 2 * GIB)).await;
-    assert!(matches!(too_much, Err(MetadError::NoRoom(_))), "{too_much:?}");
+    assert!(matches!(too_much, Err(MetadError::NoSpace(_))), "{too_much:?}");
     assert!(
         began.elapsed() < Duration::from_secs(1),
         "the request must fail immediately, because no recall could free enough space"
@@ -84,14 +84,14 @@ async fn recalls_leases_for_a_reservation_but_never_recalls_reserved_leases() {
     // Space leased from a reservation returns only to that reservation, so other requests do not wait for it.
     let space = other.allocate_request(512 << 20);
     let request = AllocateReservedRequest {
-        room: space,
+        space,
         reservation,
         user: USER,
     };
     let fat = node.metad.allocate_reserved(request).await.unwrap();
     let began = Instant::now();
     let full = node.metad.allocate(gateway.allocate_request(700 << 20)).await;
-    assert!(matches!(full, Err(MetadError::NoRoom(_))), "{full:?}");
+    assert!(matches!(full, Err(MetadError::NoSpace(_))), "{full:?}");
     assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
     let leases = other.renew(&node, 0).await.unwrap().leases;
     let lease = leases.iter().find(|lease| lease.lease == fat.lease).unwrap();

@@ -294,7 +294,7 @@ impl Caller {
         loop {
             match self.call(address, path, request).await {
                 Ok(response) => return response,
-                Err(CallError::Application(error @ (MetadError::Refused(_) | MetadError::NoRoom(_)))) => {
+                Err(CallError::Application(error @ (MetadError::Refused(_) | MetadError::NoSpace(_)))) => {
                     panic!("{path}: {error}")
                 }
                 Err(error) => assert!(Instant::now() < deadline, "{path}: {error}"),
@@ -333,7 +333,7 @@ impl Gateway {
     }
 
     pub async fn invite(&self, address: &str, ttl_ms: u64) -> JoinToken {
-        let request = InviteRequest { life_ms: ttl_ms };
+        let request = InviteRequest { ttl_ms };
         let reply: InviteReply = self
             .caller
             .call_with_retry(address, routes::INVITE, &request)

@@ -75,7 +75,7 @@ async fn sessions_survive_leader_failover() {
         )
         .await;
     assert!(
-        matches!(found.answer, QueryResponse::Bucket(Some(_))),
+        matches!(found.response, QueryResponse::Bucket(Some(_))),
         "the node must see the write made while it was offline"
     );
     if cluster.leader().await == second {
@@ -158,14 +158,14 @@ async fn new_leader_orders_no_deletions_until_sessions_have_reported() {
     }
     let gateway = Gateway::open(&node).await;
     let fat = gateway.allocate(&node, 64 << 20).await;
-    let issuers: BTreeSet<_> = [fat.rows[0].grant.issuer].into();
+    let issuers: BTreeSet<_> = [fat.rows[0].access_token.issuer].into();
     gateway
         .put(&node, "key", fat.lease, &[&vendors[0], &vendors[1]])
         .await;
     let deleted_at = gateway.delete(&node, "key").await;
     gateway.renew(&node, deleted_at + 1).await.unwrap();
     eventually("the first leader orders the deletion", async || {
-        !vendors[0].report(&node).await.unwrap().erase.is_empty()
+        !vendors[0].report(&node).await.unwrap().deletions.is_empty()
     })
     .await;
     let before = node.cluster_time();
@@ -188,7 +188,7 @@ async fn new_leader_orders_no_deletions_until_sessions_have_reported() {
     let reply = reply.unwrap();
     assert!(reply.term > term);
     assert_eq!(
-        reply.erase,
+        reply.deletions,
         [],
         "the new leader does not know yet which reads are in progress"
     );
@@ -199,18 +199,18 @@ async fn new_leader_orders_no_deletions_until_sessions_have_reported() {
     let (fat, _) = tokio::join!(allocation, vendors[1].report(&node));
     let fat = fat.unwrap();
     assert!(
-        !issuers.contains(&fat.rows[0].grant.issuer),
+        !issuers.contains(&fat.rows[0].access_token.issuer),
         "the new leader must sign with its own key"
     );
     let reply = vendors[0].report(&node).await.unwrap();
     assert!(
-        reply.issuers.contains(&fat.rows[0].grant.issuer)
+        reply.issuers.contains(&fat.rows[0].access_token.issuer)
             && issuers.iter().all(|key| reply.issuers.contains(key))
     );
     gateway.renew(&node, deleted_at).await.unwrap();
-    assert_eq!(vendors[0].report(&node).await.unwrap().erase, []);
+    assert_eq!(vendors[0].report(&node).await.unwrap().deletions, []);
     gateway.renew(&node, deleted_at + 1).await.unwrap();
-    assert_eq!(vendors[0].report(&node).await.unwrap().erase.len(), 1);
+    assert_eq!(vendors[0].report(&node).await.unwrap().deletions.len(), 1);
     for vendor in &vendors {
         vendor.heartbeat(&node).await;
         vendor.heartbeat(&node).await;

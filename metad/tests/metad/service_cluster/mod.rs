@@ -85,7 +85,7 @@ async fn any_node_accepts_calls_and_sees_writes_made_through_other_nodes() {
                 .await
                 .unwrap();
             assert!(
-                matches!(found.answer, QueryResponse::Bucket(Some(_))),
+                matches!(found.response, QueryResponse::Bucket(Some(_))),
                 "{name} at {address}"
             );
         }
@@ -147,7 +147,7 @@ async fn each_command_and_query_in_a_batch_gets_its_own_response() {
         bucket(session, 2, "one"),
     ]);
     // Add a command that does not belong to a session, and bytes that are not a command at all.
-    request.commands.push(codec::encode(&Command::DrainReleases {
+    request.commands.push(codec::encode(&Command::CollectGarbage {
         permit: DeletionPermit::ALL,
     }));
     request.commands.push(bytes::Bytes::from_static(b"?"));
@@ -162,7 +162,7 @@ async fn each_command_and_query_in_a_batch_gets_its_own_response() {
             "a node that forwards the batch must name the leader"
         );
         let replies: Vec<Option<Reply>> = reply
-            .answers
+            .responses
             .iter()
             .map(|response| Some(codec::decode(&response.as_ref().ok()?.reply).unwrap()))
             .collect();
@@ -175,13 +175,13 @@ async fn each_command_and_query_in_a_batch_gets_its_own_response() {
         );
         for at in [1, 4, 5] {
             assert!(
-                matches!(&reply.answers[at], Err(MetadError::Refused(_))),
+                matches!(&reply.responses[at], Err(MetadError::Refused(_))),
                 "{:?}",
-                reply.answers[at]
+                reply.responses[at]
             );
         }
         let indexes: Vec<u64> = [0, 2, 3]
-            .map(|at| reply.answers[at].as_ref().unwrap().index)
+            .map(|at| reply.responses[at].as_ref().unwrap().index)
             .to_vec();
         assert!(
             indexes.windows(2).all(|pair| pair[0] < pair[1]),
@@ -213,19 +213,19 @@ async fn each_command_and_query_in_a_batch_gets_its_own_response() {
             .await
             .unwrap();
         assert!(
-            matches!(reply.answers[0], Ok(QueryResponse::Bucket(Some(_)))),
+            matches!(reply.responses[0], Ok(QueryResponse::Bucket(Some(_)))),
             "{reply:?}"
         );
         assert!(
-            matches!(reply.answers[1], Err(MetadError::Refused(_))),
+            matches!(reply.responses[1], Err(MetadError::Refused(_))),
             "{reply:?}"
         );
         assert!(
-            matches!(reply.answers[2], Ok(QueryResponse::Bucket(None))),
+            matches!(reply.responses[2], Ok(QueryResponse::Bucket(None))),
             "{reply:?}"
         );
         assert!(
-            matches!(reply.answers[3], Ok(QueryResponse::Bucket(Some(_)))),
+            matches!(reply.responses[3], Ok(QueryResponse::Bucket(Some(_)))),
             "{reply:?}"
         );
     }

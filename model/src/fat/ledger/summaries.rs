@@ -63,12 +63,12 @@ pub fn availability(rows: &dyn Read, vendor: VendorId) -> Result<Option<u32>, St
     let now = query::cluster_time(rows)?;
     accrue_uptime(now, row.state, &mut period);
     let open = UptimeSample {
-        heard_ms: period.heard_ms,
+        online_ms: period.online_ms,
         of_ms: now.since(period.opened),
     };
     let (mut uptime_ms, mut total_ms) = (0_u128, 0_u128);
     for part in period.recent.iter().chain([&open]) {
-        uptime_ms += u128::from(part.heard_ms);
+        uptime_ms += u128::from(part.online_ms);
         total_ms += u128::from(part.of_ms);
     }
     let share = (uptime_ms * u128::from(PARTS)).checked_div(total_ms);

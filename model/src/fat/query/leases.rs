@@ -42,7 +42,7 @@ pub enum CopyVerdict {
     /// The FAT references the copy.
     Keep,
     /// The copy's lease is closed and the FAT does not reference it, so it must be deleted.
-    Erase,
+    Delete,
     /// The lease is open or from another epoch, or the case is otherwise unclear. The vendor does nothing.
     Undecided,
 }
@@ -50,22 +50,22 @@ pub enum CopyVerdict {
 /// One verdict for each copy in the request, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyVerdictReply {
-    pub judgements: Vec<CopyVerdict>,
+    pub verdicts: Vec<CopyVerdict>,
     /// The incarnation of the FAT that responded, if it reports one. A vendor accepts verdicts only from the
     /// incarnation that it follows.
-    pub life: Option<ClusterIncarnation>,
+    pub incarnation: Option<ClusterIncarnation>,
 }
 
 /// [`CopyVerdictReply`] at format level 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopyVerdictReply1 {
-    /// See [`CopyVerdictReply::judgements`].
-    pub judgements: Vec<CopyVerdict>,
+    /// See [`CopyVerdictReply::verdicts`].
+    pub verdicts: Vec<CopyVerdict>,
 }
 
 versioned!(CopyVerdictRequest as "JudgeRequest", CopyVerdictReply1 as "JudgeReply");
 
-extends!(CopyVerdictReply1 { judgements } by CopyVerdictReply { life: None });
+extends!(CopyVerdictReply1 { verdicts: judgements } by CopyVerdictReply { incarnation: None });
 
 follows!(CopyVerdictReply after CopyVerdictReply1, level 4);
 
@@ -189,15 +189,15 @@ pub fn evaluate_copies(
             CopyVerdict::Keep
         } else if (Some(copy_epoch) == epoch && closed.is_closed(copy.lease)) || copy_epoch < quarantine_ends
         {
-            CopyVerdict::Erase
+            CopyVerdict::Delete
         } else {
             CopyVerdict::Undecided
         })
     };
     let verdicts: Result<Vec<CopyVerdict>, StoreError> = request.copies.iter().map(evaluate_copies).collect();
     Ok(CopyVerdictReply {
-        judgements: verdicts?,
-        life: Some(incarnation(rows)?),
+        verdicts: verdicts?,
+        incarnation: Some(incarnation(rows)?),
     })
 }
 

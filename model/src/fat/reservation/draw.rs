@@ -34,7 +34,7 @@ pub fn lease(
     }
     let class = query::class(step, class)?.ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
     for (vendor, device_class, bytes) in rows {
-        let held = row.rooms.iter_mut();
+        let held = row.spaces.iter_mut();
         let mut held = held.filter(|space| space.vendor == *vendor && space.device_class == *device_class);
         let Some(held) = held.next().filter(|space| space.bytes >= *bytes) else {
             return Err(ReservationProblem::UsedUp.of(reservation).into());
@@ -69,15 +69,15 @@ pub(crate) fn return_unused(
         return Ok(Holder::Free);
     };
     row.used = row.used.saturating_add(committed);
-    let vendor_count = row.rooms.len();
+    let vendor_count = row.spaces.len();
     let is_reserved = row.ended.is_none() && bytes > 0 && {
-        match row.rooms.iter_mut().find(|space| space.vendor == vendor) {
+        match row.spaces.iter_mut().find(|space| space.vendor == vendor) {
             Some(space) if space.device_class == device_class => {
                 space.bytes = space.bytes.saturating_add(bytes);
                 true
             }
             None if vendor_count < VENDORS_PER_RESERVATION => {
-                row.rooms.push(VendorReservation {
+                row.spaces.push(VendorReservation {
                     vendor,
                     device_class: device_class.to_owned(),
                     bytes,

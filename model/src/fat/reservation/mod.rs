@@ -56,7 +56,7 @@ pub struct NewReservation {
     /// See `ReservationRow::max_price`.
     pub max_price: Option<u64>,
     /// The lifetime, in ms of cluster time.
-    pub life_ms: u64,
+    pub ttl_ms: u64,
     pub now: WallTime,
     /// Vendors to exclude, because their latency from the requesting gateway exceeds what the class allows.
     pub avoid: Vec<VendorId>,
@@ -84,7 +84,7 @@ pub(crate) fn validate<'a>(
         ))
         .into());
     }
-    let until = until(step.at.cluster_time, new.life_ms)?;
+    let until = until(step.at.cluster_time, new.ttl_ms)?;
     Ok(Validated { new, class, until })
 }
 
@@ -122,12 +122,12 @@ pub(crate) fn create(
         bytes: new.bytes,
         max_price: new.max_price,
         until,
-        made: new.now,
-        ends: WallTime(new.now.0.saturating_add(new.life_ms)),
+        created: new.now,
+        ends: WallTime(new.now.0.saturating_add(new.ttl_ms)),
         ended: None,
         used: 0,
         leases: Vec::new(),
-        rooms: reserved,
+        spaces: reserved,
         avoid: new.avoid.clone(),
     };
     put(step, row);
@@ -252,7 +252,7 @@ pub fn relocate(
     let class = with_max_price(class, row.max_price);
     let mut spaces = SpaceBatch::default();
     for (vendor, bytes) in less {
-        let held = row.rooms.iter_mut().find(|space| space.vendor == *vendor);
+        let held = row.spaces.iter_mut().find(|space| space.vendor == *vendor);
         let Some(held) = held.filter(|space| space.bytes >= *bytes) else {
             let message = format!("{reservation} has not {bytes} bytes at {vendor}");
             return Err(Rejection::Invalid(message).into());
@@ -266,9 +266,9 @@ pub fn relocate(
             Holder::Free,
         )?;
     }
-    row.rooms.retain(|space| space.bytes > 0);
+    row.spaces.retain(|space| space.bytes > 0);
     for added in more {
-        reserve_on_vendor(step, &mut spaces, &class, &mut row.rooms, added)?;
+        reserve_on_vendor(step, &mut spaces, &class, &mut row.spaces, added)?;
     }
     spaces.write(step);
     put(step, row);
@@ -305,7 +305,7 @@ fn end(
     mut row: ReservationRow,
     at: ClusterTime,
 ) -> Result<(), StoreError> {
-    for space in std::mem::take(&mut row.rooms) {
+    for space in std::mem::take(&mut row.spaces) {
         let space_key = (space.vendor, space.device_class.as_str());
         spaces.shift(step, space_key, space.bytes, Holder::Reserved, Holder::Free)?;
     }
@@ -386,6 +386,6 @@ fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
 
 /// Writes the row, omitting vendors that have no reserved space left.
 fn put(step: &mut Step<'_>, mut row: ReservationRow) {
-    row.rooms.retain(|space| space.bytes > 0);
+    row.spaces.retain(|space| space.bytes > 0);
     step.put(Column::Leases, keys::reservation(row.reservation), &row);
 }

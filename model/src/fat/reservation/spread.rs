@@ -128,7 +128,7 @@ pub fn choose_replacement(
         after_recall: false,
     };
     let offers = offers(rows, &class, &reserved, search)?;
-    let chosen = spread(&class, offers, required_space(&class, row, now.used_room));
+    let chosen = spread(&class, offers, required_space(&class, row, now.used_space));
     if chosen.rows.is_empty() {
         return Ok(ReservationChange::default());
     }
@@ -320,7 +320,7 @@ fn space_to_release(
     chosen: &ReservationPlacement,
 ) -> Result<Vec<(VendorId, u64)>, StoreError> {
     let mut found = Vec::new();
-    for space in &row.rooms {
+    for space in &row.spaces {
         let mut others = chosen.rows.iter();
         let is_moved =
             others.any(|(vendor, devices, _)| *vendor == space.vendor && *devices != space.device_class);

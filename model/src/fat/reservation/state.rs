@@ -15,7 +15,7 @@ pub struct ReservationState {
     /// Its space that gateways have leased but not used, by vendor.
     pub leased: Vec<VendorReservation>,
     /// The bytes that its copies occupy, summed over all vendors.
-    pub used_room: u64,
+    pub used_space: u64,
     /// The plaintext equivalent of the used space, assuming full chunks. At most the requested size.
     pub used_bytes: u64,
     /// The plaintext bytes that can still be written under it.
@@ -32,7 +32,7 @@ pub fn state(rows: &dyn Read, row: &ReservationRow) -> Result<ReservationState, 
     let mut state = ReservationState {
         row: row.clone(),
         leased,
-        used_room: used_space,
+        used_space,
         used_bytes: 0,
         left_bytes: 0,
         short_bytes: 0,
@@ -110,7 +110,7 @@ pub(crate) fn free_with_and_without(
 ) -> Result<(u64, u64), StoreError> {
     let mut taken = Vec::new();
     for row in held {
-        for space in row.rooms.iter().cloned().chain(leased(rows, row)?.0) {
+        for space in row.spaces.iter().cloned().chain(leased(rows, row)?.0) {
             add(&mut taken, space);
         }
     }
@@ -124,7 +124,7 @@ pub(crate) fn free_with_and_without(
                     |it: &&VendorReservation| it.vendor == vendor.vendor && it.device_class == device_class;
                 all.iter().find(is_here).map_or(0, |it| it.bytes)
             };
-            let unavailable = [space.used, space.erasing, space.reserved, bytes_in(&leased)];
+            let unavailable = [space.used, space.deleting, space.reserved, bytes_in(&leased)];
             let available = unavailable.into_iter().fold(space.capacity, u64::saturating_sub);
             let usable = |bytes| {
                 let space = VendorReservation {
@@ -170,7 +170,7 @@ impl ReservationState {
         rows: &dyn Read,
         class: &ClassRow,
     ) -> Result<Vec<VendorReservation>, StoreError> {
-        let mut all = self.row.rooms.clone();
+        let mut all = self.row.spaces.clone();
         for space in &self.leased {
             add(&mut all, space.clone());
         }
@@ -241,7 +241,7 @@ pub fn usable_bytes(rows: &dyn Read, class: &ClassRow, space: &VendorReservation
 /// Returns the bytes that a vendor has promised in excess of the capacity of this device class.
 fn overcommitted(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<u64, StoreError> {
     let space = query::space(rows, vendor, device_class)?.unwrap_or_default();
-    let parts = [space.reserved, space.leased, space.used, space.erasing];
+    let parts = [space.reserved, space.leased, space.used, space.deleting];
     let promised = parts.into_iter().fold(0u64, u64::saturating_add);
     Ok(promised.saturating_sub(space.capacity))
 }

@@ -48,7 +48,7 @@ impl Audits {
             AuditOutcome::Offline => &mut self.offline,
             AuditOutcome::Slow => &mut self.slow,
             AuditOutcome::Wrong => &mut self.wrong,
-            AuditOutcome::CannotTell => &mut self.cannot_tell,
+            AuditOutcome::Inconclusive => &mut self.cannot_tell,
             AuditOutcome::NoPart => return,
         };
         *counted = counted.saturating_add(1);

@@ -36,7 +36,7 @@ pub struct PlacementConstraints1 {
 pub struct ClassRow3 {
     pub name: String,
     pub copies: u32,
-    pub least: u32,
+    pub write_quorum: u32,
     pub zones: u32,
     pub device_class: Option<String>,
     pub max_price: Option<u64>,
@@ -51,7 +51,7 @@ pub struct ClassRow3 {
 pub struct ClassRow2 {
     pub name: String,
     pub copies: u32,
-    pub least: u32,
+    pub write_quorum: u32,
     pub zones: u32,
     pub device_class: Option<String>,
     pub max_price: Option<u64>,
@@ -75,9 +75,9 @@ pub struct ClassRow1 {
 
 extends!(ClassRow1 {
     name, copies, zones, device_class, max_price, chunk_bytes, pieces, settings_version
-} by ClassRow2 { least: majority(copies) });
+} by ClassRow2 { write_quorum: majority(copies) });
 extends!(ClassRow2 {
-    name, copies, least, zones, device_class, max_price, chunk_bytes, pieces, settings_version
+    name, copies, write_quorum: least, zones, device_class, max_price, chunk_bytes, pieces, settings_version
 } by ClassRow3 { bounds: PlacementConstraints1::default() });
 extends!(PlacementConstraints1 { regions, max_latency_ms, min_availability } by PlacementConstraints { max_copies_per_owner: None });
 
@@ -86,7 +86,7 @@ impl From<ClassRow3> for ClassRow {
         Self {
             name: old.name,
             copies: old.copies,
-            least: old.least,
+            write_quorum: old.write_quorum,
             zones: old.zones,
             device_class: old.device_class,
             max_price: old.max_price,
@@ -103,7 +103,7 @@ impl From<&ClassRow> for ClassRow3 {
         Self {
             name: new.name.clone(),
             copies: new.copies,
-            least: new.least,
+            write_quorum: new.write_quorum,
             zones: new.zones,
             device_class: new.device_class.clone(),
             max_price: new.max_price,

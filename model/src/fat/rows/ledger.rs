@@ -46,7 +46,7 @@ pub enum AuditOutcome {
     /// See [`Audits::wrong`].
     Wrong,
     /// See [`Audits::cannot_tell`].
-    CannotTell,
+    Inconclusive,
     /// The vendor was not challenged, because it does not support audits or claims not to. This is not
     /// counted: see `StandingRow::no_part`.
     NoPart,
@@ -72,7 +72,7 @@ pub struct Tally {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UptimeSample {
     /// The time for which it was healthy.
-    pub heard_ms: u64,
+    pub online_ms: u64,
     /// The length of the period.
     pub of_ms: u64,
 }
@@ -85,7 +85,7 @@ pub struct OpenPeriodRow {
     /// The start by the leader's wall clock, which is also the end of the previous period.
     pub from: WallTime,
     /// The time for which the vendor was healthy, from the start up to `counted_to`.
-    pub heard_ms: u64,
+    pub online_ms: u64,
     /// The time up to which `heard_ms` is accrued.
     pub counted_to: ClusterTime,
     /// One for each device class that had activity.
@@ -124,7 +124,7 @@ pub struct ClosedPeriodRow {
     /// is no leader.
     pub of_ms: u64,
     /// The part of `of_ms` during which the vendor was healthy.
-    pub heard_ms: u64,
+    pub online_ms: u64,
     /// The usage by device class.
     pub held: Vec<DeviceClassUsage>,
 }

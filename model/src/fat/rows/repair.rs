@@ -146,7 +146,7 @@ pub enum MoveReason {
     /// The chunk's class requires a different placement.
     Placement,
     /// A vendor sent an offload request.
-    Relief,
+    Offload,
     /// Another vendor had more free space.
     Balance,
 }
@@ -157,7 +157,7 @@ impl MoveReason {
         Self::Repair,
         Self::Drain,
         Self::Placement,
-        Self::Relief,
+        Self::Offload,
         Self::Balance,
     ];
 
@@ -168,7 +168,7 @@ impl MoveReason {
             Self::Repair => "repair",
             Self::Drain => "drain",
             Self::Placement => "placement",
-            Self::Relief => "relief",
+            Self::Offload => "relief",
             Self::Balance => "balance",
         }
     }
@@ -183,7 +183,7 @@ pub struct MoveRecord {
     pub from: VendorId,
     /// The target vendor.
     pub to: VendorId,
-    pub why: MoveReason,
+    pub reason: MoveReason,
 }
 
 /// A maintenance window, during which the operator may take a vendor offline.
@@ -211,9 +211,9 @@ pub struct VendorPlan {
     /// When the vendor was declared dead. `None` if it is online.
     pub silent: Option<ClusterTime>,
     /// The vendor was unresponsive for so long that it was declared lost, and its chunks are re-replicated.
-    pub given_up: bool,
+    pub declared_lost: bool,
     /// The vendor scan in progress, if any.
-    pub sweep: Option<VendorScan>,
+    pub scan: Option<VendorScan>,
 }
 
 impl VendorPlan {
@@ -221,8 +221,8 @@ impl VendorPlan {
     /// belongs to.
     #[must_use]
     pub fn copy_state(&self, vendor: &VendorRow) -> CopyState {
-        if self.given_up || vendor.state == VendorState::Revoked {
-            CopyState::Away
+        if self.declared_lost || vendor.state == VendorState::Revoked {
+            CopyState::Offline
         } else if self.drain.is_some() {
             CopyState::Leaving
         } else {

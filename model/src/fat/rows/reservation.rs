@@ -20,7 +20,7 @@ pub struct ReservationRow {
     /// When it expires, unless it is extended.
     pub until: ClusterTime,
     /// The creation time by the gateway's clock, for display.
-    pub made: WallTime,
+    pub created: WallTime,
     /// The expiry time by the gateway's clock, for display. It can differ from `until`, because cluster time
     /// stops while there is no leader.
     pub ends: WallTime,
@@ -33,7 +33,7 @@ pub struct ReservationRow {
     pub leases: Vec<LeaseId>,
     /// The space that is still reserved. There are at most `limits::VENDORS_PER_RESERVATION` entries, one per
     /// vendor, and none is empty.
-    pub rooms: Vec<VendorReservation>,
+    pub spaces: Vec<VendorReservation>,
     /// See `NewReservation::avoid`.
     pub avoid: Vec<VendorId>,
 }

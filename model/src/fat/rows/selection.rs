@@ -41,7 +41,7 @@ pub enum Verdict {
     /// The vendor was chosen, but did not return a signed receipt.
     Failed,
     /// The vendor was unresponsive or had just failed.
-    Away,
+    Offline,
     /// The vendor was too busy.
     Busy,
     /// The vendor was much slower than the others. The figure is the time to store a chunk there in ms.
@@ -51,9 +51,9 @@ pub enum Verdict {
     /// Another copy is stored in the vendor's zone.
     Zone,
     /// This gateway had no space leased on the vendor, or the vendor had too little space.
-    NoRoom,
+    NoSpace,
     /// The vendor exceeded the class's price limit. The figure is its price.
-    Dear,
+    TooExpensive,
     /// The vendor is not in a region that the class allows.
     Region,
     /// The vendor has no devices of the required device class.
@@ -77,13 +77,13 @@ impl Verdict {
         Self::Selected,
         Self::Spare,
         Self::Failed,
-        Self::Away,
+        Self::Offline,
         Self::Busy,
         Self::Slow,
         Self::Far,
         Self::Zone,
-        Self::NoRoom,
-        Self::Dear,
+        Self::NoSpace,
+        Self::TooExpensive,
         Self::Region,
         Self::DeviceClass,
         Self::Devices,
@@ -109,13 +109,13 @@ impl Verdict {
             Self::Selected => "selected",
             Self::Spare => "spare",
             Self::Failed => "failed",
-            Self::Away => "away",
+            Self::Offline => "away",
             Self::Busy => "busy",
             Self::Slow => "slow",
             Self::Far => "far",
             Self::Zone => "zone",
-            Self::NoRoom => "no-room",
-            Self::Dear => "dear",
+            Self::NoSpace => "no-room",
+            Self::TooExpensive => "dear",
             Self::Region => "region",
             Self::DeviceClass => "device-class",
             Self::Devices => "devices",

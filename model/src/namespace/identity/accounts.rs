@@ -103,7 +103,7 @@ pub(super) fn create(
     }
     step.put(Column::Users, keys::account(row.account), &row);
     change::apply(step, &root, &Change::AddKey(key.clone()))?;
-    Ok(IdentityReply::Made(root.id))
+    Ok(IdentityReply::Created(root.id))
 }
 
 /// Deletes entities in the order of their kinds, so that no remaining entity references a deleted one.
@@ -160,7 +160,7 @@ pub(super) fn create_user(
     let row = entities::create(step, account, &new)?;
     user::set_policy(step, row.id, policy)?;
     change::apply(step, &row, &Change::AddKey(key.clone()))?;
-    Ok(IdentityReply::Made(row.id))
+    Ok(IdentityReply::Created(row.id))
 }
 
 /// Returns an account's row. Rejects the first account.

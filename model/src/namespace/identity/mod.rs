@@ -124,7 +124,7 @@ pub(crate) fn decide(
         } => accounts::create_user(step, *account, name, policy, key),
         IdentityCommand::Create(actor, row) => {
             revalidate::check_actor(step, *actor)?;
-            entities::create(step, AccountId::of(actor.user), row).map(|row| IdentityReply::Made(row.id))
+            entities::create(step, AccountId::of(actor.user), row).map(|row| IdentityReply::Created(row.id))
         }
         IdentityCommand::Change {
             actor,

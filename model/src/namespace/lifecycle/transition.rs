@@ -210,7 +210,7 @@ fn change_chunk_class(
 /// Returns whether copies that satisfy the placement rule of `new` also satisfy that of `old`.
 fn is_at_least_as_strict(new: &ClassRow, old: &ClassRow) -> bool {
     new.copies >= old.copies
-        && new.least >= old.least
+        && new.write_quorum >= old.write_quorum
         && placement::required_zones(new) >= placement::required_zones(old)
         && (old.device_class.is_none() || new.device_class == old.device_class)
         && new.max_price.unwrap_or(u64::MAX) <= old.max_price.unwrap_or(u64::MAX)

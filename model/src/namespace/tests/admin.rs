@@ -73,7 +73,7 @@ fn reserve(owner: UserId, class: &str) -> SessionCommand {
         class: class.to_owned(),
         bytes: 1000,
         max_price: None,
-        life_ms: 60_000,
+        ttl_ms: 60_000,
         now: WallTime(1),
         avoid: Vec::new(),
     };
@@ -274,9 +274,9 @@ fn class_update_changes_only_specified_fields() {
     );
     assert_eq!(unchanged, expected);
     assert_eq!(
-        update(vec![ClassChange::Least(None), ClassChange::Copies(7)])
+        update(vec![ClassChange::WriteQuorum(None), ClassChange::Copies(7)])
             .1
-            .least,
+            .write_quorum,
         4
     );
 }

@@ -52,7 +52,7 @@ fn row(world: &World) -> CheckoutRow {
 
 fn collect_garbage(world: &mut World) {
     let permit = DeletionPermit::ALL;
-    while world.run(&Command::DrainReleases { permit }) == (Reply::Progress { more: true }) {}
+    while world.run(&Command::CollectGarbage { permit }) == (Reply::Progress { more: true }) {}
 }
 
 /// Has a vendor carry out all its deletion orders and sign receipts for them.
@@ -281,7 +281,7 @@ fn checkout_completes_without_receipts_from_revoked_vendor() {
     collect_garbage(&mut world);
     let vendor = VendorId(2);
     assert_eq!(world.run(&Command::RevokeVendor { vendor }), Reply::Done);
-    while world.run(&Command::SweepVendor { vendor }) == (Reply::Progress { more: true }) {}
+    while world.run(&Command::ScanVendor { vendor }) == (Reply::Progress { more: true }) {}
     delete_copies(&mut world, 1);
     delete_copies(&mut world, 3);
     let done = row(&world);

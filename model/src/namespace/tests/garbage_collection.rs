@@ -26,7 +26,7 @@ fn deletes_chunks_only_when_no_part_or_version_references_them() {
     // The upload is first in the queue. Its parts drop their references, but the manifest still holds its
     // own.
     assert_eq!(
-        world.run(&Command::DrainReleases {
+        world.run(&Command::CollectGarbage {
             permit: DeletionPermit::ALL
         }),
         Reply::Progress { more: true }
@@ -96,7 +96,7 @@ fn manifest_is_not_collected_while_a_reader_may_request_its_pages() {
         released_before: ClusterTime(now),
     };
     let nothing = Reply::Progress { more: false };
-    assert_eq!(world.run(&Command::DrainReleases { permit }), nothing);
+    assert_eq!(world.run(&Command::CollectGarbage { permit }), nothing);
     assert_eq!(world.count(Column::GarbageQueue), 1);
     assert!(
         may_drain(&world, deleted_at + 1, now),

@@ -189,7 +189,7 @@ fn deleted_source_returns_no_spans() {
     // continue.
     assert_eq!(covered(0, &locate(&world, &sources[0], 0, 2 * CHUNK)), 2 * CHUNK);
     assert_eq!(covered(0, &locate(&world, &sources[2], 0, 2 * CHUNK)), 2 * CHUNK);
-    world.run(&Command::DrainReleases {
+    world.run(&Command::CollectGarbage {
         permit: DeletionPermit::ALL,
     });
     world.collect_garbage();

@@ -282,7 +282,7 @@ impl Model {
             Op::AbandonBlob(_) => {}
             Op::NewSession => self.new_session(),
             Op::DrainStep => {
-                self.world.run(&Command::DrainReleases {
+                self.world.run(&Command::CollectGarbage {
                     permit: DeletionPermit::ALL,
                 });
             }

@@ -366,7 +366,7 @@ fn blob_id_of_a_part_cannot_be_reused_while_its_data_exists() {
     world.part(KEY, upload, 1, 2, 0);
     let again = part(&mut world, 2, CHUNK);
     assert!(matches!(world.rejected(again), Rejection::Blob(..)));
-    world.run(&Command::DrainReleases {
+    world.run(&Command::CollectGarbage {
         permit: DeletionPermit::ALL,
     });
     let again = part(&mut world, 2, CHUNK);

@@ -64,7 +64,7 @@ pub fn class() -> ClassRow {
     ClassRow {
         name: "STANDARD".to_owned(),
         copies: 2,
-        least: 2,
+        write_quorum: 2,
         zones: 1,
         device_class: None,
         max_price: None,
@@ -149,7 +149,7 @@ impl World {
         ] {
             assert_eq!(world.run(&command), Reply::Done);
         }
-        while world.run(&Command::SurveyChunks) == (Reply::Progress { more: true }) {}
+        while world.run(&Command::ScanPlacement) == (Reply::Progress { more: true }) {}
         world
     }
 
@@ -636,7 +636,7 @@ impl World {
 
     /// Runs garbage collection to completion and acknowledges all deletion orders for the vendors.
     pub fn collect_garbage(&mut self) {
-        while self.run(&Command::DrainReleases {
+        while self.run(&Command::CollectGarbage {
             permit: DeletionPermit::ALL,
         }) == (Reply::Progress { more: true })
         {}
@@ -654,7 +654,7 @@ impl World {
             for batch in orders.chunks(crate::limits::COPIES_PER_BATCH) {
                 let copies = batch.iter().map(|(_, index, copy)| (*index, *copy)).collect();
                 let vendor = batch[0].0;
-                let reply = self.run(&Command::AcknowledgeErased { vendor, copies });
+                let reply = self.run(&Command::AcknowledgeDeleted { vendor, copies });
                 assert_eq!(reply, Reply::Done);
             }
         }

@@ -204,7 +204,7 @@ fn version_with_failed_replication_is_kept_while_replication_is_enabled() {
 fn set_clock(store: &mut Store, days_ahead: i64) {
     let correct = START.0 + store.world.now().0;
     let now = WallTime(correct.saturating_add_signed(days_ahead * DAY_MS.cast_signed()));
-    store.world.decide(&Command::SettleAccounts { now });
+    store.world.decide(&Command::CloseLedgerPeriods { now });
 }
 
 #[test]

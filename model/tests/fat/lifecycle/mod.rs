@@ -86,7 +86,7 @@ impl Store {
         let mut world = World::new(2);
         world.skip_invariants = true;
         raise_to(&mut world, FEATURES_LEVEL);
-        world.decide(&Command::SettleAccounts { now: START });
+        world.decide(&Command::CloseLedgerPeriods { now: START });
         for (name, copies) in [("ONE", 1), ("THREE", 3)] {
             let row = ClassRow {
                 name: name.to_owned(),

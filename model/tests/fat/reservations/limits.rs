@@ -104,7 +104,7 @@ fn only_the_operator_can_create_or_extend_a_reservation_above_the_limit() {
     let extend = |user, hours: u64| SessionCommand::ExtendReservation {
         user,
         reservation,
-        life_ms: hours * HOUR,
+        ttl_ms: hours * HOUR,
         now: WallTime(1),
     };
     assert_eq!(world.submit_rejected(session, extend(ANNA, 2)), exceeded);

@@ -84,7 +84,7 @@ impl Cluster {
             AuditOutcome::Offline,
             AuditOutcome::Slow,
             AuditOutcome::Wrong,
-            AuditOutcome::CannotTell,
+            AuditOutcome::Inconclusive,
             AuditOutcome::NoPart,
         ];
         let command = Command::NoteAudit {

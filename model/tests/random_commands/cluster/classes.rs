@@ -73,7 +73,7 @@ impl Rule {
         ClassRow {
             name: STANDARD.to_owned(),
             copies: self.copies,
-            least: self.copies / 2 + 1,
+            write_quorum: self.copies / 2 + 1,
             zones: self.zones.min(self.copies),
             device_class: self.ssd.map(device_class),
             max_price: self.max_price,
@@ -158,7 +158,7 @@ impl Cluster {
         let missing = (class.copies as usize).saturating_sub(vendors.len());
         let wanted = (class.zones as usize).saturating_sub(missing);
         let write_quorum = if self.is_repair_enabled() {
-            class.least
+            class.write_quorum
         } else {
             class.copies
         };

@@ -109,10 +109,10 @@ impl Cluster {
                     .map(|(vendor, _, bytes)| ((lease, vendor), (bytes, 0)));
                 self.gateways[at].leased.extend(leased);
             }
-            Reply::Refused(Rejection::NoRoom {
+            Reply::Refused(Rejection::NoSpace {
                 vendor,
                 free: reported_free,
-                asked: requested,
+                requested,
             }) => {
                 let row_index = rows.iter().position(|row| row.0 == vendor).unwrap();
                 assert_eq!((reported_free, requested), (free[row_index], rows[row_index].2));

@@ -30,7 +30,7 @@ impl Cluster {
             return;
         }
         let now = WallTime(self.now().0 + ms);
-        while self.world.decide(&Command::SettleAccounts { now }) == (Reply::Progress { more: true }) {}
+        while self.world.decide(&Command::CloseLedgerPeriods { now }) == (Reply::Progress { more: true }) {}
         assert!(!ledger::is_due(&self.world.rows, now).unwrap());
     }
 
@@ -46,7 +46,7 @@ impl Cluster {
         assert_eq!(sums, expected);
         for (at, period) in all.iter().enumerate() {
             assert!(period.from <= period.to, "{period:?}");
-            assert!(period.heard_ms <= period.of_ms, "{period:?}");
+            assert!(period.online_ms <= period.of_ms, "{period:?}");
             let next = all[at + 1..].iter().find(|next| next.vendor == period.vendor);
             assert!(next.is_none_or(|next| next.from == period.to), "{period:?}");
         }

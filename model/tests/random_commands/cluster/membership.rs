@@ -40,10 +40,7 @@ impl MembershipModel {
         let number = number % INVITES;
         let secret = secret(number);
         let exists = query::invite(&world.rows, &secret).unwrap().is_some();
-        match world.decide(&Command::Invite {
-            secret,
-            life_ms: ttl_ms,
-        }) {
+        match world.decide(&Command::Invite { secret, ttl_ms }) {
             Reply::Done => {
                 assert!(!exists, "a duplicate invitation was accepted");
                 self.invites.insert(number, now(world).plus(ttl_ms));

@@ -21,7 +21,11 @@ impl Cluster {
         let class = self.class();
         // Occasionally a gateway reaches only the write quorum.
         let quorum_only = self.is_repair_enabled() && mask % 5 == 0;
-        let wanted = if quorum_only { class.least } else { class.copies } as usize;
+        let wanted = if quorum_only {
+            class.write_quorum
+        } else {
+            class.copies
+        } as usize;
         // Some vendors do not cut a chunk into the requested number of pieces.
         let requested_pieces = if mask % 8 == 7 { 1 } else { class.pieces };
         let pieces = requested_pieces.min(u32::try_from(frames(bytes)).unwrap());

@@ -15,7 +15,7 @@ impl Cluster {
             return;
         }
         self.world.advance_time(HISTORY_RETENTION_MS + 1);
-        while self.world.decide(&Command::ForgetPast) == (Reply::Progress { more: true }) {}
+        while self.world.decide(&Command::ExpireHistory) == (Reply::Progress { more: true }) {}
         assert_eq!(history::retained(&self.world.rows).unwrap().events, 0);
     }
 }

@@ -47,9 +47,9 @@ impl Cluster {
             },
             3 => Command::MaintainVendor {
                 vendor,
-                life_ms: u64::from(choice) * 1000,
+                ttl_ms: u64::from(choice) * 1000,
             },
-            _ => Command::GiveUpVendor { vendor },
+            _ => Command::DeclareVendorLost { vendor },
         };
         self.world.decide(&command);
     }
@@ -57,10 +57,10 @@ impl Cluster {
     /// Runs one step of a pending vendor scan or placement scan. Returns whether one was pending.
     pub(super) fn scan_step(&mut self) -> bool {
         let plans = query::vendor_plans(&self.world.rows).unwrap();
-        let scanning = plans.iter().find(|(_, plan)| plan.sweep.is_some());
+        let scanning = plans.iter().find(|(_, plan)| plan.scan.is_some());
         let command = match scanning {
-            Some((vendor, _)) => Command::SweepVendor { vendor: *vendor },
-            None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::SurveyChunks,
+            Some((vendor, _)) => Command::ScanVendor { vendor: *vendor },
+            None if query::placement_scan(&self.world.rows).unwrap().is_some() => Command::ScanPlacement,
             None => return false,
         };
         assert!(matches!(self.world.decide(&command), Reply::Progress { .. }));
@@ -81,7 +81,7 @@ impl Cluster {
         let stored = chunks::get(&self.world.rows, place).unwrap().unwrap();
         match moves::next_step(&self.world.rows, &vendors, &stored).unwrap() {
             Need::Nothing | Need::Blocked(_) => false,
-            Need::TrimSurplus => self.world.decide(&Command::TendChunks(vec![place])) == Reply::Done,
+            Need::TrimSurplus => self.world.decide(&Command::RemoveSurplusCopies(vec![place])) == Reply::Done,
             Need::DropCopy { copy, vendor } => {
                 let command = Command::DropCopy { place, copy, vendor };
                 assert_eq!(self.world.decide(&command), Reply::Done);
@@ -101,7 +101,7 @@ impl Cluster {
                     place,
                     source,
                     copy,
-                    why,
+                    reason: why,
                     instead_of: None,
                 };
                 assert_eq!(self.world.decide(&Command::AddCopy(add.clone())), Reply::Done);

@@ -162,7 +162,7 @@ impl Ingest {
 
     /// Checks the header and the access token, and reserves the copy ID, lease space and memory.
     async fn admit(&self, header: ChunkHeader) -> Result<AdmittedChunk, ChunkRejection> {
-        let token = header.route.first().map(|hop| &hop.grant);
+        let token = header.route.first().map(|hop| &hop.access_token);
         let context = self.access.context(token, header.owner).await?;
         let bad = |reason: &str| ChunkRejection::Header(reason.to_owned());
         let hop = header.route.first().ok_or_else(|| bad("the route is empty"))?;
@@ -186,17 +186,17 @@ impl Ingest {
         if header.plaintext_bytes > CHUNK_BYTES_MAX {
             return Err(bad("the chunk exceeds the maximum size"));
         }
-        let body = self.access.tokens.check(&hop.grant, &context)?;
+        let body = self.access.tokens.check(&hop.access_token, &context)?;
         let TokenAction::Write {
             lease,
             device_class,
             bytes: cap,
         } = body.action
         else {
-            return Err(ChunkRejection::Grant("it does not allow writes".to_owned()));
+            return Err(ChunkRejection::AccessToken("it does not allow writes".to_owned()));
         };
         if lease != hop.lease {
-            return Err(ChunkRejection::Grant(format!(
+            return Err(ChunkRejection::AccessToken(format!(
                 "it was issued for {lease}, but the route specifies {}",
                 hop.lease
             )));
@@ -304,7 +304,7 @@ impl Ingest {
 
 fn refusal_label(refusal: &ChunkRejection) -> &'static str {
     match refusal {
-        ChunkRejection::Grant(_) => "grant",
+        ChunkRejection::AccessToken(_) => "grant",
         ChunkRejection::LeaseClosed(_) => "lease_closed",
         ChunkRejection::Header(_) => "header",
         ChunkRejection::Damaged => "damaged",

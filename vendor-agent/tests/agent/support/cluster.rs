@@ -408,7 +408,7 @@ pub fn header_with_route(copy: CopyId, plaintext_bytes: u64, vendors: &[VendorId
     let hop = |vendor: &VendorId| Hop {
         vendor: *vendor,
         lease: copy.lease,
-        grant: write_token(*vendor, copy.lease),
+        access_token: write_token(*vendor, copy.lease),
     };
     ChunkHeader {
         owner: SESSION,
@@ -484,7 +484,7 @@ pub async fn read(
 ) -> Result<Bytes, ChunkRejection> {
     let request = ReadRequest {
         session: SESSION,
-        grant: read_token(from.vendor()),
+        access_token: read_token(from.vendor()),
         copy,
         first_frame: 0,
         frames,

@@ -220,7 +220,7 @@ impl MetadClient for FakeMetad {
         let reply = self.with(|state| {
             state.offered.extend(request.offered);
             OfferReply {
-                life: ClusterIncarnation {
+                incarnation: ClusterIncarnation {
                     founded: state.founded,
                     epoch: Epoch(state.epoch),
                 },
@@ -241,7 +241,7 @@ impl MetadClient for FakeMetad {
                     CommandOutcome::LeaseClosed { lease } => {
                         state.close.remove(lease);
                     }
-                    CommandOutcome::Erased { copies, .. } => {
+                    CommandOutcome::Deleted { copies, .. } => {
                         for copy in copies {
                             state.deletion_orders.remove(copy);
                         }
@@ -273,7 +273,7 @@ impl MetadClient for FakeMetad {
                     .filter(|directory| directory.revision != heartbeat_directory),
                 closed: state.closed.clone(),
                 close: state.close.iter().copied().collect(),
-                erase: state.deletion_orders.iter().copied().take(512).collect(),
+                deletions: state.deletion_orders.iter().copied().take(512).collect(),
                 interval_ms: 50,
                 leader: state.leader,
                 send: state.send.clone(),
@@ -310,15 +310,15 @@ impl MetadClient for FakeMetad {
                     } else if state.referenced.contains(copy) {
                         CopyVerdict::Keep
                     } else {
-                        CopyVerdict::Erase
+                        CopyVerdict::Delete
                     }
                 })
                 .collect()
         });
         Box::pin(async move {
             Ok(CopyVerdictReply {
-                judgements,
-                life: incarnation,
+                verdicts: judgements,
+                incarnation,
             })
         })
     }
@@ -534,7 +534,7 @@ pub fn header(vendor: VendorId, copy: CopyId, plaintext_bytes: u64, pieces: u32)
         route: vec![Hop {
             vendor,
             lease: copy.lease,
-            grant: write_token(vendor, copy.lease),
+            access_token: write_token(vendor, copy.lease),
         }],
         pieces,
         plaintext_bytes,
@@ -615,7 +615,7 @@ pub async fn read(
     let vendor = agent.vendor().unwrap();
     let request = ReadRequest {
         session: SESSION,
-        grant: read_token(vendor),
+        access_token: read_token(vendor),
         copy,
         first_frame,
         frames,

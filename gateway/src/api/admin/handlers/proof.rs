@@ -137,7 +137,7 @@ fn span_of(span: LocatedSpan, key_digest: String, read: &mut BTreeMap<VendorId, 
             proof_span.chunk_offset = offset;
             proof_span.chunk_length = row.plaintext_bytes;
             proof_span.digest = digest_to_hex(&row.digest);
-            for copy in row.copies.iter().filter(|copy| copy.state != CopyState::Erasing) {
+            for copy in row.copies.iter().filter(|copy| copy.state != CopyState::Deleting) {
                 let name = row.copy_id(copy);
                 proof_span.copies.push(Copy {
                     vendor: copy.vendor.0,

@@ -31,7 +31,7 @@ impl ChunkSender<'_> {
             ChunkRejection::Damaged
                 | ChunkRejection::Cut
                 | ChunkRejection::Header(_)
-                | ChunkRejection::Grant(_)
+                | ChunkRejection::AccessToken(_)
                 | ChunkRejection::Link(_)
         );
         if pending.relayed && (from.is_some() || arrived_invalid) {
@@ -168,7 +168,7 @@ impl ChunkSender<'_> {
             self.rejected_by.push(vendor);
         }
         match refusal {
-            ChunkRejection::Full { .. } | ChunkRejection::Grant(_) | ChunkRejection::LeaseClosed(_)
+            ChunkRejection::Full { .. } | ChunkRejection::AccessToken(_) | ChunkRejection::LeaseClosed(_)
                 if blamed =>
             {
                 pending.placement.exhausted();
@@ -192,7 +192,7 @@ impl ChunkSender<'_> {
 
 fn reason(refusal: &ChunkRejection) -> &'static str {
     match refusal {
-        ChunkRejection::Grant(_) => "grant",
+        ChunkRejection::AccessToken(_) => "grant",
         ChunkRejection::LeaseClosed(_) => "lease_closed",
         ChunkRejection::Header(_) => "header",
         ChunkRejection::Damaged => "damaged",
