@@ -66,24 +66,24 @@ pub enum Rejection {
     #[error("no storage class named {0}")]
     NoSuchClass(String),
     /// A vendor has too little free space.
-    #[error("{vendor} has only {free} bytes free, but {asked} were requested")]
-    NoRoom {
+    #[error("{vendor} has only {free} bytes free, but {requested} were requested")]
+    NoSpace {
         vendor: VendorId,
         /// The vendor's free space in bytes.
         free: u64,
         /// The requested space in bytes.
-        asked: u64,
+        requested: u64,
     },
     /// The lease is closing or closed, or belongs to another session.
     #[error("{0} is closed")]
     LeaseClosed(LeaseId),
     /// The command would commit more space than the lease has locked.
-    #[error("{lease} has less than {asked} bytes left on {vendor}")]
+    #[error("{lease} has less than {requested} bytes left on {vendor}")]
     LeaseExceeded {
         lease: LeaseId,
         vendor: VendorId,
         /// The requested space in bytes.
-        asked: u64,
+        requested: u64,
     },
     /// The placement of the copies violates the class.
     #[error("placement rejected: {0}")]

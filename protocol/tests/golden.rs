@@ -1,13 +1,12 @@
-//! Rows and commands as they lie on disk, and messages between services: each sample must encode to the bytes in `golden/`, and
-//! those bytes must decode to the sample for as long as there are disks that hold them, or services that send them. A layout that changes gets the
-//! next version number and a file of its own; no file here is ever changed or deleted.
+//! Golden tests for rows and commands as they are stored on disk, and for messages between services. Each
+//! sample must encode to the bytes in `golden/`, and those bytes must decode to the sample for as long as any
+//! disk may hold them or any service may send them. A changed layout gets the next version number and a new
+//! file. Existing files are never changed or deleted.
 //!
-//! `ULLAGE_WRITE_GOLDEN=1` writes the files that are missing, and only those.
+//! `ULLAGE_WRITE_GOLDEN=1` writes the missing files, and only those.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-#[path = "golden/accounts.rs"]
-mod accounts;
 #[path = "golden/admin.rs"]
 mod admin;
 #[path = "golden/checkouts.rs"]
@@ -26,6 +25,8 @@ mod health;
 mod identity;
 #[path = "golden/layouts.rs"]
 mod layouts;
+#[path = "golden/ledgers.rs"]
+mod ledgers;
 #[path = "golden/lifecycle.rs"]
 mod lifecycle;
 #[path = "golden/lock.rs"]
@@ -42,8 +43,8 @@ mod namespace;
 mod outbox;
 #[path = "golden/owner.rs"]
 mod owner;
-#[path = "golden/past.rs"]
-mod past;
+#[path = "golden/placement_history.rs"]
+mod placement_history;
 #[path = "golden/reasons.rs"]
 mod reasons;
 #[path = "golden/reports.rs"]
@@ -170,7 +171,7 @@ fn system_rows() {
 }
 
 #[test]
-fn vendors_rooms_and_classes() {
+fn vendors_space_and_classes() {
     let request = registration(
         "vendor",
         "zone",
@@ -195,7 +196,7 @@ fn vendors_rooms_and_classes() {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
-            erasing: 0,
+            deleting: 0,
         },
     );
     check(
@@ -204,7 +205,7 @@ fn vendors_rooms_and_classes() {
             capacity: 1 << 40,
             leased: 300,
             used: 5,
-            erasing: 0,
+            deleting: 0,
             reserved: 1 << 30,
             byte_ms: 1 << 70,
             counted_to: ClusterTime(9),
@@ -218,7 +219,10 @@ fn vendors_rooms_and_classes() {
         ..class(3, 2)
     };
     check("full", &ClassRow1::from(&full));
-    let full = ClassRow { least: 2, ..full };
+    let full = ClassRow {
+        write_quorum: 2,
+        ..full
+    };
     check("full", &ClassRow2::from(&full));
     let plan = VendorPlan {
         drain: Some(ClusterTime(9)),
@@ -227,20 +231,20 @@ fn vendors_rooms_and_classes() {
             until: ClusterTime(60_000),
         }),
         silent: Some(ClusterTime(300)),
-        given_up: true,
-        sweep: Some(VendorScan { after: Some(COPY) }),
+        declared_lost: true,
+        scan: Some(VendorScan { after: Some(COPY) }),
     };
     check("full", &plan);
     check("empty", &VendorPlan::default());
 }
 
 #[test]
-fn how_chunks_do() {
+fn chunk_health_rows() {
     let note = MoveRecord {
         at: ClusterTime(300),
         from: VendorId(1),
         to: VendorId(2),
-        why: MoveReason::Repair,
+        reason: MoveReason::Repair,
     };
     let chunk = StoredChunk {
         row: chunk(LEASE, 300, 70_000, &[VendorId(1), VendorId(2)]),
@@ -323,14 +327,14 @@ fn sessions_and_leases() {
 }
 
 #[test]
-fn chunks_and_releases() {
+fn chunks_and_garbage_collection() {
     let mut row = chunk(LEASE, 3, 1 << 20, &[VendorId(1), VendorId(2)]);
     row.copies[1].state = CopyState::Damaged;
     check("sample", &row);
     let place = ChunkLocation { blob: BLOB, index: 4 };
     check("sample", &place);
     let order = DeletionOrderRow {
-        room: 1 << 20,
+        space: 1 << 20,
         device_class: HDD.to_owned(),
         place,
         released: ClusterTime(77),
@@ -363,7 +367,7 @@ fn chunks_and_releases() {
 }
 
 #[test]
-fn commands_of_the_fat() {
+fn fat_commands() {
     check(
         "tick",
         &Command::Tick {
@@ -399,7 +403,7 @@ fn commands_of_the_fat() {
     );
     check(
         "drain",
-        &Command::DrainReleases {
+        &Command::CollectGarbage {
             permit: DeletionPermit::ALL,
         },
     );
@@ -413,7 +417,7 @@ fn commands_of_the_fat() {
 }
 
 #[test]
-fn commands_about_who_is_in_the_cluster() {
+fn membership_commands() {
     let open = Command::OpenSession {
         gateway: "gateway".to_owned(),
         instance: 1 << 33,
@@ -439,7 +443,7 @@ fn commands_about_who_is_in_the_cluster() {
     check("raise-format", &Command::RaiseFormat { to: 2 });
     let invite = Command::Invite {
         secret: Digest([9; 32]),
-        life_ms: 86_400_000,
+        ttl_ms: 86_400_000,
     };
     check("invite", &invite);
     let enrol = Command::EnrolVendor {
@@ -452,7 +456,7 @@ fn commands_about_who_is_in_the_cluster() {
 }
 
 #[test]
-fn commands_of_upkeep() {
+fn repair_commands() {
     let place = ChunkLocation { blob: BLOB, index: 7 };
     let vendor = VendorId(9);
     let add = AddCopy {
@@ -460,7 +464,7 @@ fn commands_of_upkeep() {
         place,
         source: (COPY, VendorId(1)),
         copy: chunk(LEASE, 300, 70_000, &[vendor]).copies.remove(0),
-        why: MoveReason::Drain,
+        reason: MoveReason::Drain,
         instead_of: Some(VendorId(1)),
     };
     let samples = [
@@ -476,13 +480,10 @@ fn commands_of_upkeep() {
                 forced: false,
             },
         ),
-        (
-            "maintain-vendor",
-            Command::MaintainVendor { vendor, life_ms: 300 },
-        ),
-        ("give-up-vendor", Command::GiveUpVendor { vendor }),
-        ("sweep-vendor", Command::SweepVendor { vendor }),
-        ("survey-chunks", Command::SurveyChunks),
+        ("maintain-vendor", Command::MaintainVendor { vendor, ttl_ms: 300 }),
+        ("give-up-vendor", Command::DeclareVendorLost { vendor }),
+        ("sweep-vendor", Command::ScanVendor { vendor }),
+        ("survey-chunks", Command::ScanPlacement),
         ("add-copy", Command::AddCopy(add)),
         (
             "drop-copy",
@@ -492,7 +493,7 @@ fn commands_of_upkeep() {
                 vendor,
             },
         ),
-        ("tend-chunks", Command::TendChunks(vec![place])),
+        ("tend-chunks", Command::RemoveSurplusCopies(vec![place])),
     ];
     for (sample, command) in samples {
         check(sample, &command);
@@ -501,7 +502,7 @@ fn commands_of_upkeep() {
 }
 
 #[test]
-fn releases_of_vendors() {
+fn vendor_software_releases() {
     let release = "0.3.0".to_owned();
     let command = Command::SetVendorRelease {
         vendor: VendorId(9),

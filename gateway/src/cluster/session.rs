@@ -504,12 +504,12 @@ impl Session {
                 sequence: sequence.number,
                 class: class.name.clone(),
                 bytes: bytes.max(min_bytes),
-                least_bytes: min_bytes,
+                min_bytes,
                 avoid: distant.iter().map(|(vendor, _)| *vendor).collect(),
             };
             let response = match reserved {
                 Some((reservation, user)) => self.context.metad.allocate_reserved(AllocateReservedRequest {
-                    room: request,
+                    space: request,
                     reservation,
                     user,
                 }),
@@ -534,7 +534,7 @@ impl Session {
                 Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
                     backoff.wait(error).await?;
                 }
-                Err(MetadError::NoRoom(shortage)) => {
+                Err(MetadError::NoSpace(shortage)) => {
                     return Err(Error::NoSpace(note_distant_vendors(shortage, &distant, class)));
                 }
                 Err(error) => return Err(error.into()),
@@ -560,7 +560,7 @@ impl Session {
 fn is_outdated_choice(rejection: &Rejection) -> bool {
     matches!(
         rejection.clone().rendered(),
-        Rejection::Placement(_) | Rejection::NoRoom { .. }
+        Rejection::Placement(_) | Rejection::NoSpace { .. }
     )
 }
 

@@ -119,7 +119,7 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
     if !(1..=COPIES_MAX).contains(&class.copies) {
         return invalid(ClassReason::Copies);
     }
-    if !(1..=class.copies).contains(&class.least) {
+    if !(1..=class.copies).contains(&class.write_quorum) {
         return invalid(ClassReason::WriteQuorum { copies: class.copies });
     }
     if class.zones > class.copies {

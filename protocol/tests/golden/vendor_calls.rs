@@ -14,15 +14,15 @@ fn registration_request() {
 }
 
 #[test]
-fn judgements_of_copies() {
+fn copy_verdicts() {
     let request = CopyVerdictRequest {
         vendor: VendorId(9),
         copies: vec![COPY],
     };
     check("sample", &request);
     let reply = CopyVerdictReply {
-        judgements: vec![CopyVerdict::Keep, CopyVerdict::Erase, CopyVerdict::Undecided],
-        life: Some(ClusterIncarnation {
+        verdicts: vec![CopyVerdict::Keep, CopyVerdict::Delete, CopyVerdict::Undecided],
+        incarnation: Some(ClusterIncarnation {
             founded: 300,
             epoch: Epoch(2),
         }),
@@ -32,7 +32,7 @@ fn judgements_of_copies() {
 }
 
 #[test]
-fn comparisons_of_copies() {
+fn copy_comparisons() {
     let request = CompareRequest {
         vendor: VendorId(9),
         after: Some(COPY),
