@@ -5,6 +5,6 @@
 #![allow(clippy::cast_possible_truncation, clippy::unwrap_used, missing_docs)]
 
 mod data_path;
-mod front;
+mod api;
 mod network;
 mod support;

@@ -164,7 +164,7 @@ extends!(Heartbeat1 {
 } by Heartbeat3 { sent: Vec::new(), offload: None, scrub: ScrubState::default() });
 follows!(Heartbeat3 after Heartbeat1, level 3);
 extends!(Heartbeat3 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub
 } by Heartbeat4 { release: String::new(), leaving: false, quarantined: QuarantineUsage::default(), incarnation: None });
 follows!(Heartbeat4 after Heartbeat3, level 4);
 
@@ -297,15 +297,15 @@ pub struct HeartbeatReply1 {
 }
 
 extends!(HeartbeatReply1 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms
 } by HeartbeatReply2 { leader: 0 });
 follows!(HeartbeatReply2 after HeartbeatReply1, level 2);
 extends!(HeartbeatReply2 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader
 } by HeartbeatReply3 { send: Vec::new() });
 follows!(HeartbeatReply3 after HeartbeatReply2, level 3);
 extends!(HeartbeatReply3 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader, send
 } by HeartbeatReply4 { leave: None, quarantine_ends: Epoch(0), founded: 0 });
 follows!(HeartbeatReply4 after HeartbeatReply3, level 4);
 

@@ -144,7 +144,7 @@ pub struct VendorRepairStatus1 {
     pub pressure: Option<VendorPressure>,
 }
 
-extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, pressure: strain } by VendorRepairStatus {
+extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, pressure } by VendorRepairStatus {
     release: String::new(), leaving: None, quarantined: QuarantineUsage::default()
 });
 
@@ -204,7 +204,7 @@ pub struct RepairStatusReply2 {
     pub backup: Option<WallTime>,
 }
 
-extends!(RepairStatusReply2 { chunks, scanning: surveying, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
+extends!(RepairStatusReply2 { chunks, scanning, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
     health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
     lost_after: Vec::new()
 });

@@ -81,7 +81,7 @@ fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
             Code::CopiesQuarantined,
             Subject::Cluster,
             format!("{} of copies have been quarantined since a restore", format_bytes(bytes)),
-            "When you are sure that no newer backup will be restored, run `ullage admin vendor erase-quarantined`.",
+            "When you are sure that no newer backup will be restored, run `ullage admin vendor delete-quarantined --yes`.",
         )
     })
 }

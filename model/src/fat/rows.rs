@@ -214,7 +214,7 @@ pub struct SpaceRow1 {
     pub deleting: u64,
 }
 
-extends!(SpaceRow1 { capacity, leased, used, deleting: erasing } by SpaceRow {
+extends!(SpaceRow1 { capacity, leased, used, deleting } by SpaceRow {
     reserved: 0,
     byte_ms: 0,
     counted_to: ClusterTime(0),

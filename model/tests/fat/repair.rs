@@ -430,7 +430,7 @@ pub fn reports_why_a_chunk_cannot_be_repaired() {
     );
     assert_eq!(
         Obstacle::NoSpace(vec!["c".to_owned()]).to_string(),
-        "no room in zone c"
+        "not enough free space in zone c"
     );
 }
 

@@ -51,10 +51,10 @@ pub struct HeartbeatReply4 {
 }
 
 extends!(Heartbeat4 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub, release, leaving, quarantined, incarnation: life
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release, leaving, quarantined, incarnation
 } by Heartbeat5 { audits: None });
 follows!(Heartbeat5 after Heartbeat4, level 5);
 extends!(HeartbeatReply4 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send, leave, quarantine_ends, founded
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader, send, leave, quarantine_ends, founded
 } by HeartbeatReply5 { audits: Vec::new(), receipts: Vec::new() });
 follows!(HeartbeatReply5 after HeartbeatReply4, level 5);

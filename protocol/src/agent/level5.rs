@@ -60,15 +60,15 @@ pub struct HeartbeatReply5 {
 }
 
 extends!(Heartbeat5 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload: relief, scrub, release,
-    leaving, quarantined, incarnation: life, audits
+    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release,
+    leaving, quarantined, incarnation, audits
 } by Heartbeat {
     disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default(),
     line: LinkReport::default()
 });
 follows!(Heartbeat after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions: erase, interval_ms, leader, send,
+    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader, send,
     leave, quarantine_ends, founded, audits, receipts
 } by HeartbeatReply {
     findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),

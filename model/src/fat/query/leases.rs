@@ -65,7 +65,7 @@ pub struct CopyVerdictReply1 {
 
 versioned!(CopyVerdictRequest as "JudgeRequest", CopyVerdictReply1 as "JudgeReply");
 
-extends!(CopyVerdictReply1 { verdicts: judgements } by CopyVerdictReply { incarnation: None });
+extends!(CopyVerdictReply1 { verdicts } by CopyVerdictReply { incarnation: None });
 
 follows!(CopyVerdictReply after CopyVerdictReply1, level 4);
 

@@ -77,7 +77,7 @@ extends!(ClassRow1 {
     name, copies, zones, device_class, max_price, chunk_bytes, pieces, settings_version
 } by ClassRow2 { write_quorum: majority(copies) });
 extends!(ClassRow2 {
-    name, copies, write_quorum: least, zones, device_class, max_price, chunk_bytes, pieces, settings_version
+    name, copies, write_quorum, zones, device_class, max_price, chunk_bytes, pieces, settings_version
 } by ClassRow3 { bounds: PlacementConstraints1::default() });
 extends!(PlacementConstraints1 { regions, max_latency_ms, min_availability } by PlacementConstraints { max_copies_per_owner: None });
 

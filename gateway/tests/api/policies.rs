@@ -7,9 +7,9 @@ mod kms;
 mod limits;
 mod preconditions;
 
-use crate::front::Gateway;
-use crate::front::access::{root, send_as, user};
-use crate::front::client::{Client, TestResponse};
+use crate::api::Gateway;
+use crate::api::access::{root, send_as, user};
+use crate::api::client::{Client, TestResponse};
 use serde_json::{Value, json};
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 

@@ -1,8 +1,8 @@
 //! A caller learns whether an object exists only if it could list that object.
 
 use super::Vault;
-use crate::front::access::{TEAM_POLICY, user};
-use crate::front::encryption::initiate_upload;
+use crate::api::access::{TEAM_POLICY, user};
+use crate::api::encryption::initiate_upload;
 use serde_json::json;
 
 /// Starts a vault with the user `team`, who may access and list only `team/*`.

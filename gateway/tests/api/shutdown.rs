@@ -1,6 +1,6 @@
 //! Tests of the graceful shutdown of a gateway whose clients can move to other gateways.
 
-use crate::front::Gateway;
+use crate::api::Gateway;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use ullage_gateway::http::ShutdownTiming;

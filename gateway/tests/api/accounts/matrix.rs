@@ -1,8 +1,8 @@
 //! Tests every operation with every kind of caller and every way of granting or denying access.
 
 use super::Accounts;
-use crate::front::client::TestResponse;
-use crate::front::forms::{FOREVER, Form};
+use crate::api::client::TestResponse;
+use crate::api::forms::{FOREVER, Form};
 use serde_json::json;
 use std::collections::BTreeSet;
 use ullage_gateway::api::s3::{Support, operations};
@@ -286,7 +286,7 @@ async fn send(accounts: &Accounts, caller: &str, row: &Row, (bucket, request): (
         let conditions = format!(r#"{{"bucket": "{bucket}"}}, {{"key": "k"}}"#);
         let form = match caller {
             "anonymous" => Form::unsigned(),
-            "root" => Form::signed(crate::front::SECRET_KEY, FOREVER, &conditions),
+            "root" => Form::signed(crate::api::SECRET_KEY, FOREVER, &conditions),
             _ => Form::signed_by((caller, "long enough"), FOREVER, &conditions),
         };
         return form

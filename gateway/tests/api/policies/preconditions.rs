@@ -1,8 +1,8 @@
 //! Tests for the `s3:if-none-match` and `s3:if-match` condition keys.
 
 use super::{Vault, statement};
-use crate::front::encryption::{complete, initiate_upload, part};
-use crate::front::forms::{FOREVER, Form};
+use crate::api::encryption::{complete, initiate_upload, part};
+use crate::api::forms::{FOREVER, Form};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -44,7 +44,7 @@ async fn accounts_have_their_own_names_keys_and_users() {
         ("new", json!({"name": "root"}), 409),
         ("new", json!({"name": "b", "email": "A@example.com"}), 409),
         ("acme", json!({"name": "b"}), 409),
-        (crate::front::ACCESS_KEY, json!({"name": "b"}), 409),
+        (crate::api::ACCESS_KEY, json!({"name": "b"}), 409),
         ("new", json!({"name": "000000000007"}), 400),
         ("new", json!({"name": "b", "email": "b"}), 400),
     ] {
@@ -154,7 +154,7 @@ async fn deleting_account_without_buckets_deletes_everything_in_it() {
         )
     });
     scanned.expect("rows");
-    remaining.retain(|key| *key != format!("Iu{}", crate::front::ACCESS_KEY).as_bytes());
+    remaining.retain(|key| *key != format!("Iu{}", crate::api::ACCESS_KEY).as_bytes());
     assert_eq!(
         remaining,
         [b"Ic", b"Is", b"Qr"],

@@ -1,8 +1,8 @@
 //! Policy conditions are evaluated against the KMS key that actually encrypts the data.
 
 use super::{Headers, Vault, statement};
-use crate::front::encryption::{complete, initiate_upload, part};
-use crate::front::forms::{FOREVER, Form};
+use crate::api::encryption::{complete, initiate_upload, part};
+use crate::api::forms::{FOREVER, Form};
 use serde_json::{Value, json};
 
 const CONDITION_KEY: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";

@@ -4,8 +4,8 @@ use super::{
     ADMINISTRATOR, FIRST_ACCOUNT_ARN, Gateway, Keys, SECRET, TestResponse, account, allow, policy, start,
     start_another_gateway,
 };
-use crate::front::notifications::until;
-use crate::front::{ACCESS_KEY, SECRET_KEY};
+use crate::api::notifications::until;
+use crate::api::{ACCESS_KEY, SECRET_KEY};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -129,7 +129,7 @@ async fn account_summary_counts_only_callers_account() {
     account(&gateway, "acme").await;
     let acme = Keys::new(&gateway, "acme", SECRET);
     let by_operator = json!({"name": "old", "access_key": "old", "secret_key": SECRET, "policy": "none"});
-    crate::front::notifications::admin(&gateway, "POST", "/v1/users", &by_operator)
+    crate::api::notifications::admin(&gateway, "POST", "/v1/users", &by_operator)
         .await
         .expect(200);
     let ann = acme.user("ann", &[]).await;

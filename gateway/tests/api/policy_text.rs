@@ -1,7 +1,7 @@
 //! Tests for JSON in requests: numbers in policies keep their original text, and errors do not echo values.
 
-use crate::front::Gateway;
-use crate::front::access::{root, send_as};
+use crate::api::Gateway;
+use crate::api::access::{root, send_as};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unquoted_numbers_in_a_policy_are_compared_as_written() {

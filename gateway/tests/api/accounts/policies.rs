@@ -1,8 +1,8 @@
 //! Tests of principals and condition keys in bucket policies.
 
 use super::{Accounts, allow};
-use crate::front::Gateway;
-use crate::front::access::{root, user};
+use crate::api::Gateway;
+use crate::api::access::{root, user};
 use serde_json::{Value, json};
 
 fn allow_if(condition: Value) -> Value {

@@ -281,7 +281,7 @@ async fn root_key_session_cannot_access_reservations_of_other_accounts() {
     let (gateway, root) = start().await;
     account(&gateway, "acme").await;
     let session = root.get_credentials("GetSessionToken").await;
-    let client = crate::front::client::Client::new(gateway.s3, "s3", &session.access, &session.secret);
+    let client = crate::api::client::Client::new(gateway.s3, "s3", &session.access, &session.secret);
     for (owner, expected) in [
         (Keys::new(&gateway, "acme", SECRET), [403; 4]),
         (root, [200, 200, 200, 204]),

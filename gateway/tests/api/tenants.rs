@@ -1,9 +1,9 @@
 //! Nothing that the admin listener returns to one tenant reveals another tenant's names.
 
-use crate::front::Gateway;
-use crate::front::access::{root, send_as, user};
-use crate::front::client::{Client, TestResponse};
-use crate::front::console::Browser;
+use crate::api::Gateway;
+use crate::api::access::{root, send_as, user};
+use crate::api::client::{Client, TestResponse};
+use crate::api::console::Browser;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value, json};

@@ -5,9 +5,9 @@ mod matrix;
 mod ownership;
 mod policies;
 
-use crate::front::Gateway;
-use crate::front::access::send_as;
-use crate::front::client::TestResponse;
+use crate::api::Gateway;
+use crate::api::access::send_as;
+use crate::api::client::TestResponse;
 use serde_json::{Value, json};
 use ullage_model::ids::AccountId;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};

@@ -1,8 +1,8 @@
 //! Tests for the condition keys that a policy may use, and for the case sensitivity of tag keys.
 
 use super::{Vault, statement};
-use crate::front::Gateway;
-use crate::front::access::root;
+use crate::api::Gateway;
+use crate::api::access::root;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

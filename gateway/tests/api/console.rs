@@ -1,9 +1,9 @@
 //! Tests of the console's server from a browser's point of view: sessions, tokens, and requests made on
 //! behalf of a user.
 
-use crate::front::access::user;
-use crate::front::client::{Client, TestResponse};
-use crate::front::{ACCESS_KEY, Gateway, SECRET_KEY};
+use crate::api::access::user;
+use crate::api::client::{Client, TestResponse};
+use crate::api::{ACCESS_KEY, Gateway, SECRET_KEY};
 use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;

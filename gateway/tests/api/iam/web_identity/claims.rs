@@ -1,9 +1,9 @@
 //! Tests of the claims and session tags of ID tokens as condition keys.
 
 use super::{Issuer, assume_with_token, sign};
-use crate::front::Gateway;
-use crate::front::access::root as send_as_root;
-use crate::front::iam::{FIRST_ACCOUNT_ARN, Keys, allow, policy, start, with_string_equals};
+use crate::api::Gateway;
+use crate::api::access::root as send_as_root;
+use crate::api::iam::{FIRST_ACCOUNT_ARN, Keys, allow, policy, start, with_string_equals};
 use jsonwebtoken::Algorithm;
 use serde_json::{Value, json};
 use ullage_s3_policy::{Policy, PolicyKind};

@@ -1,7 +1,7 @@
 //! Tests of individual ACL grants, and of public access blocks.
 
 use super::{Accounts, allow};
-use crate::front::access::user;
+use crate::api::access::user;
 use serde_json::json;
 
 const ALL_USERS: &str = "uri=http://acs.amazonaws.com/groups/global/AllUsers";

@@ -1,7 +1,7 @@
 //! Behind a trusted proxy, policies are evaluated for the original client, not for the proxy.
 
-use crate::front::Gateway;
-use crate::front::client::Client;
+use crate::api::Gateway;
+use crate::api::client::Client;
 use ullage_gateway::proxies::TrustedProxies;
 
 /// Sends an unsigned GET with the extra header `line`, and returns the status.

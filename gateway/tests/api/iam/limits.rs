@@ -1,8 +1,8 @@
 //! Tests of account quotas and reservation limits, including a tenant's attempts to circumvent them.
 
 use super::{Gateway, Keys, SECRET, TestResponse, account, allow, start};
-use crate::front::client::Client;
-use crate::front::notifications::admin;
+use crate::api::client::Client;
+use crate::api::notifications::admin;
 use serde_json::{Value, json};
 
 const LIMITS: &str = "/v1/reservation-limits";
