@@ -1,20 +1,20 @@
-# `make run` starts a store, `make test` passes every test, `make lint` is what a change must pass besides.
-# CI runs these same targets (.ci/run).
+# `make run` starts a store, `make test` runs the tests, and `make lint` runs the other checks that a change must pass.
+# CI runs the same targets (.ci/run).
 #
-# Everything is built for the whole workspace: selecting a package would select other features for shared crates, and
-# build them again.
+# Every target builds the whole workspace. Selecting one package would enable different features in shared crates, and
+# rebuild them.
 
 DATA ?= ./ullage-data
 CARGO ?= cargo
 FLAGS ?= --release --workspace --locked
 DOCKER ?= docker
-# Which binary is packed: that of `make dist`, or with QUICK=1 that of `make build`.
+# The binary to package: that of `make dist`, or that of `make build` with QUICK=1.
 PACKED := target/$(if $(filter 1,$(QUICK)),release,dist)/ullage
-# Tests link the libraries as the binary has them; only their own code is compiled with little or no optimisation.
+# Tests link the same library builds as the binary. Only the test code is compiled with little or no optimisation.
 TEST_FLAGS ?= $(FLAGS) --config integration/tests.toml
-# The tests in model/tests/fat need a model with a feature that the binary must not have, so it is built again for them.
+# The tests in model/tests/fat need a feature of the model that the binary must not have, so the model is rebuilt for them.
 PLANTED_FLAGS ?= $(TEST_FLAGS) --config profile.release.package.ullage-model.opt-level=0 --features ullage-model/planted-defects --test fat
-# More than there are processors: tests wait much of their time.
+# More threads than cores, because the tests spend much of their time waiting.
 TEST_THREADS ?= 4
 CLUSTER_TEST_THREADS ?= 4
 
@@ -25,13 +25,13 @@ CLUSTER_TESTS := $(addprefix --test ,$(filter-out simulator,$(call test_names,in
 SCRIPTS := integration/scripts
 TOOLS := $(CURDIR)/target/test-tools
 LINT_TOOLS := $(CURDIR)/target/lint-tools
-# The release that processes of today must work beside (integration/tests/released has a folder named for the commit of each).
+# The previous release, with which this version must interoperate. integration/tests/released has a directory for each release's commit.
 RELEASED := 18f8af2
 
 # jemalloc's build reads this. It would otherwise spend much of its time on debugging information.
 export EXTRA_CFLAGS ?= -g0
 
-# Kernels for arm64 have pages of 4 to 64 KiB; an allocator built for the largest runs on all of them.
+# arm64 kernels use page sizes from 4 to 64 KiB. An allocator built for the largest size works with all of them.
 ifeq ($(shell uname -m),aarch64)
 export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
@@ -39,7 +39,7 @@ endif
 .NOTPARALLEL:
 .PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench dist package image
 
-help: ## This list.
+help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 run: build ## Build, then start a store in ./ullage-data (DATA=DIR for another directory).
@@ -52,9 +52,9 @@ build-needs:
 	@$(SCRIPTS)/build-needs.sh
 	@$(SCRIPTS)/rocksdb-library.sh
 
-test: test-build test-unit test-cluster test-simulator test-console ## Everything: unit tests, whole clusters with real clients, the simulator, the console in a browser.
+test: test-build test-unit test-cluster test-simulator test-console ## Run the unit tests, the cluster tests with real clients, the simulator and the console's browser tests.
 
-test-tools: ## The clients that tests run, into target/test-tools.
+test-tools: ## Install the clients that the tests use into target/test-tools.
 	@$(SCRIPTS)/test-tools.sh $(TOOLS)
 
 test-build: test-build-cluster test-build-unit
@@ -66,51 +66,51 @@ test-build-unit: build-needs
 	$(CARGO) test $(TEST_FLAGS) $(CRATE_TESTS) --test simulator --no-run
 	$(CARGO) test $(PLANTED_FLAGS) --no-run
 
-test-unit: ## Only the tests of single crates.
+test-unit: ## Run only the tests of individual crates.
 	$(CARGO) test $(TEST_FLAGS) $(CRATE_TESTS) --no-fail-fast -- --test-threads=$(TEST_THREADS)
 	$(CARGO) test $(PLANTED_FLAGS)
 
-test-cluster: ## Only the tests that run the real binary (after `make test-build`).
+test-cluster: ## Run only the tests that start the real binary (after `make test-build`).
 	ULLAGE_TEST_TOOLS=$(TOOLS)/venv/bin $(CARGO) test $(TEST_FLAGS) $(CLUSTER_TESTS) --no-fail-fast -- --test-threads=$(CLUSTER_TEST_THREADS)
 
-test-simulator: build-needs ## Only the simulator.
+test-simulator: build-needs ## Run only the simulator.
 	$(CARGO) test $(TEST_FLAGS) --test simulator
 
 console-tools:
 	@$(SCRIPTS)/console-tools.sh --browser
 
-test-console: console-tools ## Only the console's tests, in Chromium (after `make build`).
+test-console: console-tools ## Run only the console's tests, in Chromium (after `make build`).
 	cd console && npm test
 
-test-upgrade: build-needs ## A cluster of the release before goes over to today's and back while it is used (not in CI).
+test-upgrade: build-needs ## Test a rolling upgrade from the previous release, and a rollback, under load (not in CI).
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
 
-test-install: build-needs ## The `cargo install --git` of docs/getting-started/install.md, from this clone's last commit (not in CI).
+test-install: build-needs ## Test the `cargo install --git` command of docs/getting-started/install.md on the last commit (not in CI).
 	$(SCRIPTS)/test-install.sh
 	@# cargo install has moved target/release/ullage away.
 	$(CARGO) build $(FLAGS) --bin ullage
 
-test-compatibility: build ## Other projects' S3 test suites against a store (SUITES='swift moto' for some): needs Debian (not in CI).
+test-compatibility: build ## Run other projects' S3 test suites; select some with SUITES='swift moto'. Needs Debian (not in CI).
 	integration/compatibility/run.sh target/compatibility target/release/ullage $(SUITES)
 
-test-kubernetes: package test-tools ## The Helm chart on a real Kubernetes node (SCENARIOS='upgrade outside' for some): needs Debian, root and micromamba (not in CI).
+test-kubernetes: package test-tools ## Test the Helm chart on a real Kubernetes node; select scenarios with SCENARIOS='upgrade outside'. Needs Debian, root and micromamba (not in CI).
 	helm=$$($(SCRIPTS)/helm-tool.sh $(LINT_TOOLS) 4) && integration/kubernetes/run.sh target/kubernetes target/package $$helm $(TOOLS)/venv/bin/python $(RELEASED) $(SCENARIOS)
 
-dist: build-needs ## Build the fastest binary, target/dist/ullage: two more builds, with a benchmark between them.
+dist: build-needs ## Build the fastest binary, target/dist/ullage, with profile-guided optimisation (two more builds and a benchmark).
 	$(CARGO) build $(FLAGS) --bin bench
 	CARGO='$(CARGO)' packaging/optimise.sh target/release/bench target/dist/ullage
 
 dist package: export ULLAGE_REVISION := $(shell git rev-parse --short=12 HEAD 2>/dev/null)
-package: $(if $(filter 1,$(QUICK)),build,dist) ## A .deb, a tarball with units and settings, and the files of a container image, into target/package (of `make dist`; with QUICK=1 of `make build`).
+package: $(if $(filter 1,$(QUICK)),build,dist) ## Build a .deb, a tarball and the container image's files in target/package (QUICK=1 uses `make build` instead of `make dist`).
 	packaging/package.sh $(PACKED) target/package
 	packaging/image.sh $(PACKED) target/package
 
-image: package ## A container image, ullage:latest and ullage:VERSION (QUICK=1 as above; DOCKER=podman or DOCKER=buildah builds it too; packaging/Dockerfile tells of several architectures).
+image: package ## Build the container image, ullage:latest and ullage:VERSION (accepts QUICK=1, and DOCKER=podman or buildah; see packaging/Dockerfile for multi-arch builds).
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
 		&& $(DOCKER) build --file packaging/Dockerfile --tag ullage --tag "ullage:$$version" target/package
 
-lint: fmt docs scripts chart console-check clippy deny ## Format, shell scripts, the Helm chart, the console, clippy, licences and sources of dependencies.
+lint: fmt docs scripts chart console-check clippy deny ## Check formatting, docs, shell scripts, alerts, the Helm chart, the console, clippy, and the licences and sources of dependencies.
 
 fmt:
 	$(CARGO) fmt --all --check
@@ -128,7 +128,7 @@ alerts: ## Check alert rules and dashboards.
 chart: ## Check the Helm chart.
 	@$(SCRIPTS)/check-chart.sh $(LINT_TOOLS)
 
-console: ## Build console/dist anew, after a change in console/src (needs Node.js).
+console: ## Rebuild console/dist after a change in console/src (needs Node.js).
 	@$(SCRIPTS)/console-tools.sh
 	cd console && npm run build
 
@@ -142,9 +142,9 @@ clippy: build-needs
 deny:
 	tool=$$($(SCRIPTS)/deny-tool.sh $(LINT_TOOLS)) && $(CARGO) fetch --locked --quiet && $$tool --offline check bans licenses sources
 
-advisories: ## Known vulnerabilities of dependencies; fetches the advisory database.
+advisories: ## Check dependencies for known vulnerabilities; fetches the advisory database.
 	tool=$$($(SCRIPTS)/deny-tool.sh $(LINT_TOOLS)) && $$tool check advisories
 
-bench: build-needs ## Build the benchmark, target/release/bench (docs/internals/testing.md says how to use it).
+bench: build-needs ## Build the benchmark, target/release/bench (see docs/internals/testing.md).
 	$(CARGO) build $(FLAGS) --bin ullage --bin bench
 	target/release/bench --help

@@ -1,9 +1,10 @@
-# A small store in one container: three vendors on one disk, S3 at http://127.0.0.1:9000.
+# A small store in one container, with three vendors on one disk. The S3 API is at http://127.0.0.1:9000.
 #
 #   make package QUICK=1 && docker compose --file packaging/compose.yaml up --detach --wait
 #   docker compose --file packaging/compose.yaml cp store:/var/lib/ullage/credentials .
 #
-# `credentials` has the keys, as the AWS CLI reads them. Copy the kek beside it away too: without it all is lost.
+# `credentials` contains the root keys in the AWS CLI's format. Also back up the file `kek` (the key-encryption key) from the same
+# directory: without it, all stored data is lost.
 name: ullage
 
 services:
@@ -12,7 +13,7 @@ services:
     build:
       context: ../target/package
       dockerfile: ../../packaging/Dockerfile
-    # Plain HTTP within the container's network; only this machine reaches it from outside.
+    # Serve plain HTTP on the container's network. The port is published only on the host's loopback address.
     command: [standalone, --data, /var/lib/ullage, --listen, "0.0.0.0:9000", --insecure]
     ports: ["127.0.0.1:9000:9000"]
     volumes: ["data:/var/lib/ullage"]
@@ -22,7 +23,7 @@ services:
       start_interval: 1s
       interval: 30s
     restart: unless-stopped
-    # Requests in progress end.
+    # Allow in-flight requests to finish.
     stop_grace_period: 1m
     read_only: true
     cap_drop: [ALL]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Gathers what a container image of a binary holds: image.sh BINARY DIRECTORY writes image-ARCHITECTURE.tar.gz into
-# DIRECTORY, for packaging/Dockerfile, and prints its name. Libraries and certificates are those of this machine, which fit the
-# binary that it built: update it and build again to have their corrections in the image.
+# Assembles the container image's files for packaging/Dockerfile: image.sh BINARY DIRECTORY writes image-ARCHITECTURE.tar.gz to
+# DIRECTORY and prints its path. The shared libraries and CA certificates are copied from this machine, so they match a binary that
+# was built here. To get their security fixes into the image, update this machine and rebuild.
 set -euo pipefail
 umask 022
 binary=$(realpath "${1:?image.sh BINARY DIRECTORY}")
@@ -9,7 +9,7 @@ mkdir -p "${2:?image.sh BINARY DIRECTORY}"
 out=$(realpath "$2")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
-# As container images call them.
+# Use the architecture names of container images.
 case $(uname -m) in
     x86_64) architecture=amd64 ;;
     aarch64) architecture=arm64 ;;
@@ -25,14 +25,14 @@ strip --strip-debug "$root/usr/bin/ullage"
 install -D -m 644 LICENSE "$root/usr/share/doc/ullage/LICENSE"
 packaging/licenses.py >"$root/usr/share/doc/ullage/LICENSES-OF-LIBRARIES"
 
-# The program's libraries and what loads them, where it looks for them.
+# The shared libraries and the dynamic loader keep the paths at which the binary expects them.
 mapfile -t libraries < <(ldd "$binary" | grep -o '/[^ ]*')
 certificates=
 for file in /etc/ssl/certs/ca-certificates.crt /etc/pki/tls/certs/ca-bundle.crt /etc/ssl/ca-bundle.pem; do
     [[ -n $certificates || ! -s $file ]] || certificates=$file
 done
 [[ -n $certificates ]] || {
-    echo "This machine has no certificates of public authorities for the image: install its package ca-certificates" >&2
+    echo "No CA certificate bundle was found to copy into the image. Install the package ca-certificates" >&2
     exit 1
 }
 for library in "${libraries[@]}"; do
@@ -40,10 +40,10 @@ for library in "${libraries[@]}"; do
 done
 install -D -m 644 "$(realpath "$certificates")" "$root/etc/ssl/certs/ca-certificates.crt"
 
-# Their packages: licences, and versions for scanners that look for known vulnerabilities.
+# Include the licences of their packages, and the package versions for vulnerability scanners.
 if command -v dpkg-query >/dev/null 2>&1; then
     install -D -m 644 /usr/lib/os-release "$root/etc/os-release"
-    # Where /lib is a link to /usr/lib, a package may know a file by the other name.
+    # Where /lib is a link to /usr/lib, a package may list a file under either path.
     files=("${libraries[@]}" "${libraries[@]/#/\/usr}" "${libraries[@]/#\/usr/}" /usr/sbin/update-ca-certificates)
     { dpkg-query --search "${files[@]}" 2>/dev/null || true; } | cut -d : -f 1 | sort -u | while read -r package; do
         mkdir -p "$root/var/lib/dpkg/status.d" "$root/usr/share/doc/$package"
@@ -71,7 +71,7 @@ pack() {
         --owner="$owner" --group="$owner" --numeric-owner --format=gnu "$@"
 }
 pack 0 .
-# A new volume takes its owner from here.
+# A new volume inherits its owner from this directory.
 mkdir -p "$root/var/lib/ullage"
 chmod 700 "$root/var/lib/ullage"
 pack 65532 ./var/lib/ullage

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Prints the licence texts of all libraries that `ullage` is linked with: of each crate what it brings, and of C and C++
-libraries inside a crate what these bring. The same Cargo.lock gives the same bytes. Fails if a text is missing."""
+"""Prints the licence texts of all libraries that are linked into `ullage`: those of each crate, and those of the C and C++
+libraries that crates bundle. The output is reproducible for the same Cargo.lock. Fails if a text is missing."""
 
 import json
 import os
@@ -14,8 +14,8 @@ from typing import Any
 PROGRAM = "ullage"
 CONSOLE = "console/dist/app.js"
 TEXT = re.compile(r"(licen[cs]e|copying|copyright|notice|unlicense)", re.IGNORECASE)
-# Libraries whose own texts must be found in the crates that contain them.
-CONTAINED = {
+# Bundled libraries, by crate. Each must have its own licence text.
+BUNDLED = {
     "librocksdb-sys": "rocksdb",
     "tikv-jemalloc-sys": "jemalloc",
     "lz4-sys": "liblz4",
@@ -47,26 +47,26 @@ def run(*command: str) -> str:
 
 
 def linked() -> list[Package]:
-    """The packages that end up in the program, by name and version, without those of this repository."""
+    """Returns the third-party packages that are linked into the program, sorted by name and version."""
     host = re.search(r"^host: (.*)$", run("rustc", "-vV"), re.MULTILINE)
     if host is None:
-        sys.exit("rustc does not say which machine this is")
+        sys.exit("`rustc -vV` did not report the host target")
     metadata = json.loads(
         run("cargo", "metadata", "--locked", "--format-version=1", "--filter-platform", host[1])
     )
     packages = {package["id"]: package for package in metadata["packages"]}
     nodes = {node["id"]: node for node in metadata["resolve"]["nodes"]}
-    ahead = [package["id"] for package in packages.values() if package["name"] == PROGRAM]
+    pending = [package["id"] for package in packages.values() if package["name"] == PROGRAM]
     found: set[str] = set()
-    while ahead:
-        package = ahead.pop()
+    while pending:
+        package = pending.pop()
         if package in found:
             continue
         found.add(package)
         for dependency in nodes[package]["deps"]:
-            # Neither what only tests nor what only building needs.
+            # Skip dev-dependencies and build dependencies.
             if any(kind["kind"] is None for kind in dependency["dep_kinds"]):
-                ahead.append(dependency["pkg"])
+                pending.append(dependency["pkg"])
     others = [packages[package] for package in found if packages[package]["source"] is not None]
     return sorted(others, key=lambda package: (package["name"], package["version"]))
 
@@ -77,33 +77,33 @@ def texts_in(directory: Path) -> list[str]:
 
 
 def texts_of(package: Package, apache: str) -> list[tuple[str, str]]:
-    """Each text of a package with whose it is."""
+    """Returns each licence text of a package, with the title of the library that it covers."""
     name, home = package["name"], package["repository"] or package["name"]
     directory = Path(package["manifest_path"]).parent
     title = f"{name} {package['version']} ({package['license'] or 'see below'}), {home}"
     texts = texts_in(directory)
     if not texts:
-        # Some crates leave the text in their repository. Of several licences one is enough.
+        # Some crates do not include their licence text. If they offer a choice of licences, one text is enough.
         choices = re.split(r"\s+OR\s+|/", package["license"] or "")
         if "Apache-2.0" in choices:
             texts = [apache]
         elif "MIT" in choices:
             texts = [MIT.format(name=name, home=home)]
         else:
-            sys.exit(f"{name} {package['version']} ({package['license']}) brings no licence text")
+            sys.exit(f"{name} {package['version']} ({package['license']}) contains no licence text")
     owned = [(title, text) for text in texts]
     if package["links"] is not None:
         inner = sorted(entry for entry in directory.iterdir() if entry.is_dir())
-        contained = [(library.name, text) for library in inner for text in texts_in(library)]
-        owned += [(f"{library}, in {name} {package['version']}", text) for library, text in contained]
-        needed = CONTAINED.get(name)
-        if needed is not None and needed not in (library for library, _ in contained):
-            sys.exit(f"{name} {package['version']} has no licence text of {needed}")
+        bundled = [(library.name, text) for library in inner for text in texts_in(library)]
+        owned += [(f"{library}, in {name} {package['version']}", text) for library, text in bundled]
+        needed = BUNDLED.get(name)
+        if needed is not None and needed not in (library for library, _ in bundled):
+            sys.exit(f"{name} {package['version']} contains no licence text for {needed}")
     return owned
 
 
 def console_texts() -> str:
-    """The licences of the console's libraries, from the comment with which its script begins."""
+    """Returns the licences of the console's libraries, from the comment at the start of its bundle."""
     comment = re.match(r"/\*! (.*?)\*/", Path(CONSOLE).read_text(encoding="utf-8"), re.DOTALL)
     if comment is None:
         sys.exit(f"{CONSOLE} does not begin with its licences: run `make console`")
@@ -114,21 +114,21 @@ def main() -> None:
     os.chdir(Path(__file__).parent.parent)
     apache = Path("LICENSE").read_text(encoding="utf-8")
     packages = linked()
-    missing = CONTAINED.keys() - {package["name"] for package in packages}
+    missing = BUNDLED.keys() - {package["name"] for package in packages}
     if missing:
-        sys.exit(f"{PROGRAM} is not linked with {', '.join(sorted(missing))} any more: correct {__file__}")
-    # Most texts are the same but for their line breaks.
+        sys.exit(f"{PROGRAM} no longer links {', '.join(sorted(missing))}: update {__file__}")
+    # Most texts differ only in their line breaks, so group them by their normalised text.
     owners: dict[str, list[str]] = defaultdict(list)
-    shown: dict[str, str] = {}
+    originals: dict[str, str] = {}
     for package in packages:
         for owner, text in texts_of(package, apache):
-            same = " ".join(text.split())
-            shown.setdefault(same, text.strip())
-            if owner not in owners[same]:
-                owners[same].append(owner)
-    print(f"{PROGRAM} contains these libraries. Each text stands below those that it belongs to.")
-    for same, names in owners.items():
-        print(f"\n{RULE}", *names, RULE, "", shown[same], sep="\n")
+            key = " ".join(text.split())
+            originals.setdefault(key, text.strip())
+            if owner not in owners[key]:
+                owners[key].append(owner)
+    print(f"{PROGRAM} contains these libraries. Each licence text follows the list of libraries that it applies to.")
+    for key, names in owners.items():
+        print(f"\n{RULE}", *names, RULE, "", originals[key], sep="\n")
     print(f"\n{RULE}", "the web console", RULE, "", console_texts(), sep="\n")
 
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Packs a binary with its units and settings: package.sh BINARY DIRECTORY writes a tarball and, where dpkg-deb is, a .deb
-# into DIRECTORY, and prints their names. The same input gives the same bytes.
+# Packages a binary with its systemd units and settings: package.sh BINARY DIRECTORY writes a tarball and, if dpkg-deb is installed,
+# a .deb to DIRECTORY, and prints their paths. The output is reproducible.
 set -euo pipefail
 umask 022
 binary=$(realpath "${1:?package.sh BINARY DIRECTORY}")
@@ -9,13 +9,13 @@ out=$(realpath "$2")
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 version=$("$binary" --version | awk '{print $2}')
-# As Debian and container images call them.
+# Use the architecture names of Debian and container images.
 case $(uname -m) in
     x86_64) architecture=amd64 ;;
     aarch64) architecture=arm64 ;;
     *) architecture=$(uname -m) ;;
 esac
-# Files are as old as the last commit, or as whoever builds says.
+# File timestamps are those of the last commit, unless SOURCE_DATE_EPOCH is set.
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH
 work=$(mktemp -d)
@@ -28,23 +28,23 @@ packaging/licenses.py >"$work/LICENSES-OF-LIBRARIES"
 
 units=docs/examples/cluster/systemd
 services=(metad gateway vendor-agent)
-timed=(ullage-backup.service ullage-backup.timer)
+backup_units=(ullage-backup.service ullage-backup.timer)
 
 for shell in bash zsh fish; do
     "$binary" completion "$shell" >"$work/completion.$shell"
 done
 
-# fill ROOT PREFIX ETC DOC: the files of both packages. The units say where the program is.
-fill() {
+# install_files ROOT PREFIX ETC DOC: installs the files that both packages contain. The units refer to /usr/local/bin/ullage.
+install_files() {
     local root=$1 prefix=$2 etc=$3 doc=$4 service unit
     install -D "$binary" "$root/$prefix/bin/ullage"
-    # Names of functions stay, for backtraces.
+    # Keep function symbols for backtraces.
     strip --strip-debug "$root/$prefix/bin/ullage"
     for service in "${services[@]}"; do
         install -D -m 644 "$units/ullage-$service.service" "$root/$prefix/lib/systemd/system/ullage-$service.service"
         install -D -m 644 "packaging/settings/$service.toml" "$root/$etc/$service.toml"
     done
-    for unit in "${timed[@]}"; do
+    for unit in "${backup_units[@]}"; do
         install -D -m 644 "packaging/units/$unit" "$root/$prefix/lib/systemd/system/$unit"
     done
     install -D -m 644 "$work/completion.bash" "$root/$prefix/share/bash-completion/completions/ullage.bash"
@@ -54,25 +54,25 @@ fill() {
 }
 
 name=ullage-$version-linux-$architecture
-fill "$work/$name" . etc .
+install_files "$work/$name" . etc .
 tar --create --directory "$work" --sort=name --mtime="@$SOURCE_DATE_EPOCH" --owner=0 --group=0 --numeric-owner \
     --format=gnu "$name" | gzip --no-name >"$out/$name.tar.gz"
 echo "$out/$name.tar.gz"
 
 if ! command -v dpkg-deb >/dev/null 2>&1 || ! command -v dpkg-shlibdeps >/dev/null 2>&1; then
-    echo "No .deb: that needs dpkg-deb and dpkg-shlibdeps (sudo apt-get install dpkg-dev)" >&2
+    echo "Skipping the .deb, which needs dpkg-deb and dpkg-shlibdeps (sudo apt-get install dpkg-dev)" >&2
     exit 0
 fi
 root=$work/deb
-fill "$root" usr etc/ullage usr/share/doc/ullage
+install_files "$root" usr etc/ullage usr/share/doc/ullage
 sed -i 's|/usr/local/bin/ullage|/usr/bin/ullage|' "$root"/usr/lib/systemd/system/*.service
 mv "$root/usr/share/doc/ullage/LICENSE" "$root/usr/share/doc/ullage/copyright"
-# Debian's zsh has site-functions below /usr/local only.
+# Debian's zsh reads site-functions only under /usr/local.
 mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
 install -D -m 755 -t "$root/DEBIAN" packaging/debian/*
 (cd "$root" && find etc -type f -printf '/%p\n' | sort) >"$root/DEBIAN/conffiles"
 
-# The libraries that the binary was linked with, and their least versions.
+# Find the shared libraries that the binary depends on, and their minimum versions.
 mkdir "$work/debian"
 echo 'Source: ullage' >"$work/debian/control"
 libraries=$(cd "$work" && dpkg-shlibdeps -O "$root/usr/bin/ullage" | sed -n 's/^shlibs:Depends=//p')
@@ -86,9 +86,9 @@ Priority: optional
 Depends: $libraries, passwd
 Recommends: ca-certificates
 Installed-Size: $(du --summarize --apparent-size --block-size=1024 --exclude=DEBIAN "$root" | cut -f1)
-Description: S3 store out of the unfilled disk space of many servers
- Metadata nodes, vendor agents and S3 gateways, each a service of its own, or all
- of them in one process: ullage standalone. Nothing is started by installing it.
+Description: S3-compatible object store that pools unused disk space
+ Runs metadata nodes, vendor agents and S3 gateways as separate services, or all
+ in one process with "ullage standalone". Installing it starts no services.
 CONTROL
 find "$root" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "$out/ullage_${version}_$architecture.deb" >/dev/null

@@ -1,4 +1,4 @@
-# A different value for each that a type alone does not suggest, so that it can be shown to do something.
+# Alternative values for the keys where values.py cannot derive one from the type. It uses them to check that each key has an effect.
 clusterDomain: example.net
 fullnameOverride: changed
 extraObjects: [{apiVersion: v1, kind: ConfigMap, metadata: {name: changed}}]

@@ -25,14 +25,14 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
 
 
 def named(objects: list[Object], kind: str, suffix: str) -> Object:
-    return next(found for found in of_kind(objects, kind) if found["metadata"]["name"] == f"{NAME}-{suffix}")
+    return next(resource for resource in of_kind(objects, kind) if resource["metadata"]["name"] == f"{NAME}-{suffix}")
 
 
 def changes_rename_immutable_objects(chart: Chart) -> Iterator[str]:
     """`kubectl apply` cannot change a Job or a Pod, and does not run a finished Job again."""
 
     def specs(values: Object) -> dict[str, Object]:
-        return {found["metadata"]["name"]: found["spec"] for found in of_kind(chart.objects(values=values), "Job", "Pod")}
+        return {resource["metadata"]["name"]: resource["spec"] for resource in of_kind(chart.objects(values=values), "Job", "Pod")}
 
     before = specs({})
     changes: list[Object] = [{"image": {"tag": "next"}}, {"jobs": {"podLabels": {"a": "b"}}}, {"auth": {"existingSecret": "a"}}]

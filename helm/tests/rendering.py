@@ -1,4 +1,4 @@
-"""The chart as Helm renders it."""
+"""Renders the chart with Helm, and provides helpers for the resulting objects."""
 
 import json
 import subprocess
@@ -13,55 +13,52 @@ RELEASE = "u"
 LOADER = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
-class Refused(Exception):
-    """Helm's word on values that it did not render."""
+class RenderError(Exception):
+    """Helm rejected the values. The message is its error output."""
 
 
 @dataclass(frozen=True)
 class Chart:
-    """A packaged chart, and the Helm that renders it."""
+    """A packaged chart, and the Helm binary that renders it."""
 
     helm: Path
     package: Path
 
     def text(self, *files: Path, values: Object | None = None, flags: tuple[str, ...] = ()) -> str:
-        """All objects as text, with the values in `files`, and over them `values`."""
+        """Returns the rendered manifests. `values` overrides the values in `files`."""
         command = [str(self.helm), "template", RELEASE, str(self.package), *flags]
         for file in files:
             command += ["--values", str(file)]
-        given = json.dumps(values or {})
-        ended = subprocess.run([*command, "--values", "-"], input=given, capture_output=True, text=True, check=False)
-        if ended.returncode != 0:
-            raise Refused(ended.stderr)
-        return ended.stdout
+        stdin = json.dumps(values or {})
+        result = subprocess.run([*command, "--values", "-"], input=stdin, capture_output=True, text=True, check=False)
+        if result.returncode != 0:
+            raise RenderError(result.stderr)
+        return result.stdout
 
     def objects(self, *files: Path, values: Object | None = None, flags: tuple[str, ...] = ()) -> list[Object]:
-        """The same, read."""
+        """Like `text`, but returns the parsed objects."""
         return parsed(self.text(*files, values=values, flags=flags))
 
 
 def parsed(text: str) -> list[Object]:
-    """The objects in `text`."""
-    return [found for found in yaml.load_all(text, Loader=LOADER) if found]
+    return [resource for resource in yaml.load_all(text, Loader=LOADER) if resource]
 
 
-def name_of(found: Object) -> str:
-    """Kind and name, for people."""
-    return f"{found['kind']} {found['metadata']['name']}"
+def name_of(resource: Object) -> str:
+    """Returns the kind and name, for messages."""
+    return f"{resource['kind']} {resource['metadata']['name']}"
 
 
 def of_kind(objects: list[Object], *kinds: str) -> list[Object]:
-    """Those of some kinds."""
-    return [found for found in objects if found["kind"] in kinds]
+    return [resource for resource in objects if resource["kind"] in kinds]
 
 
-def is_hook(found: Object) -> bool:
-    """Whether it is there for a moment of an installation only."""
-    return "helm.sh/hook" in found["metadata"].get("annotations", {})
+def is_hook(resource: Object) -> bool:
+    return "helm.sh/hook" in resource["metadata"].get("annotations", {})
 
 
 def pods(objects: list[Object]) -> list[tuple[Object, Object]]:
-    """Each object that makes Pods, with the Pod: `metadata` and `spec`."""
+    """Returns each object that creates Pods, paired with its Pod template (`metadata` and `spec`)."""
     return [
         *((owner, owner) for owner in of_kind(objects, "Pod")),
         *((owner, owner["spec"]["template"]) for owner in of_kind(objects, "Deployment", "StatefulSet", "DaemonSet", "Job")),

@@ -1,4 +1,4 @@
-"""values.yaml itself: every value is explained, known to the schema, and changes what is rendered."""
+"""Checks that every value in values.yaml is documented, is in the schema, and affects the rendered output."""
 
 import json
 import os
@@ -10,56 +10,56 @@ from typing import Any
 
 import yaml
 
-from rendering import Chart, Object, Refused
+from rendering import Chart, Object, RenderError
 
 # Parent charts pass these on.
 FROM_PARENTS = {"global", "enabled"}
-# Where these do something, there are other tests: a cluster that runs, and values that allow no other kind.
-SHOWN_ELSEWHERE = {("vendor", "allowScaleDown"), ("vendor", "kind")}
+# Other tests cover these: the first needs a running release, and the second cannot change without other values.
+TESTED_ELSEWHERE = {("vendor", "allowScaleDown"), ("vendor", "kind")}
 
 
 def problems(chart: Chart, sources: Path, contexts: list[Path], changes: Object) -> Iterator[str]:
-    """What is wrong with values.yaml in `sources`. A value must do something beside those of one of `contexts` at least; `changes`
-    has other values where the type alone suggests none."""
+    """Yields the problems of values.yaml in `sources`. Each value must have an effect with at least one of the values files in
+    `contexts`. `changes` has alternative values for the keys where `different_value` cannot derive one."""
     text = (sources / "values.yaml").read_text()
     defaults = yaml.safe_load(text)
-    yield from unexplained(text)
-    yield from unknown(defaults, json.loads((sources / "values.schema.json").read_text()))
+    yield from undocumented(text)
+    yield from schema_mismatches(defaults, json.loads((sources / "values.schema.json").read_text()))
     left_over = set(changes) - {".".join(path) for path, _ in leaves(defaults)}
     yield from (f"changes.yaml: there is no value {name}" for name in sorted(left_over))
 
     before = [(context, chart.text(context)) for context in contexts]
 
-    def does_something(path: tuple[str, ...], default: Any) -> bool:
-        # Where a context has set it, its default is another value, too.
-        for value in (changes.get(".".join(path), other(default)), default):
+    def has_effect(path: tuple[str, ...], default: Any) -> bool:
+        # If a context overrides the value, then the default is a change too.
+        for value in (changes.get(".".join(path), different_value(default)), default):
             changed = reduce(lambda below, name: {name: below}, reversed(path), value)
             for context, text in before:
                 try:
                     if chart.text(context, values=changed) != text:
                         return True
-                except Refused:
+                except RenderError:
                     continue
         return False
 
-    tried = [(path, default) for path, default in leaves(defaults) if path not in SHOWN_ELSEWHERE]
+    tried = [(path, default) for path, default in leaves(defaults) if path not in TESTED_ELSEWHERE]
     with ThreadPoolExecutor(os.cpu_count()) as pool:
-        for (path, _), done in zip(tried, pool.map(lambda value: does_something(*value), tried), strict=True):
+        for (path, _), done in zip(tried, pool.map(lambda value: has_effect(*value), tried), strict=True):
             if not done:
-                yield f"{'.'.join(path)} changes nothing"
+                yield f"{'.'.join(path)} has no effect"
 
 
-def leaves(values: Object, above: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
-    """Each value with its path."""
+def leaves(values: Object, prefix: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:
+    """Yields each leaf value with its path."""
     for name, value in values.items():
         if isinstance(value, dict) and value:
-            yield from leaves(value, (*above, name))
+            yield from leaves(value, (*prefix, name))
         else:
-            yield (*above, name), value
+            yield (*prefix, name), value
 
 
-def other(value: Any) -> Any:
-    """Another value of the same type."""
+def different_value(value: Any) -> Any:
+    """Returns a different value of the same type."""
     match value:
         case bool():
             return not value
@@ -74,29 +74,29 @@ def other(value: Any) -> Any:
     return 99
 
 
-def unexplained(text: str) -> Iterator[str]:
-    """Values without a comment in front. One comment may stand for a group that is given as a whole."""
+def undocumented(text: str) -> Iterator[str]:
+    """Reports values without a preceding comment. A comment on a map covers all of its entries."""
     lines = text.splitlines()
-    explained: int | None = None
+    documented: int | None = None
     for number, line in enumerate(lines):
         indent = len(line) - len(line.lstrip())
         name = line.strip().partition(":")[0]
         if not name or name.startswith(("#", "-")):
             continue
-        if explained is not None and indent > explained:
+        if documented is not None and indent > documented:
             continue
-        explained = indent if lines[number - 1].strip().startswith("# -- ") else None
-        if explained is None and not line.endswith(":"):
+        documented = indent if lines[number - 1].strip().startswith("# -- ") else None
+        if documented is None and not line.endswith(":"):
             yield f"values.yaml:{number + 1}: {name} has no comment that begins with `# -- `"
 
 
-def unknown(values: Object, schema: Object, above: str = "") -> Iterator[str]:
-    """Values that the schema does not name, and the other way round."""
+def schema_mismatches(values: Object, schema: Object, prefix: str = "") -> Iterator[str]:
+    """Reports values that are missing from the schema, and vice versa."""
     known = schema.get("properties")
     if known is None:
         return
-    for name in sorted((set(known) - (set() if above else FROM_PARENTS)) ^ set(values)):
-        yield f"{above}{name} is not both in values.yaml and in its schema"
+    for name in sorted((set(known) - (set() if prefix else FROM_PARENTS)) ^ set(values)):
+        yield f"{prefix}{name} must be in both values.yaml and values.schema.json"
     for name in set(known) & set(values):
         if isinstance(values[name], dict) and values[name]:
-            yield from unknown(values[name], known[name], f"{above}{name}.")
+            yield from schema_mismatches(values[name], known[name], f"{prefix}{name}.")

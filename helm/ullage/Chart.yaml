@@ -1,8 +1,8 @@
 apiVersion: v2
 name: ullage
-description: S3-compatible object store made of the free room of many servers' disks
+description: An S3-compatible object store that pools the unused disk space of many servers
 type: application
-# Of the chart and of the product alike: they are released together.
+# The chart and the product are released together, with the same version.
 version: 0.2.0
 appVersion: 0.2.0
 kubeVersion: ">=1.30.0-0"

@@ -1,5 +1,5 @@
-# Everything that Prometheus' operator and Grafana's sidecar take. Where they go by labels, add these: kube-prometheus-stack wants
-# `release: NAME` on ServiceMonitors and PrometheusRules.
+# Enables the resources for the Prometheus Operator and the Grafana sidecar. If these select resources by label, add those labels:
+# kube-prometheus-stack requires `release: NAME` on ServiceMonitors and PrometheusRules.
 metrics:
   serviceMonitor: {enabled: true}
   prometheusRule: {enabled: true}

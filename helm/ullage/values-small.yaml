@@ -1,4 +1,4 @@
-# The smallest store: one metadata node, one vendor, one copy of everything. To try it; a lost volume is lost data.
+# The smallest store, for evaluation: one metadata node, one gateway, one vendor and one copy. If a volume is lost, its data is lost.
 metad:
   replicas: 1
   persistence: {size: 5Gi}

@@ -1,41 +1,41 @@
-# Values of the chart, each with what it is for. values.schema.json refuses misspelt ones.
-# README.md has those that people change first; values-small.yaml and values-monitoring.yaml are ready-made choices.
+# The chart's default values. values.schema.json rejects unknown keys.
+# README.md lists the most common changes. values-small.yaml and values-monitoring.yaml are presets.
 
-# -- In the place of the chart's name in names and labels. Not to be changed later
+# -- Replaces the chart's name in resource names and labels. Do not change it after installation
 nameOverride: ""
-# -- What the names of all objects begin with, 40 characters at most. Not to be changed later
+# -- Prefix of all resource names, at most 40 characters. Do not change it after installation
 fullnameOverride: ""
-# -- Labels of all objects
+# -- Labels added to all resources
 commonLabels: {}
-# -- Annotations of all objects
+# -- Annotations added to all resources
 commonAnnotations: {}
-# -- The cluster's own domain, as its name servers have it
+# -- DNS domain of the Kubernetes cluster
 clusterDomain: cluster.local
-# -- More objects, as maps or as text; templates in them are filled in
+# -- Additional manifests, as maps or strings. They are rendered as templates
 extraObjects: []
 
 image:
-  # -- Image of all services and jobs, with its registry
+  # -- Image for all services and jobs, including the registry
   repository: ullage
-  # -- Its tag; empty: the chart's appVersion
+  # -- Image tag. If empty, the chart's appVersion is used
   tag: ""
-  # -- Its digest (`sha256:…`), which wins over the tag
+  # -- Image digest (`sha256:…`). It takes precedence over the tag
   digest: ""
-  # -- When nodes fetch it
+  # -- Image pull policy
   pullPolicy: IfNotPresent
-# -- Secrets with logins for its registry: names, or `name: …`
+# -- Secrets with registry credentials, as names or as `name: …`
 imagePullSecrets: []
 
-# The service account of services and jobs. It needs no permissions. The job that generates Secrets has its own.
+# The service account of the services and jobs. It needs no permissions. The job that generates Secrets has its own.
 serviceAccount:
-  # -- Whether the chart creates it
+  # -- Create the service account
   create: false
-  # -- Its name; empty: the full name if the chart creates it, otherwise the namespace's `default`
+  # -- Name of the service account. If empty, it is the full name when `create` is set, and otherwise `default`
   name: ""
-  # -- Its annotations, if the chart creates it
+  # -- Annotations of the service account, if the chart creates it
   annotations: {}
 
-# -- Security context of all Pods. On OpenShift the ids are left out; `null` leaves one out elsewhere
+# -- Security context of all Pods. The user and group IDs are omitted on OpenShift. Elsewhere, set an ID to `null` to omit it
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -50,259 +50,259 @@ containerSecurityContext:
   capabilities: {drop: [ALL]}
 
 auth:
-  # -- Access key of the root user. Empty: a pair is made, and NOTES say where it is
+  # -- Access key of the root user. If empty, a key pair is generated, and the installation notes show how to read it
   rootUser: ""
-  # -- Its secret key, 8 characters or more
+  # -- Secret key of the root user, at least 8 characters
   rootPassword: ""
-  # -- Secret of yours that has both, as `rootUser` and `rootPassword`. Gateways reload it when it changes
+  # -- Existing Secret with the keys `rootUser` and `rootPassword`. Gateways reload it when it changes
   existingSecret: ""
 
 secrets:
-  # -- Whether a job makes the Secrets that are not there. Otherwise make them before you install. A deleted KEK or cluster secret is never replaced
+  # -- Run a job that generates missing Secrets. If false, create them before you install. A deleted KEK or cluster secret is never replaced
   create: true
   cluster:
-    # -- Secret of yours with the cluster's secret
+    # -- Existing Secret with the cluster secret
     existingSecret: ""
-    # -- Its key in that Secret
+    # -- Key within that Secret
     key: cluster-secret
   kek:
-    # -- Secret of yours with the key-encryption key. Without this key everything stored is lost
+    # -- Existing Secret with the key-encryption key (KEK). If this key is lost, all stored data is lost
     existingSecret: ""
-    # -- Its key in that Secret
+    # -- Key within that Secret
     key: kek
   join:
-    # -- Secret of yours with the key that lets vendors in
+    # -- Existing Secret with the join key, with which vendors enrol
     existingSecret: ""
-    # -- Its key in that Secret
+    # -- Key within that Secret
     key: join-key
 
-# Metadata nodes: they keep the table of what is where. Any minority of them may be lost.
+# Metadata nodes record where all data is stored. The store tolerates the loss of any minority of them.
 metad:
-  # -- 1, 3 or 5
+  # -- Number of metadata nodes: 1, 3 or 5
   replicas: 3
   persistence:
-    # -- Volume of each node
+    # -- Size of each node's volume
     size: 20Gi
-    # -- Its storage class; empty: the cluster's default, `-`: none. Not to be changed later
+    # -- StorageClass of the volumes: empty for the cluster's default, `-` for none. Do not change it after installation
     storageClass: ""
-    # -- Annotations of its claim. Not to be changed later
+    # -- Annotations of the PersistentVolumeClaims. Do not change them after installation
     annotations: {}
-  # -- Domain below which these Pods are known outside the cluster too, by their names; needed by vendors elsewhere
+  # -- Domain in which the names of these Pods also resolve outside the cluster. Required for vendors outside the cluster
   advertiseDomain: ""
   podDisruptionBudget:
-    # -- Whether drains of nodes are held back
+    # -- Create a PodDisruptionBudget, which limits evictions during node drains
     enabled: true
-    # -- How many Pods a drain may take away at a time
+    # -- Maximum number of Pods that can be evicted at the same time
     maxUnavailable: 1
-  # -- More settings, by the names in `ullage metad --help`: `{raft_heartbeat_ms: 200}`
+  # -- Additional settings, as listed by `ullage metad --help`: `{raft_heartbeat_ms: 200}`
   config: {}
-  # -- Requests and limits
+  # -- Resource requests and limits
   resources: {requests: {memory: 1Gi}}
-  # -- Annotations of the Pods
+  # -- Pod annotations
   podAnnotations: {}
-  # -- Labels of the Pods
+  # -- Pod labels
   podLabels: {}
-  # -- Labels that nodes must have
+  # -- Node selector
   nodeSelector: {}
-  # -- Taints that are tolerated
+  # -- Tolerations
   tolerations: []
   # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
-  # -- Spread over nodes; empty: over zones and hosts, as far as that can be
+  # -- Topology spread constraints. If empty, the Pods are spread over zones and hosts where possible
   topologySpreadConstraints: []
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- Laid over the security context of all Pods
+  # -- Overrides for the top-level `podSecurityContext`
   podSecurityContext: {}
-  # -- Laid over the security context of all containers
+  # -- Overrides for the top-level `containerSecurityContext`
   containerSecurityContext: {}
-  # -- More environment variables
+  # -- Additional environment variables
   extraEnv: []
-  # -- More volumes
+  # -- Additional volumes
   extraVolumes: []
-  # -- Where they are mounted
+  # -- Additional volume mounts
   extraVolumeMounts: []
-  # -- When a container is restarted
+  # -- Liveness probe timing
   livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-  # -- When a Pod counts as ready
+  # -- Readiness probe timing
   readinessProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 3}
-  # -- How long a start may take: ten minutes
+  # -- Startup probe timing. The default allows ten minutes
   startupProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120}
-  # -- How long a Pod may take to end
+  # -- Termination grace period, in seconds
   terminationGracePeriodSeconds: 60
 
-# Gateways: they speak S3.
+# Gateways serve the S3 API.
 gateway:
-  # -- How many, without autoscaling
+  # -- Number of gateways, unless autoscaling is enabled
   replicas: 2
   autoscaling:
-    # -- Whether their number follows the load; wants `resources.requests.cpu`
+    # -- Create a HorizontalPodAutoscaler. Requires `resources.requests.cpu`
     enabled: false
-    # -- Fewest
+    # -- Minimum number of gateways
     minReplicas: 2
-    # -- Most
+    # -- Maximum number of gateways
     maxReplicas: 10
-    # -- Use of the requested CPU that is aimed at
+    # -- Target CPU utilisation, as a percentage of the requested CPU
     targetCPUUtilizationPercentage: 70
-  # -- Region that clients sign for
+  # -- Region that clients use to sign requests
   region: us-east-1
-  # -- Domain whose sub-domains are buckets; wants a wildcard name and certificate
+  # -- Domain for virtual-hosted-style requests (`BUCKET.DOMAIN`). Requires a wildcard DNS record and certificate
   domain: ""
-  # -- Domain whose sub-domains are the websites of buckets; wants a wildcard name and certificate of its own
+  # -- Domain for bucket websites (`BUCKET.DOMAIN`). Requires its own wildcard DNS record and certificate
   websiteDomain: ""
-  # -- Addresses and networks of proxies in front, whose word on who asks is believed: `[10.0.0.0/8]`
+  # -- Addresses and networks of reverse proxies that are trusted to report the client's address: `[10.0.0.0/8]`
   trustedProxies: []
   clusterIssuer:
-    # -- Whether STS accepts the tokens of this cluster's service accounts. Mounts the cluster's CA and a token for OIDC discovery
+    # -- Let STS accept the tokens of this cluster's service accounts. Mounts the cluster's CA and a token for OIDC discovery
     enabled: false
-    # -- `issuer` in `kubectl get --raw /.well-known/openid-configuration`; empty: `https://kubernetes.default.svc.<clusterDomain>`
+    # -- The `issuer` in `kubectl get --raw /.well-known/openid-configuration`. If empty, `https://kubernetes.default.svc.<clusterDomain>` is used
     url: ""
-  # -- How long requests in progress may go on when a Pod ends, in seconds
+  # -- How long in-flight requests may continue when a Pod shuts down, in seconds
   drainSeconds: 120
   podDisruptionBudget:
-    # -- Whether drains of nodes are held back
+    # -- Create a PodDisruptionBudget, which limits evictions during node drains
     enabled: true
-    # -- How many Pods a drain may take away at a time
+    # -- Maximum number of Pods that can be evicted at the same time
     maxUnavailable: 1
-  # -- More settings, by the names in `ullage gateway --help`: `{upload_memory: 1GiB}`
+  # -- Additional settings, as listed by `ullage gateway --help`: `{upload_memory: 1GiB}`
   config: {}
-  # -- Requests and limits. S3 Select can take 896Mi more: request 1408Mi where it is used, and set no limit below that
+  # -- Resource requests and limits. S3 Select can use another 896Mi: if you use it, request 1408Mi and set no lower limit
   resources: {requests: {memory: 512Mi}}
-  # -- Annotations of the Pods
+  # -- Pod annotations
   podAnnotations: {}
-  # -- Labels of the Pods
+  # -- Pod labels
   podLabels: {}
-  # -- Labels that nodes must have
+  # -- Node selector
   nodeSelector: {}
-  # -- Taints that are tolerated
+  # -- Tolerations
   tolerations: []
   # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
-  # -- Spread over nodes; empty: over zones and hosts, as far as that can be
+  # -- Topology spread constraints. If empty, the Pods are spread over zones and hosts where possible
   topologySpreadConstraints: []
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- Laid over the security context of all Pods
+  # -- Overrides for the top-level `podSecurityContext`
   podSecurityContext: {}
-  # -- Laid over the security context of all containers
+  # -- Overrides for the top-level `containerSecurityContext`
   containerSecurityContext: {}
-  # -- More environment variables
+  # -- Additional environment variables
   extraEnv: []
-  # -- More volumes
+  # -- Additional volumes
   extraVolumes: []
-  # -- Where they are mounted
+  # -- Additional volume mounts
   extraVolumeMounts: []
-  # -- When a container is restarted
+  # -- Liveness probe timing
   livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-  # -- When a Pod is sent requests
+  # -- Readiness probe timing
   readinessProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
-  # -- How long a start may take: ten minutes
+  # -- Startup probe timing. The default allows ten minutes
   startupProbe: {periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 300}
-  # -- How long a Pod may take to end; empty: `drainSeconds` and 25 s
+  # -- Termination grace period, in seconds. If null, it is `drainSeconds` plus 25
   terminationGracePeriodSeconds: null
 
-# Vendors: they offer room, and hold what is stored, encrypted.
+# Vendors are the storage nodes. They store the encrypted object data.
 vendor:
-  # -- StatefulSet: Pods with volumes. DaemonSet: one on each chosen node, with directories of that node
+  # -- StatefulSet (Pods with persistent volumes) or DaemonSet (one Pod on each selected node, using directories of that node)
   kind: StatefulSet
-  # -- How many of a StatefulSet. One more than the copies of any class, or a restart stops its writes
+  # -- Number of vendors in a StatefulSet. Run one more than the `copies` of any class, or a restart can block writes to that class
   replicas: 3
-  # -- Whether `replicas` may go down. Drain the last ones first: the upgrade stops if they hold anything
+  # -- Allow `replicas` to decrease. Drain the highest-numbered vendors first: the upgrade fails if they still hold data
   allowScaleDown: false
   persistence:
-    # -- Volume of each vendor: ext4, XFS or Btrfs
+    # -- Size of each vendor's volume. Its file system must be ext4, XFS or Btrfs
     size: 100Gi
-    # -- Its storage class; empty: the cluster's default, `-`: none. Not to be changed later
+    # -- StorageClass of the volumes: empty for the cluster's default, `-` for none. Do not change it after installation
     storageClass: ""
-    # -- Annotations of its claim. Not to be changed later
+    # -- Annotations of the PersistentVolumeClaims. Do not change them after installation
     annotations: {}
-    # -- What storage classes of the store know its disks as
+    # -- Device class of the volumes, by which the storage classes in `classes` can select them
     deviceClass: ssd
-    # -- Space that stays free on the volume, as a size or a percentage; empty: 5%, at most 10GiB
+    # -- Space to keep free on the volume, as a size or a percentage. If empty, it is 5%, at most 10GiB
     keepFree: ""
-  # -- Directories of the nodes, for a DaemonSet: `{path: /mnt/disk1, capacity: 500GiB, keepFree: 10%, class: hdd}`. The first keeps the vendor's identity
+  # -- Host directories for a DaemonSet: `{path: /mnt/disk1, capacity: 500GiB, keepFree: 10%, class: hdd}`. The first also stores the vendor's identity
   hostPaths: []
-  # -- Zone of all vendors; empty: that of the node, from the Pod's label (Kubernetes 1.35)
+  # -- Zone of all vendors. If empty, each vendor reads its node's zone from the Pod's label, which requires Kubernetes 1.35
   zone: ""
-  # -- What the `zones` of a class count: `zone`, or `host` to make each node a zone, so that `zones: 2` keeps copies on two nodes
+  # -- Failure domain that the `zones` of a class counts: `zone` or `host`. With `host`, each node is a zone, so `zones: 2` keeps copies on two nodes
   failureDomain: zone
   podDisruptionBudget:
-    # -- Whether drains of nodes are held back
+    # -- Create a PodDisruptionBudget, which limits evictions during node drains
     enabled: true
-    # -- How many Pods a drain may take away at a time
+    # -- Maximum number of Pods that can be evicted at the same time
     maxUnavailable: 1
-  # -- More settings, by the names in `ullage vendor-agent --help`: `{scrub_rate: 16MiB}`
+  # -- Additional settings, as listed by `ullage vendor-agent --help`: `{scrub_rate: 16MiB}`
   config: {}
-  # -- Requests and limits
+  # -- Resource requests and limits
   resources: {requests: {memory: 512Mi}}
-  # -- Annotations of the Pods
+  # -- Pod annotations
   podAnnotations: {}
-  # -- Labels of the Pods
+  # -- Pod labels
   podLabels: {}
-  # -- Labels that nodes must have
+  # -- Node selector
   nodeSelector: {}
-  # -- Taints that are tolerated
+  # -- Tolerations
   tolerations: []
   # -- Affinity. Unless `podAntiAffinity` or `topologySpreadConstraints` is set, the Pods prefer distinct hosts
   affinity: {}
-  # -- Spread over nodes; empty: over zones and hosts, as far as that can be
+  # -- Topology spread constraints. If empty, the Pods are spread over zones and hosts where possible
   topologySpreadConstraints: []
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- Laid over the security context of all Pods
+  # -- Overrides for the top-level `podSecurityContext`
   podSecurityContext: {}
-  # -- Laid over the security context of all containers
+  # -- Overrides for the top-level `containerSecurityContext`
   containerSecurityContext: {}
-  # -- More environment variables
+  # -- Additional environment variables
   extraEnv: []
-  # -- More volumes
+  # -- Additional volumes
   extraVolumes: []
-  # -- Where they are mounted
+  # -- Additional volume mounts
   extraVolumeMounts: []
-  # -- When a container is restarted
+  # -- Liveness probe timing
   livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
-  # -- When a Pod counts as ready
+  # -- Readiness probe timing
   readinessProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 3}
-  # -- How long a start may take: ten minutes
+  # -- Startup probe timing. The default allows ten minutes
   startupProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 120}
-  # -- How long a Pod may take to end. All but 30 s of it, it serves on if vendors of other zones are away
+  # -- Termination grace period, in seconds. While vendors in other zones are offline, a vendor keeps serving for all but the last 30 s of it
   terminationGracePeriodSeconds: 150
 
-# Where clients reach S3.
+# The Service of the S3 API.
 service:
-  # -- ClusterIP, NodePort or LoadBalancer
+  # -- Service type: ClusterIP, NodePort or LoadBalancer
   type: ClusterIP
-  # -- Its port
+  # -- Service port
   port: 9000
-  # -- Its annotations
+  # -- Service annotations
   annotations: {}
-  # -- Class of the load balancer
+  # -- Load balancer class
   loadBalancerClass: ""
-  # -- Networks that the load balancer lets in
+  # -- Client networks that the load balancer accepts
   loadBalancerSourceRanges: []
-  # -- SingleStack, PreferDualStack or RequireDualStack; empty: as the cluster does
+  # -- SingleStack, PreferDualStack or RequireDualStack. If empty, the cluster's default is used
   ipFamilyPolicy: ""
 
 # Vendors outside the cluster, including those behind NAT. Requires `metad.advertiseDomain`.
 outsideVendors:
-  # -- Whether each metadata node (port 9310) and each gateway (port 9330) gets its own Service. The gateways become a StatefulSet
+  # -- Give each metadata node (port 9310) and each gateway (port 9330) its own Service. The gateways become a StatefulSet
   enabled: false
   service:
     # -- LoadBalancer, or ClusterIP behind your own TCP proxy
     type: LoadBalancer
     # -- Annotations of these Services, in addition to the host name for external-dns
     annotations: {}
-    # -- Class of the load balancers
+    # -- Load balancer class
     loadBalancerClass: ""
     # -- Networks that the load balancers accept. Include the cluster's own, because its Pods use the same addresses
     loadBalancerSourceRanges: []
 
 ingress:
-  # -- Whether S3 is behind an Ingress
+  # -- Create an Ingress for the S3 API
   enabled: false
-  # -- Class of the Ingress; empty: the cluster's default
+  # -- IngressClass name. If empty, the cluster's default is used
   className: ""
-  # -- Annotations. These lift bounds that S3 cannot live with where nginx serves; others ignore them
+  # -- Annotations. The defaults lift the nginx limits that break S3 clients; other controllers ignore them
   annotations:
     nginx.ingress.kubernetes.io/proxy-body-size: "0"
     nginx.ingress.kubernetes.io/proxy-buffering: "off"
@@ -311,16 +311,16 @@ ingress:
     nginx.ingress.kubernetes.io/proxy-send-timeout: "600"
   # -- Host names: `[s3.example.com, "*.s3.example.com"]`
   hosts: []
-  # -- Certificates: `{secretName: s3-tls, hosts: [s3.example.com]}`
+  # -- TLS certificates: `{secretName: s3-tls, hosts: [s3.example.com]}`
   tls: []
 
 console:
   ingress:
-    # -- Whether an Ingress publishes the web console (only the path /console of the admin port)
+    # -- Create an Ingress for the web console (only the path /console of the admin port)
     enabled: false
-    # -- Class of the Ingress; empty: the cluster's default
+    # -- IngressClass name. If empty, the cluster's default is used
     className: ""
-    # -- Annotations. These let uploads of any size through nginx; other controllers ignore them
+    # -- Annotations. The defaults let uploads of any size through nginx; other controllers ignore them
     annotations:
       nginx.ingress.kubernetes.io/proxy-body-size: "0"
       nginx.ingress.kubernetes.io/proxy-buffering: "off"
@@ -329,127 +329,127 @@ console:
       nginx.ingress.kubernetes.io/proxy-send-timeout: "600"
     # -- Host names, which must not serve S3 or websites: `[console.example.com]`
     hosts: []
-    # -- Certificates: `{secretName: console-tls, hosts: [console.example.com]}`. Signing in sends the secret key, so use TLS
+    # -- TLS certificates: `{secretName: console-tls, hosts: [console.example.com]}`. Signing in sends the secret key, so use TLS
     tls: []
 
 httpRoute:
-  # -- Whether S3 is behind a Gateway of the Gateway API
+  # -- Create a Gateway API HTTPRoute for the S3 API
   enabled: false
-  # -- Gateways that take it: `{name: public, namespace: gateways}`
+  # -- Gateway resources to attach the route to: `{name: public, namespace: gateways}`
   parentRefs: []
   # -- Host names
   hostnames: []
   # -- Annotations
   annotations: {}
-  # -- Time-outs of the route, where its Gateway knows them: `{request: 0s}`
+  # -- Route timeouts, if the Gateway supports them: `{request: 0s}`
   timeouts: {}
 
 tls:
-  # -- Whether gateways serve S3 under TLS themselves
+  # -- Terminate TLS for the S3 API in the Ullage gateways
   enabled: false
-  # -- Secret with `tls.crt` and `tls.key`, as cert-manager writes it; read again when it changes
+  # -- Secret with `tls.crt` and `tls.key`, as cert-manager creates it. Gateways reload it when it changes
   certSecret: ""
-  # -- Name in the certificate by which `helm test` reaches the gateways; empty: the Service's
+  # -- Host name in the certificate, which `helm test` connects to. If empty, the Service's name is used
   host: ""
-  # -- Key in that Secret with the authority's certificate, if `helm test` needs one that systems do not know: `ca.crt`
+  # -- Key of the CA certificate in that Secret, such as `ca.crt`. `helm test` needs it if the CA is not publicly trusted
   caKey: ""
 
 networkPolicy:
-  # -- Whether Pods take connections only from whom they need
+  # -- Create NetworkPolicies that allow only the connections that the store needs
   enabled: false
-  # -- Whether S3 may be reached from everywhere; otherwise only from Pods with the label `<full name>-client: "true"`
+  # -- Allow S3 connections from anywhere. If false, only Pods with the label `<full name>-client: "true"` may connect
   allowExternal: true
-  # -- Who may read metrics: `{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}`
+  # -- Peers that may scrape metrics: `{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}}`
   metricsFrom: []
   # -- Peers that may reach the console's port, such as the ingress controller; same form as `metricsFrom`
   consoleFrom: []
-  # -- Egress rules for replication targets, webhooks, NATS and OIDC issuers: `{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}`. Empty: none is reachable; `[{}]`: all are
+  # -- Egress rules for replication targets, webhooks, NATS and OIDC issuers: `{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}]}`. An empty list blocks all of them, and `[{}]` allows all
   gatewayEgress: []
-  # -- Egress rules that limit jobs to the gateways, DNS and these destinations, such as `backup.endpoint`. Empty: no limit
+  # -- Egress rules that limit jobs to the gateways, DNS and these destinations, such as `backup.endpoint`. If empty, jobs may connect anywhere
   jobsEgress: []
 
-# What the store has after each install and upgrade (`ullage admin apply`): what was set otherwise since, by `ullage admin class set`
-# for example, is set back. Nothing is deleted.
-# Classes also bound where vendors are and how good they must be: `{copies: 2, regions: [eu-*], maxLatency: 40ms, minAvailability: 99.9%}`.
-# -- Storage classes: `copies`, and how many `zones` they must be in; also least, deviceClass, maxPrice, pieces, chunkBytes
+# The following four values are applied with `ullage admin apply` after each install and upgrade. This reverts changes that were made to
+# them in other ways, such as `ullage admin class set`. Nothing is deleted.
+# A class can also constrain vendor location and quality: `{copies: 2, regions: [eu-*], maxLatency: 40ms, minAvailability: 99.9%}`.
+# -- Storage classes: `copies` (the replication factor) and the number of `zones` that the copies must span. Also `writeQuorum` (older images accept only its alias, `least`), `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
 classes:
   STANDARD: {copies: 2, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`
 buckets: []
-# -- Policies for users and buckets to name: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`. Quote account numbers and other text that looks like a number, because Helm converts it
+# -- Named policies for users and buckets: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`. Quote account numbers and other text that looks like a number, because Helm converts it
 policies: []
 # -- Users: `{accessKey: backup, existingSecret: backup-user, existingSecretKey: secretKey, policy: readwrite}`
 users: []
 
-# Backups of the metadata, which together with vendors and key-encryption key are the store.
+# Scheduled metadata backups. A restore needs a backup, the vendors' data, the key-encryption key and the cluster secret.
 backup:
-  # -- Whether backups are made by themselves
+  # -- Create a CronJob that backs up the metadata
   enabled: false
-  # -- When, as cron has it
+  # -- Schedule, in cron format
   schedule: "17 3 * * *"
-  # -- Where to, at another S3 store: `s3://BUCKET/PREFIX`
+  # -- Destination in another S3 store: `s3://BUCKET/PREFIX`
   target: ""
-  # -- URL of that store; empty: Amazon's
+  # -- Endpoint URL of that store. If empty, Amazon S3 is used
   endpoint: ""
-  # -- Its region
+  # -- Region of that store
   region: us-east-1
-  # -- Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY` for it
+  # -- Secret with `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY` for that store
   existingSecret: ""
-  # -- Claim of a volume to write to, in the place of another store
+  # -- Existing PersistentVolumeClaim to write backups to, instead of `target`
   existingClaim: ""
-  # -- How many are kept
+  # -- Number of backups to keep
   keep: 14
 
-# Jobs that install, upgrade, back up and test.
+# The Pods that run during installs, upgrades, backups and tests.
 jobs:
-  # -- Requests and limits. A backup to S3 holds a part of up to 96Mi in memory: set no limit below 256Mi
+  # -- Resource requests and limits. A backup to S3 buffers a part of up to 96Mi in memory, so set no limit below 256Mi
   resources: {requests: {memory: 64Mi}}
-  # -- Annotations of the Pods
+  # -- Pod annotations
   podAnnotations: {}
-  # -- Labels of the Pods
+  # -- Pod labels
   podLabels: {}
-  # -- Labels that nodes must have
+  # -- Node selector
   nodeSelector: {}
-  # -- Taints that are tolerated
+  # -- Tolerations
   tolerations: []
   # -- Affinity
   affinity: {}
-  # -- Priority class
+  # -- Priority class name
   priorityClassName: ""
-  # -- More environment variables
+  # -- Additional environment variables
   extraEnv: []
 
 metrics:
-  # -- Annotations by which a Prometheus without operator finds the Pods; never beside a ServiceMonitor
+  # -- Add `prometheus.io/*` annotations to the Pods, for a Prometheus without the operator. They are omitted if the ServiceMonitor is enabled
   scrapeAnnotations: true
-  # -- Whether gateways say what each bucket holds, too: at /metrics/buckets, which a ServiceMonitor has scraped
+  # -- Export per-bucket usage at /metrics/buckets on the gateways. The ServiceMonitor then scrapes this path too
   buckets: false
   serviceMonitor:
-    # -- Whether Prometheus' operator is told to scrape
+    # -- Create a ServiceMonitor for the Prometheus Operator
     enabled: false
-    # -- Labels that the operator goes by
+    # -- Labels by which the Prometheus Operator selects this object
     labels: {}
-    # -- How often
+    # -- Scrape interval
     interval: 30s
-    # -- More relabelings of targets
+    # -- Additional target relabelings
     relabelings: []
-    # -- Relabelings of metrics
+    # -- Metric relabelings
     metricRelabelings: []
   prometheusRule:
-    # -- Whether Prometheus' operator gets the alert rules
+    # -- Create a PrometheusRule with the alert rules
     enabled: false
-    # -- Labels that the operator goes by
+    # -- Labels by which the Prometheus Operator selects this object
     labels: {}
-    # -- Alerts to leave out: `{QuotaFull: true}`
+    # -- Alerts to disable: `{QuotaFull: true}`
     disabled: {}
-    # -- Labels of all alerts
+    # -- Labels added to all alerts
     additionalRuleLabels: {}
-    # -- The URL at which you publish docs/runbooks; empty: the alerts link to a placeholder
+    # -- URL at which you publish docs/runbooks. If empty, the alerts link to a placeholder
     runbookUrl: ""
   dashboards:
-    # -- Whether Grafana's sidecar gets the dashboards
+    # -- Create a ConfigMap with the dashboards, for the Grafana sidecar
     enabled: false
-    # -- Labels that the sidecar goes by
+    # -- Labels by which the sidecar selects the ConfigMap
     labels: {grafana_dashboard: "1"}
-    # -- Annotations, such as the folder
+    # -- Annotations, such as the Grafana folder
     annotations: {grafana_folder: Ullage}

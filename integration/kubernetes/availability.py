@@ -8,17 +8,17 @@ from contextlib import contextmanager
 from node import READY, wait
 from release import Release, expect, release, step
 
-# What `helm install` and `helm test` may take on a new cluster.
+# The time limit for `helm install` and `helm test` together on a new cluster.
 INSTALL_SECONDS = 180
 
 
 def availability() -> None:
     with release("availability", {}) as store:
         with step("helm install with default values, and helm test"):
-            begun = time.monotonic()
+            started = time.monotonic()
             store.install()
             store.test()
-            expect(time.monotonic() - begun <= INSTALL_SECONDS, f"the install took longer than {INSTALL_SECONDS} s")
+            expect(time.monotonic() - started <= INSTALL_SECONDS, f"the install took longer than {INSTALL_SECONDS} s")
             load = store.store_objects()
 
         with step("an upgrade without changes restarts nothing"):
@@ -27,18 +27,18 @@ def availability() -> None:
             expect(store.pods() == before, f"Pods were restarted: {before}, then {store.pods()}")
 
         @contextmanager
-        def under_load(what: str) -> Iterator[None]:
-            with step(what), load:
+        def under_load(description: str) -> Iterator[None]:
+            with step(description), load:
                 yield
-                wait("all copies", 600, lambda: is_fully_replicated(store))
+                wait("full replication", 600, lambda: is_fully_replicated(store))
 
         with under_load("a new image replaces every Pod"):
             store.upgrade({"image.tag": "next"})
             kept = {uid for uid, _ in before.values()} & {uid for uid, _ in store.pods().values()}
             expect(not kept, f"{len(kept)} Pods were not replaced")
-        with under_load("3 metadata nodes become 5"):
+        with under_load("scale from 3 to 5 metadata nodes"):
             resize_metad(store, 5)
-        with under_load("5 metadata nodes become 3"):
+        with under_load("scale from 5 to 3 metadata nodes"):
             resize_metad(store, 3)
         with under_load("a metadata node loses its volume"):
             lose_volume(store, "ullage-metad-1")

@@ -19,17 +19,17 @@ from scheduling import scheduling
 
 
 def start_node(directory: Path) -> None:
-    home = directory / "node"
-    os.environ["HOME"] = str(home)
-    node = Node(directory / "bin", home)
+    data_directory = directory / "node"
+    os.environ["HOME"] = str(data_directory)
+    node = Node(directory / "bin", data_directory)
     node.start()
     node.load_images(*(directory / "images").glob("*.tar"))
-    # The same image under another tag stands for the next release.
+    # The same image under another tag stands in for the next release.
     images = run("ctr", "--namespace=k8s.io", "images", "list", "--quiet").split()
     ullage = next(image for image in images if "/ullage:" in image)
     run("ctr", "--namespace=k8s.io", "images", "tag", ullage, f"{ullage.rpartition(':')[0]}:next")
     cluster_dns.serve(NODE, node.get)
-    volumes.provide(home / "volumes", node.get)
+    volumes.provide(data_directory / "volumes", node.get)
     network_policies.enforce(node.get)
 
 

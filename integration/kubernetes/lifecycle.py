@@ -31,15 +31,15 @@ def reinstall() -> None:
             expect(zones == ["node"] * 5, f"zones: {zones}")
 
         for name in ("ullage-kek", "ullage-cluster"):
-            with step(f"an upgrade is refused while {name} is deleted"):
+            with step(f"an upgrade is rejected while {name} is deleted"):
                 saved = store.get("secret", name) | {"metadata": {"name": name}}
                 store.kubectl("delete", "secret", name)
                 expect_failure(store.upgrade, f"{name} is missing", "Restore")
                 store.kubectl("create", "--filename=-", stdin=json.dumps(saved))
 
-        with step("after an uninstall, three vendors are refused"):
+        with step("after an uninstall, an install with three vendors is rejected"):
             store.helm("uninstall")
-            wait("the end of all Pods", 180, lambda: not store.pods())
+            wait("all Pods to terminate", 180, lambda: not store.pods())
             expect_failure(lambda: store.install({"vendor.replicas": 3}), "data-ullage-vendor-4", "vendor.replicas=5")
 
         with step("the README's recovery Pods pass restricted Pod security"):

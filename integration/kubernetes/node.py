@@ -1,5 +1,5 @@
-"""A Kubernetes node, made of real programs: etcd, API server, controllers, scheduler, kube-proxy, kubelet and containerd. All
-addresses are in the network namespace that run.sh makes, nothing reaches out of it, and all programs end with it."""
+"""A real Kubernetes node: etcd, the API server, the controllers, the scheduler, kube-proxy, kubelet and containerd. It runs in the
+namespaces that run.sh creates, so it cannot reach any outside address, and all of its processes exit with the test."""
 
 import json
 import os
@@ -10,7 +10,7 @@ import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 
-# Networks for tests between hosts (RFC 2544).
+# Addresses from the range that is reserved for benchmarks (RFC 2544).
 NODE = "198.18.0.1"
 PODS = "198.18.16.0/20"
 SERVICES = "198.18.32.0/20"
@@ -20,7 +20,7 @@ ISSUER = "https://kubernetes.default.svc.cluster.local"
 TOKEN = "only-in-this-namespace"
 CGROUP = "ullage-kubernetes"
 
-# What kubelet wants the whole machine's kernel to be set to. It is shown these files, and the kernel stays as it is.
+# The machine-wide sysctls that kubelet requires. Files with these values are mounted over /proc/sys, so the kernel is not changed.
 KERNEL = {
     "vm/overcommit_memory": 1,
     "vm/panic_on_oom": 0,
@@ -32,49 +32,49 @@ KERNEL = {
 
 
 def run(*command: str | Path, stdin: str = "") -> str:
-    """Runs a program; returns what it printed."""
-    done = subprocess.run([str(word) for word in command], capture_output=True, text=True, input=stdin)
-    if done.returncode != 0:
-        raise RuntimeError(f"{' '.join(str(word) for word in command)}: {done.stderr.strip() or done.stdout.strip()}")
-    return done.stdout
+    """Runs a program and returns its standard output."""
+    result = subprocess.run([str(argument) for argument in command], capture_output=True, text=True, input=stdin)
+    if result.returncode != 0:
+        raise RuntimeError(f"{' '.join(str(argument) for argument in command)}: {result.stderr.strip() or result.stdout.strip()}")
+    return result.stdout
 
 
-def wait(what: str, seconds: float, holds: Callable[[], object]) -> None:
-    """Waits until something holds; a failure to ask counts as no."""
+def wait(description: str, seconds: float, condition: Callable[[], object]) -> None:
+    """Polls until `condition` is true. An error counts as false."""
     deadline = time.monotonic() + seconds
-    reason = "no"
+    reason = "the condition is false"
     while time.monotonic() < deadline:
         try:
-            if holds():
+            if condition():
                 return
-            reason = "no"
+            reason = "the condition is false"
         except (RuntimeError, OSError, KeyError, ValueError) as error:
             reason = str(error)
         time.sleep(0.3)
-    raise RuntimeError(f"{what}: not within {seconds:.0f} s ({reason})")
+    raise RuntimeError(f"timed out after {seconds:.0f} s waiting for {description} ({reason})")
 
 
 class Node:
-    """`programs` is what programs.sh filled, `home` a directory of its own."""
+    """`programs` is the directory that programs.sh installs into, and `directory` holds the node's state."""
 
-    def __init__(self, programs: Path, home: Path) -> None:
+    def __init__(self, programs: Path, directory: Path) -> None:
         self.programs = programs
-        self.home = home
-        self.config = home / "admin.conf"
+        self.directory = directory
+        self.config = directory / "admin.conf"
 
     def start(self) -> None:
         for folder in ("etc", "logs", "run", "var-lib", "var-log", "volumes"):
-            (self.home / folder).mkdir(parents=True)
-        self._own_folders()
+            (self.directory / folder).mkdir(parents=True)
+        self._mount_private_directories()
         self._network()
         self._certificates()
         self._settings()
-        self.trust = ssl.create_default_context(cafile=self.home / "etc" / "ca.crt")
+        self.trust = ssl.create_default_context(cafile=self.directory / "etc" / "ca.crt")
         os.environ["PATH"] = f"{self.programs}:{os.environ['PATH']}:/usr/sbin:/sbin"
         os.environ["KUBECONFIG"] = str(self.config)
-        etc = self.home / "etc"
+        etc = self.directory / "etc"
 
-        self._daemon("etcd", "--data-dir", self.home / "etcd", "--unsafe-no-fsync", "--log-level=warn")
+        self._daemon("etcd", "--data-dir", self.directory / "etcd", "--unsafe-no-fsync", "--log-level=warn")
         self._daemon("containerd", "--config", etc / "containerd.toml")
         self._daemon(
             "kube-apiserver",
@@ -106,7 +106,7 @@ class Node:
             f"--kubeconfig={self.config}",
             f"--cluster-cidr={PODS}",
             "--hostname-override=node",
-            # The connection table is the whole machine's.
+            # The conntrack table is shared by the whole machine, so leave its size unchanged.
             "--conntrack-max-per-core=0",
             "--conntrack-min=0",
         )
@@ -121,42 +121,42 @@ class Node:
         wait("node", 120, lambda: "True" in run("kubectl", "get", "node", "node", READY))
 
     def load_images(self, *archives: Path) -> None:
-        """Gives the node images, as docker and buildah save them."""
+        """Imports image archives, in the format that docker and buildah save."""
         for archive in archives:
             run("ctr", "--namespace=k8s.io", "images", "import", archive)
 
     def get(self, path: str) -> str:
-        """What the API server answers for a path."""
+        """Returns the API server's response to a GET request for `path`."""
         request = urllib.request.Request(f"https://{NODE}:6443{path}", headers={"Authorization": f"Bearer {TOKEN}"})
-        with urllib.request.urlopen(request, context=self.trust, timeout=10) as answer:
-            return str(answer.read(), "utf-8")
+        with urllib.request.urlopen(request, context=self.trust, timeout=10) as response:
+            return str(response.read(), "utf-8")
 
     def _daemon(self, name: str, *arguments: str | Path) -> None:
-        log = (self.home / "logs" / f"{name}.log").open("wb")
-        command = [str(self.programs / name), *(str(word) for word in arguments)]
-        subprocess.Popen(command, stdout=log, stderr=log, cwd=self.home)
+        log = (self.directory / "logs" / f"{name}.log").open("wb")
+        command = [str(self.programs / name), *(str(argument) for argument in arguments)]
+        subprocess.Popen(command, stdout=log, stderr=log, cwd=self.directory)
 
-    def _own_folders(self) -> None:
-        """Lays folders of its own over those of the machine that the programs write into."""
+    def _mount_private_directories(self) -> None:
+        """Mounts private directories over the system directories that the programs write to."""
         run("mount", "--make-rshared", "/")
         run("mount", "-t", "tmpfs", "none", "/run")
         for folder in ("lib", "log"):
-            run("mount", "--bind", self.home / f"var-{folder}", f"/var/{folder}")
+            run("mount", "--bind", self.directory / f"var-{folder}", f"/var/{folder}")
         for name, value in KERNEL.items():
-            file = self.home / "etc" / name.replace("/", "-")
+            file = self.directory / "etc" / name.replace("/", "-")
             file.write_text(f"{value}\n")
             run("mount", "--bind", file, f"/proc/sys/{name}")
 
     def _network(self) -> None:
         run("ip", "link", "set", "lo", "up")
         run("ip", "address", "add", f"{NODE}/32", "dev", "lo")
-        # From the node itself to Services: kube-proxy turns the packets, if there is a way at all.
+        # kube-proxy rewrites packets from the node itself to Services, but only if a route exists.
         run("ip", "route", "add", SERVICES, "dev", "lo", "src", NODE)
         Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
         Path("/proc/sys/net/bridge/bridge-nf-call-iptables").write_text("1")
 
     def _certificates(self) -> None:
-        etc = self.home / "etc"
+        etc = self.directory / "etc"
         key = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
         run(*key, "-subj", "/CN=ca", "-keyout", etc / "ca.key", "-out", etc / "ca.crt")
         names = (
@@ -166,10 +166,10 @@ class Node:
             "-CA", etc / "ca.crt", "-CAkey", etc / "ca.key", "-keyout", etc / "api.key", "-out", etc / "api.crt")  # fmt: skip
 
     def _settings(self) -> None:
-        etc = self.home / "etc"
+        etc = self.directory / "etc"
         (etc / "tokens.csv").write_text(f"{TOKEN},admin,admin,system:masters\n")
         (etc / "resolv.conf").write_text("")
-        (etc / "containerd.toml").write_text(CONTAINERD.format(home=self.home, etc=etc))
+        (etc / "containerd.toml").write_text(CONTAINERD.format(directory=self.directory, etc=etc))
         (etc / "cni").mkdir()
         (etc / "cni" / "pods.conflist").write_text(json.dumps(PODS_NETWORK))
         cluster = {"server": f"https://{NODE}:6443", "certificate-authority": f"{etc}/ca.crt"}
@@ -200,7 +200,7 @@ class Node:
             "resolvConf": f"{etc}/resolv.conf",
             # A changed Secret reaches a Pod's files after this long, instead of a minute.
             "syncFrequency": "5s",
-            "volumePluginDir": f"{self.home}/volume-plugins",
+            "volumePluginDir": f"{self.directory}/volume-plugins",
         }))  # fmt: skip
 
 
@@ -209,7 +209,7 @@ READY = '--output=jsonpath={.status.conditions[?(@.type=="Ready")].status}'
 CONTAINERD = """\
 version = 2
 [plugins."io.containerd.internal.v1.opt"]
-path = "{home}/opt"
+path = "{directory}/opt"
 [plugins."io.containerd.grpc.v1.cri"]
 sandbox_image = "localhost/pause:1"
 restrict_oom_score_adj = true

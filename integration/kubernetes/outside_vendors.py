@@ -9,7 +9,7 @@ NAMESPACE = "outside-vendors"
 
 
 def outside_vendors() -> None:
-    # This node has no load balancer. The cluster's own name server resolves the Services' names instead.
+    # This node has no load balancer. The cluster's own DNS server resolves the Services' names instead.
     values: Values = {
         "outsideVendors": {"enabled": True, "service": {"type": "ClusterIP"}},
         "metad.advertiseDomain": f"{NAMESPACE}.svc.cluster.local",
@@ -26,6 +26,6 @@ def outside_vendors() -> None:
 
         with step("a drain moves copies between them"):
             store.admin("vendor", "drain", "ullage-vendor-1")
-            wait("the empty vendor", 300, lambda: "vendor_drained" in store.admin("status", "--json"))
+            wait("the drain", 300, lambda: "vendor_drained" in store.admin("status", "--json"))
             load.check()
             expect(json.loads(store.admin("status", "--json"))["healthy"], "the store is not healthy")

@@ -12,11 +12,11 @@ mkdir -p "$directory/bin"
 version=1.34
 
 if ! can_apt; then
-    echo "A Kubernetes node for tests needs Debian and root" >&2
+    echo "The Kubernetes test node requires Debian and root privileges" >&2
     exit 1
 fi
 
-# Of PACKAGE PROGRAM pairs, those whose program is not there.
+# Each line below is a package and its program. Install the packages whose program is missing.
 missing=()
 while read -r package program; do
     PATH="$PATH:/usr/sbin:/usr/lib/cni" command -v "$program" >/dev/null 2>&1 || missing+=("$package")

@@ -91,31 +91,31 @@ class Release:
 @contextmanager
 def release(namespace: str, values: Values) -> Iterator[Release]:
     """Creates a namespace that enforces `restricted` Pod security, and deletes it after success. Installs nothing."""
-    made = Release(namespace, values)
+    store = Release(namespace, values)
     run("kubectl", "create", "namespace", namespace)
     run("kubectl", "label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
-    wait("the default service account", 60, lambda: made.get("serviceaccount", "default"))
+    wait("the default service account", 60, lambda: store.get("serviceaccount", "default"))
     try:
-        yield made
+        yield store
     except Exception:
-        print(made.kubectl("get", "pods,jobs,events"), flush=True)
+        print(store.kubectl("get", "pods,jobs,events"), flush=True)
         raise
-    made.kubectl("delete", "deployments,statefulsets", "--all")
-    made.kubectl("delete", "pods", "--all", "--grace-period=1", "--wait=false")
+    store.kubectl("delete", "deployments,statefulsets", "--all")
+    store.kubectl("delete", "pods", "--all", "--grace-period=1", "--wait=false")
     run("kubectl", "delete", "namespace", namespace, "--wait=false")
 
 
 @contextmanager
-def step(what: str) -> Iterator[None]:
+def step(description: str) -> Iterator[None]:
     """Prints a step and its duration."""
-    begun = time.monotonic()
-    print(f"  {what} …", flush=True)
+    started = time.monotonic()
+    print(f"  {description} …", flush=True)
     yield
-    print(f"    {time.monotonic() - begun:.0f} s", flush=True)
+    print(f"    {time.monotonic() - started:.0f} s", flush=True)
 
 
-def expect(holds: object, problem: str) -> None:
-    if not holds:
+def expect(condition: object, problem: str) -> None:
+    if not condition:
         raise AssertionError(problem)
 
 

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Runs the chart on a Kubernetes node of its own: run.sh DIRECTORY PACKAGES HELM PYTHON RELEASED [SCENARIO...]. DIRECTORY keeps the
-# node's programs, PACKAGES is where `make package` left its files, PYTHON has boto3, and RELEASED is the commit whose chart is
-# upgraded. All processes, mounts and addresses are in namespaces that end with this command.
+# Tests the chart on a private Kubernetes node: run.sh DIRECTORY PACKAGES HELM PYTHON RELEASED [SCENARIO...]. DIRECTORY caches the
+# node's programs, PACKAGES is the output directory of `make package`, PYTHON has boto3, and RELEASED is the commit whose chart is
+# upgraded. All processes, mounts and addresses are in namespaces that are destroyed when this command exits.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 usage="usage: run.sh DIRECTORY PACKAGES HELM PYTHON RELEASED [SCENARIO...]"
@@ -16,7 +16,7 @@ shift 5
 directory=$(realpath "$directory")
 cgroup=ullage-kubernetes
 
-# Control groups are the one thing that is outside the namespaces.
+# Only the cgroups are outside the namespaces, so they must be removed explicitly.
 clean() {
     find /sys/fs/cgroup -depth -type d -path "*/$cgroup*" -exec rmdir {} + 2>/dev/null || true
 }
@@ -25,7 +25,7 @@ clean
 if [[ -e /sys/fs/cgroup/cgroup.controllers ]]; then
     mkdir "/sys/fs/cgroup/$cgroup"
 else
-    # Version 1 has a hierarchy for each controller.
+    # cgroup v1 has a hierarchy for each controller.
     for hierarchy in /sys/fs/cgroup/*/; do
         mkdir "$hierarchy/$cgroup"
     done
@@ -37,7 +37,7 @@ ln --symbolic --force "$helm" "$directory/bin/helm"
 # The chart links to docs/monitoring.
 git -C "$here/../.." archive "$released" helm/ullage docs/monitoring | tar --extract --directory "$directory/released"
 
-# save NAME CONTEXT DOCKERFILE: builds an image and saves it for the node. Its layers, and what is mounted, go with this command.
+# save NAME CONTEXT DOCKERFILE: builds an image and saves it for the node. Its layers and mounts are temporary.
 save() {
     unshare --mount buildah --root "$directory/images/store" --runroot "$directory/images/run" \
         build --quiet --file "$3" --tag "$1" "$2" >/dev/null
@@ -49,7 +49,7 @@ save "ullage:$version" "$packages" "$here/../../packaging/Dockerfile"
 printf 'FROM scratch\nCOPY catatonit /\nUSER 65535:65535\nENTRYPOINT ["/catatonit", "-P"]\n' >"$directory/images/Dockerfile"
 save localhost/pause:1 "$directory/bin" "$directory/images/Dockerfile"
 
-# The shell stays as the first process: it takes care of those whose parents have ended.
+# The shell remains as PID 1, so that it reaps orphaned processes.
 # shellcheck disable=SC2016
 PYTHONDONTWRITEBYTECODE=1 unshare --mount --net --pid --ipc --uts --fork --kill-child --mount-proc \
     bash -c '"$@"; exit $?' bash "$python" "$here/chart_test.py" "$directory" "$@"

@@ -1,4 +1,4 @@
-"""Volumes for claims: a directory of the node for each, as a `local` volume, so that kubelet gives it the Pod's group."""
+"""A minimal volume provisioner. Each claim gets a directory on the node as a `local` volume, so that kubelet applies `fsGroup`."""
 
 import json
 import shutil
@@ -19,9 +19,9 @@ CLASS = {
 
 
 def volume(claim: dict[str, Any], directory: Path) -> dict[str, Any]:
-    """The volume for a claim."""
+    """Returns the PersistentVolume for a claim."""
     meta, spec = claim["metadata"], claim["spec"]
-    here = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node"]}
+    this_node = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["node"]}
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -31,32 +31,32 @@ def volume(claim: dict[str, Any], directory: Path) -> dict[str, Any]:
             "capacity": spec["resources"]["requests"],
             "claimRef": {"name": meta["name"], "namespace": meta["namespace"], "uid": meta["uid"]},
             "local": {"path": str(directory)},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [here]}]}},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [this_node]}]}},
             "persistentVolumeReclaimPolicy": "Retain",
             "storageClassName": spec["storageClassName"],
         },
     }
 
 
-def provide(home: Path, get: Callable[[str], str]) -> None:
-    """Makes a volume for each claim from now on, deletes those whose claim has gone. `get` fetches a path from the API server."""
+def provide(root: Path, get: Callable[[str], str]) -> None:
+    """In the background, creates a volume for each claim and deletes released volumes. `get` fetches a path from the API server."""
     run("kubectl", "apply", "-f", "-", stdin=json.dumps(CLASS))
 
-    def once() -> None:
+    def reconcile() -> None:
         for claim in json.loads(get("/api/v1/persistentvolumeclaims"))["items"]:
-            directory = home / f"pv-{claim['metadata']['uid']}"
+            directory = root / f"pv-{claim['metadata']['uid']}"
             if claim["status"]["phase"] == "Pending" and not directory.exists():
                 directory.mkdir()
                 run("kubectl", "create", "-f", "-", stdin=json.dumps(volume(claim, directory)))
-        for made in json.loads(get("/api/v1/persistentvolumes"))["items"]:
-            if made["status"]["phase"] == "Released":
-                run("kubectl", "delete", "pv", made["metadata"]["name"])
-                shutil.rmtree(made["spec"]["local"]["path"])
+        for existing in json.loads(get("/api/v1/persistentvolumes"))["items"]:
+            if existing["status"]["phase"] == "Released":
+                run("kubectl", "delete", "pv", existing["metadata"]["name"])
+                shutil.rmtree(existing["spec"]["local"]["path"])
 
     def forever() -> None:
         while True:
             try:
-                once()
+                reconcile()
             except (OSError, RuntimeError) as error:
                 print(f"volumes: {error}", flush=True)
             time.sleep(1)

@@ -1,22 +1,22 @@
 #!/usr/bin/env bash
-# Checks what building needs: Rust, a C++ compiler, libclang (RocksDB's bindings are generated with it).
-# Installs the latter two on Debian as root; elsewhere names the package and stops.
+# Checks the build prerequisites: Rust, a C++ compiler and libclang (which generates the RocksDB bindings).
+# As root on Debian, it installs the last two. Elsewhere, it prints the packages to install and fails.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=common.sh
 . "$here/common.sh"
 
-wanted=1.95
+required=1.95
 missing=()
 
 have_rust() {
     command -v cargo >/dev/null 2>&1 || return 1
     local have
     have=$(rustc --version | awk '{print $2}')
-    [ "$(printf '%s\n%s\n' "$wanted" "$have" | sort -V | head -n1)" = "$wanted" ]
+    [ "$(printf '%s\n%s\n' "$required" "$have" | sort -V | head -n1)" = "$required" ]
 }
 
-# The library, and the compiler's own headers, which Debian keeps in a package of their own.
+# Checks for both the library and clang's built-in headers, which Debian packages separately.
 have_libclang() {
     local library header
     [ -n "${LIBCLANG_PATH:-}" ] && return 0
@@ -27,7 +27,7 @@ have_libclang() {
 }
 
 if ! have_rust; then
-    echo "Ullage needs Rust $wanted or newer; found: $(rustc --version 2>/dev/null || echo none)." >&2
+    echo "Ullage needs Rust $required or newer; found: $(rustc --version 2>/dev/null || echo none)." >&2
     echo "With rustup (https://rustup.rs): rustup update stable" >&2
     exit 1
 fi

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the Helm chart: `helm lint`, and helm/tests/check.py with both releases of Helm that people have; and the Python code of its
-# tests. Helm and what that code needs go into the directory given.
+# Runs `helm lint` and helm/tests/check.py with Helm 3 and Helm 4, and lints and type-checks the Python test code. Helm and the
+# Python dependencies are installed into the given directory.
 set -euo pipefail
 tools=${1:?usage: check-chart.sh DIRECTORY}
 mkdir -p "$tools"
@@ -16,7 +16,7 @@ helm3=$(integration/scripts/helm-tool.sh "$tools" 3)
 venv=$tools/chart
 if ! cmp --silent helm/tests/requirements.txt "$venv/requirements.txt"; then
     need "Checking the chart" python3-venv
-    echo "getting what checks the chart"
+    echo "installing the Python tools for the chart checks"
     python3 -m venv --clear "$venv"
     "$venv/bin/pip" install --quiet --disable-pip-version-check --requirement helm/tests/requirements.txt
     cp helm/tests/requirements.txt "$venv"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs shellcheck over every shell script of the repository; installs it on Debian as root.
+# Runs shellcheck on every shell script in the repository. As root on Debian, it installs shellcheck if necessary.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 # shellcheck source=common.sh

@@ -1,26 +1,26 @@
 # shellcheck shell=bash
-# Shared by the scripts beside this one; sourced, not run.
+# Functions shared by the build and test scripts. Source this file instead of running it.
 
-# Whether packages can be installed without asking anybody: Debian or a relative of it, as root.
+# Succeeds if packages can be installed non-interactively, that is, as root on Debian or a derivative.
 can_apt() {
     [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1
 }
 
-# Installs Debian packages; the list of packages is fetched once per run.
+# Installs Debian packages. The package index is updated once per run.
 apt_install() {
     echo "installing $* with apt-get"
     if [ -z "${APT_UPDATED:-}" ]; then
         apt-get update -qq || return 1
         APT_UPDATED=1
     fi
-    # Another run of apt may be at work: five minutes are given to it.
+    # Wait up to five minutes for another apt process to release the lock.
     DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y -qq --no-install-recommends "$@" >/dev/null
 }
 
-# Sees to it that programs are there: need WHAT PACKAGE... WHAT says what they are needed for, a package has the name of its program.
-# Where they cannot be installed, names them and fails.
+# need PURPOSE PACKAGE...: installs the packages that are missing. Each package must be named after its program. If they cannot be
+# installed, it prints PURPOSE and their names, and fails.
 need() {
-    local what=$1 package missing=()
+    local purpose=$1 package missing=()
     shift
     for package; do
         if [ "$package" = python3-venv ]; then
@@ -31,13 +31,13 @@ need() {
     done
     [ ${#missing[@]} = 0 ] && return
     if ! can_apt || ! apt_install "${missing[@]}"; then
-        echo "$what needs ${missing[*]}. Please install: sudo apt-get install ${missing[*]}" >&2
+        echo "$purpose needs ${missing[*]}. Please install: sudo apt-get install ${missing[*]}" >&2
         return 1
     fi
 }
 
 # Installs conda-forge packages into PREFIX, with their programs in PREFIX/bin: conda_install PREFIX NAME=VERSION...
-# Does nothing if PREFIX already has exactly these packages. Without micromamba it says what is missing and fails.
+# Does nothing if PREFIX already has exactly these packages. Fails with a message if micromamba is missing.
 conda_install() {
     local prefix=$1
     shift

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Makes the data directory of a release that later ones must open, and the list of what it holds:
+# Generates a release's data directory, which later releases must be able to open, and an inventory of its contents:
 #   golden-data.sh BINARY OUT
-# BINARY is the release's `ullage`; released-binary.sh builds it. OUT gets data.tar.gz and inventory.json.
+# BINARY is the release's `ullage`; released-binary.sh builds it. data.tar.gz and inventory.json are written to OUT.
 set -euo pipefail
 binary=$(realpath "${1:?BINARY is missing}")
 out=$(realpath "${2:?OUT is missing}")
@@ -12,7 +12,7 @@ trap 'rm -rf "$work"' EXIT
 ULLAGE_BIN=$binary ULLAGE_TEST_GOLDEN_OUT=$work \
     cargo test --release --workspace --locked --test standalone -- --ignored --exact ahead::released_data::make::make
 
-# Room that is only reserved takes none in the archive; what RocksDB logs for people is no data.
+# Store files sparsely, so that preallocated space does not enlarge the archive. RocksDB's info logs are not data, so omit them.
 mkdir -p "$out" "$work/sparse"
 cp -a --sparse=always "$work/data" "$work/sparse/"
 tar -C "$work/sparse" --sparse --sort=name --owner=0 --group=0 --exclude='LOG' --exclude='LOG.old.*' -cf - data |

@@ -14,7 +14,7 @@ if ! [ -x "$promtool" ]; then
         echo "Checking the alert rules needs promtool, which comes with Prometheus. Please put it on the PATH." >&2
         exit 1
     fi
-    echo "getting promtool" >&2
+    echo "downloading promtool" >&2
     work=$(mktemp -d)
     trap 'rm -rf "$work"' EXIT
     apt-get update -qq >&2

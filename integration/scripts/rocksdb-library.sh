@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Builds the RocksDB that Cargo.lock names, once for this checkout, and tells cargo where it lies.
+# Builds the RocksDB version in Cargo.lock, once per checkout, and configures cargo to use it.
 #
-# The crate librocksdb-sys compiles RocksDB's 343 files one by one, which takes two cores 40 minutes and more, most of it for
-# the same headers. Here the same files are compiled with the definitions of the crate's build.rs, but included into a
-# few large ones, as RocksDB's own unity build does, and only the files that reads, writes and compactions run through are
-# optimised (with -O2, as in RocksDB's own releases).
+# The librocksdb-sys crate compiles RocksDB's 343 files one by one. That takes 40 minutes or more on two cores, mostly for parsing
+# the same headers. This script compiles the same files with the definitions from the crate's build.rs, but combines them into a
+# few large translation units, like RocksDB's own unity build. It optimises only the files on the read, write and compaction
+# paths (with -O2, as in RocksDB's own releases).
 #
-# The library goes to .cargo/rocksdb-KEY, where KEY stands for all that it was built from and with, and .cargo/config.toml
-# names it to every cargo command in this checkout. Without either, plain cargo builds RocksDB by itself.
+# The library is written to .cargo/rocksdb-KEY, where KEY is a hash of the sources, the compiler and the flags. .cargo/config.toml
+# points every cargo command in this checkout to it. Without these files, cargo builds RocksDB the slow way.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
@@ -36,19 +36,19 @@ if [ "$(uname -s)" != Linux ] || [ -n "${ROCKSDB_LIB_DIR:-}" ] || [ -n "${ROCKSD
     exit 0
 fi
 if [ -e "$config" ] && ! grep -qxF "$MARK" "$config"; then
-    echo "$config is not Ullage's, so cargo compiles RocksDB by itself, which takes long." \
-        "Move it aside, run make again, and add your settings to the new one." >&2
+    echo "$config was not written by this script, so cargo will compile RocksDB from source, which is slow." \
+        "To avoid that, rename the file, run make again, and add your settings to the new one." >&2
     exit 0
 fi
 if ! grep -q '^rocksdb = .*default-features = false, features = \["bindgen-runtime", "lz4"\]' Cargo.toml; then
-    echo "Cargo.toml asks for other features of rocksdb than $0 builds: please adapt its flags." >&2
+    echo "The rocksdb features in Cargo.toml differ from those that $0 builds. Update the script's flags." >&2
     exit 1
 fi
 
 read -ra compiler <<<"${CXX:-c++}"
 read -ra more_flags <<<"${CXXFLAGS:-}"
-# The second line is not the crate's: without it no function that others could replace is inlined, and each comparison of keys
-# looks at counters that Ullage never reads.
+# The flags on the second line are not from the crate. Without them, functions that could be interposed are not inlined, and every
+# key comparison checks performance counters that Ullage never reads.
 flags=(-fPIC -ffunction-sections -fdata-sections -std=c++20 -w -include cstdint
     -fno-semantic-interposition -DNPERF_CONTEXT -DNIOSTATS_CONTEXT
     -DNDEBUG -DLZ4=1 -DHAVE_ALIGNED_NEW -DHAVE_UINT128_EXTENSION
@@ -63,13 +63,13 @@ key=$({
 } | sha256sum | cut -c 1-16)
 library=.cargo/rocksdb-$key
 
-# Where cargo has put the sources of a crate: in its registry, or in a folder of vendored ones.
+# Prints the source directory of a crate, which is in cargo's registry cache or among vendored sources.
 sources_of() {
     cargo metadata --locked --format-version 1 | grep -o "\"manifest_path\":\"[^\"]*/$1[^\"/]*/Cargo.toml\"" \
         | head -n 1 | sed 's/^"manifest_path":"//; s/\/Cargo.toml"$//'
 }
 
-# write_parts ROOT COUNT PREFIX: reads names of source files below ROOT, and includes them in COUNT files PREFIX-N.cc.
+# write_parts ROOT COUNT PREFIX: reads source file names, relative to ROOT, from standard input, and includes them in COUNT files PREFIX-N.cc.
 write_parts() {
     awk -v root="$1" -v parts="$2" -v prefix="$3" '
         { names[NR] = $1 }
@@ -77,14 +77,14 @@ write_parts() {
 }
 
 compile() {
-    local crate lz4 work part name began=$SECONDS done=0
+    local crate lz4 work part name started=$SECONDS done=0
     crate=$(sources_of librocksdb-sys)
     lz4=$(sources_of lz4-sys)/liblz4/lib
     work=$(mktemp -d)
-    # shellcheck disable=SC2064 # The directory of now is meant.
+    # shellcheck disable=SC2064 # Expand $work now, because it is a local variable.
     trap "rm -rf '$work'" EXIT
 
-    # The crate has a ready-made build_version.cc.
+    # The crate has a pregenerated build_version.cc.
     grep -v '^util/build_version.cc' "$crate/rocksdb_lib_sources.txt" | grep . >"$work/sources"
     grep -Ev "$UNOPTIMISED" "$work/sources" | write_parts "$crate/rocksdb" "$OPTIMISED_PARTS" "$work/O2"
     grep -E "$UNOPTIMISED" "$work/sources" | write_parts "$crate/rocksdb" "$UNOPTIMISED_PARTS" "$work/O0"
@@ -98,12 +98,12 @@ compile() {
     done | xargs -0 -n 4 -P "$(nproc)" sh -c '"$@" && echo done' compile "${compiler[@]}" -c "${flags[@]}" \
         | while read -r _; do
             done=$((done + 1))
-            printf '  RocksDB: %d of %d parts after %d s\n' "$done" $((OPTIMISED_PARTS + UNOPTIMISED_PARTS + 1)) $((SECONDS - began))
+            printf '  RocksDB: %d of %d parts after %d s\n' "$done" $((OPTIMISED_PARTS + UNOPTIMISED_PARTS + 1)) $((SECONDS - started))
         done
     # The linker keeps the first copy of an inline function or template, so the optimised parts must come first.
     "${compiler[@]}" -r -nostdlib -o "$work/rocksdb.o" "$work"/O2-*.o "$work"/O0-*.o
 
-    # Its headers lie beside it, so that a library of another version is never used by the wrong ones.
+    # Store the headers with the library, so that it is never used with the headers of another version.
     rm -rf "$library.new"
     mkdir -p "$library.new"
     ar crs "$library.new/librocksdb.a" "$work/rocksdb.o"

@@ -1,9 +1,11 @@
 #!/usr/bin/env bash
-# Gets the clients and tools that the tests run into target/test-tools: what PyPI has in a Python environment
-# (requirements.txt), the clients for JavaScript beside it (package-lock.json); the AWS CLI 2, rclone, restic, s3fs, bindfs,
-# Amazon's SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn, strace, curl, the ext4, XFS and Btrfs tools,
-# iproute2, nftables and promtool from Debian's packages; MinIO's client and server from conda-forge.
-# What cannot be had is named: its tests then skip loudly, or fail where CI=true.
+# Installs the clients and tools that the tests run into target/test-tools:
+# - from PyPI, a Python environment (requirements.txt);
+# - from npm, the JavaScript clients (package-lock.json);
+# - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,
+#   strace, curl, the ext4, XFS and Btrfs tools, iproute2, nftables and promtool;
+# - from conda-forge, the MinIO client and server.
+# It reports each tool that cannot be installed. The tests that need it are then skipped with a message, or fail if CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=common.sh
@@ -13,7 +15,7 @@ clients=$here/../tests/clients
 tools=${1:?usage: test-tools.sh DIRECTORY}
 mkdir -p "$tools"
 
-# Whether a program of this name in PATH says that it has this version; others of its name may come before it.
+# has_version NAME VERSION: succeeds if any program of that name on the PATH, not only the first, reports that version.
 has_version() {
     local program
     while read -r program; do
@@ -24,7 +26,7 @@ has_version() {
     return 1
 }
 
-# The first Ruby in PATH that has Amazon's SDK; others may come before it.
+# Prints the first Ruby on the PATH that has the AWS SDK.
 ruby_with_sdk() {
     local program
     while read -r program; do
@@ -36,7 +38,7 @@ ruby_with_sdk() {
     return 1
 }
 
-# Where Debian's packages keep the sources of Go libraries.
+# Debian's directory for the sources of Go libraries.
 go_libraries=/usr/share/gocode
 
 missing=()
@@ -67,7 +69,7 @@ command -v python3 >/dev/null 2>&1 || missing+=(python3)
 python3 -c 'import ensurepip' >/dev/null 2>&1 || missing+=(python3-venv)
 if [ ${#missing[@]} != 0 ]; then
     if can_apt; then
-        # One that cannot be had keeps all from being installed: then each by itself.
+        # One unavailable package fails the whole installation, so retry the packages one at a time.
         if ! apt_install "${missing[@]}"; then
             for package in "${missing[@]}"; do
                 apt_install "$package" \
@@ -79,19 +81,19 @@ if [ ${#missing[@]} != 0 ]; then
     fi
 fi
 
-# Compiled here, since a test would wait half a minute for it, and while the others are installed. Go itself sees whether
-# anything changed.
+# Compile the Go client here, in parallel with the other installations, because it would delay a test by half a minute. Go's
+# build cache skips the work if nothing has changed.
 GO111MODULE=off GOFLAGS='' GOPATH=$go_libraries GOCACHE=$tools/go go build -o "$tools/go-aws-sdk" "$clients/sdk.go" &
 go_build=$!
 
 stamp="$tools/installed"
-wanted=$(cat "$here/requirements.txt" "$clients/minio/requirements.txt" | sha256sum)
-if [ "$(cat "$stamp" 2>/dev/null || true)" != "$wanted" ]; then
+checksum=$(cat "$here/requirements.txt" "$clients/minio/requirements.txt" | sha256sum)
+if [ "$(cat "$stamp" 2>/dev/null || true)" != "$checksum" ]; then
     rm -rf "$tools/venv"
     if python3 -m venv "$tools/venv" \
         && "$tools/venv/bin/pip" install --quiet --disable-pip-version-check \
             -r "$here/requirements.txt" -r "$clients/minio/requirements.txt"; then
-        echo "$wanted" >"$stamp"
+        echo "$checksum" >"$stamp"
     else
         rm -rf "$tools/venv"
         echo "The clients from PyPI could not be installed; their tests will be skipped." >&2
@@ -99,13 +101,13 @@ if [ "$(cat "$stamp" 2>/dev/null || true)" != "$wanted" ]; then
 fi
 
 if ! [ -d "$tools/venv/bin" ]; then
-    echo "MinIO and the clients for JavaScript, Ruby and Go have no place without those from PyPI; their tests will be skipped." >&2
+    echo "MinIO and the JavaScript, Ruby and Go clients are installed into the Python environment, which is missing; their tests will be skipped." >&2
     wait "$go_build" || true
     exit 0
 fi
 
-# Whether Node.js has this major version or a newer one.
-node_is() {
+# Succeeds if Node.js has at least the given major version.
+has_node_version() {
     local version
     version=$(node --version 2>/dev/null) || return 1
     version=${version#v}
@@ -113,23 +115,23 @@ node_is() {
     [[ $version =~ ^[0-9]+$ ]] && [ "$version" -ge "$1" ]
 }
 
-# Installs what SOURCE/package-lock.json names. Packages resolve from the directory that node runs in; PROGRAM is node in
-# that directory. `engines` in the lock tells which Node.js they need.
+# install_js PROGRAM SOURCE DIRECTORY NODE_VERSION: installs the packages in SOURCE/package-lock.json. Node.js resolves packages from
+# its working directory, so PROGRAM is a wrapper that runs node in DIRECTORY. NODE_VERSION comes from `engines` in the lock file.
 install_js() {
-    local program=$tools/venv/bin/$1 source=$2 packages=$tools/$3 node=$4 wanted
-    if ! node_is "$node"; then
+    local program=$tools/venv/bin/$1 source=$2 packages=$tools/$3 node=$4 checksum
+    if ! has_node_version "$node"; then
         rm -f "$program"
-        echo "SKIPPED: $1 needs Node.js $node or newer, and here is $(node --version 2>/dev/null || echo none)." \
+        echo "SKIPPED: $1 needs Node.js $node or newer; found $(node --version 2>/dev/null || echo none)." \
             "Its test will be skipped." >&2
         return
     fi
-    wanted=$(sha256sum <"$source/package-lock.json")
-    if [ "$(cat "$packages/installed" 2>/dev/null || true)" != "$wanted" ]; then
+    checksum=$(sha256sum <"$source/package-lock.json")
+    if [ "$(cat "$packages/installed" 2>/dev/null || true)" != "$checksum" ]; then
         rm -rf "$packages"
         mkdir -p "$packages"
         cp "$source/package.json" "$source/package-lock.json" "$packages/"
         if npm ci --prefix "$packages" --silent --no-audit --no-fund; then
-            echo "$wanted" >"$packages/installed"
+            echo "$checksum" >"$packages/installed"
         else
             rm -rf "$packages" "$program"
             echo "The packages of $1 could not be installed; its test will be skipped." >&2
@@ -163,7 +165,7 @@ if ruby=$(ruby_with_sdk); then
     chmod +x "$program"
 else
     rm -f "$program"
-    echo "Amazon's SDK for Ruby is not there; its test will be skipped." >&2
+    echo "The AWS SDK for Ruby is not installed; its test will be skipped." >&2
 fi
 
 program=$tools/venv/bin/go-aws-sdk
@@ -171,5 +173,5 @@ if wait "$go_build"; then
     ln -f "$tools/go-aws-sdk" "$program"
 else
     rm -f "$program"
-    echo "The client with Amazon's SDK for Go could not be built; its test will be skipped." >&2
+    echo "The AWS SDK for Go client could not be built; its test will be skipped." >&2
 fi

@@ -1,4 +1,4 @@
-# Vendors on the spare disks of servers, gateways by load, Secrets of one's own, TLS at the gateways.
+# Vendors on the nodes' spare disks, autoscaled gateways, existing Secrets, and TLS at the gateways.
 fullnameOverride: store
 image: {repository: registry.example.com/ullage, digest: "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"}
 serviceAccount: {name: my-account}

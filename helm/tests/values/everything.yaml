@@ -1,4 +1,4 @@
-# As much as fits together, with volumes.
+# As many features as can be combined, with vendors on persistent volumes.
 commonLabels: {team: storage}
 commonAnnotations: {contact: storage@example.com}
 clusterDomain: example.internal
@@ -55,9 +55,9 @@ networkPolicy:
   gatewayEgress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}], ports: [{port: 443}, {port: 6443}]}]
   jobsEgress: [{to: [{ipBlock: {cidr: 198.51.100.0/24}}], ports: [{port: 443}]}]
 classes:
-  STANDARD: {copies: 3, zones: 3}
-  COLD: {copies: 2, deviceClass: hdd, chunkBytes: 16MiB}
-  EUROPE: {copies: 2, regions: [eu-*, uk], maxLatency: 40ms, minAvailability: 99.9%, maxPrice: 5}
+  STANDARD: {copies: 3, zones: 3, writeQuorum: 2}
+  COLD: {copies: 2, write_quorum: 2, deviceClass: hdd, chunkBytes: 16MiB}
+  EUROPE: {copies: 2, least: 2, regions: [eu-*, uk], maxLatency: 40ms, minAvailability: 99.9%, maxPrice: 5}
 buckets: [{name: backups, versioning: enabled, quota: {bytes: 2TiB, objects: 1000000}}]
 policies: [{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}]
 users:

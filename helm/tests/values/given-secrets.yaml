@@ -1,2 +1,2 @@
-# No job may make Secrets: all are there, by the names that the chart would give them.
+# No job may create Secrets. They all exist already, under the chart's default names.
 secrets: {create: false}

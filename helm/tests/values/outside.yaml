@@ -1,4 +1,4 @@
-# Vendors outside the cluster too, and keys among the values.
+# Additional vendors outside the cluster, and root keys set in the values.
 metad: {advertiseDomain: metad.example.com}
 outsideVendors: {enabled: true}
 networkPolicy: {enabled: true, allowExternal: false}

@@ -1,5 +1,5 @@
-{{/* Volumes of a StatefulSet's Pods, of (dict "root" $ "component" … "settings" …). They stay when Pods go. Their labels never
-change: a StatefulSet's claims cannot. */}}
+{{/* The volume claims of a StatefulSet. Takes (dict "root" $ "component" … "settings" …). The claims are retained when Pods are
+deleted. They carry only the selector labels, because a StatefulSet's claim templates are immutable. */}}
 {{- define "ullage.claims" -}}
 {{- $persistence := .settings.persistence -}}
 persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
@@ -8,7 +8,7 @@ volumeClaimTemplates:
       name: data
       labels:
         {{- include "ullage.selector" . | nindent 8 }}
-      {{- with include "ullage.texts" (list $persistence.annotations) }}
+      {{- with include "ullage.stringMap" (list $persistence.annotations) }}
       annotations:
         {{- . | nindent 8 }}
       {{- end }}

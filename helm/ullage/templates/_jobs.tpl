@@ -1,21 +1,21 @@
-{{/* A Pod that runs one `ullage admin` command with the root user's keys: (dict "root" $ "args" LIST), and if need be "mounts",
-"volumes" and "account". */}}
+{{/* A Pod that runs one `ullage admin` command with the root user's keys. Takes (dict "root" $ "args" LIST), and optionally "env",
+"mounts", "volumes" and "account". */}}
 {{- define "ullage.admin.pod" -}}
 {{- $root := .root }}
-{{- $of := dict "root" $root "component" "admin" "settings" $root.Values.jobs -}}
+{{- $context := dict "root" $root "component" "admin" "settings" $root.Values.jobs -}}
 metadata:
-  {{- include "ullage.pod.metadata" $of | nindent 2 }}
+  {{- include "ullage.pod.metadata" $context | nindent 2 }}
 spec:
   {{- include "ullage.admin.spec" . | nindent 2 }}
 {{- end }}
 
 {{- define "ullage.admin.spec" -}}
 {{- $root := .root }}
-{{- $of := dict "root" $root "component" "admin" "settings" $root.Values.jobs }}
-{{- include "ullage.pod.spec" (merge (pick . "account") $of) }}
+{{- $context := dict "root" $root "component" "admin" "settings" $root.Values.jobs }}
+{{- include "ullage.pod.spec" (merge (pick . "account") $context) }}
 restartPolicy: Never
 containers:
-  - {{ include "ullage.container" $of | indent 4 | trim }}
+  - {{ include "ullage.container" $context | indent 4 | trim }}
     args: {{ concat (list "admin") .args | toJson }}
     env:
       - {name: ULLAGE_ADMIN_ENDPOINT, value: {{ include "ullage.admin.url" $root | quote }}}

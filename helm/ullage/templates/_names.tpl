@@ -1,17 +1,17 @@
-{{/* Names, labels, addresses. */}}
+{{/* Helpers for names, labels and addresses. */}}
 
 {{- define "ullage.name" -}}
 {{- .Values.nameOverride | default .Chart.Name | trunc 40 | trimSuffix "-" }}
 {{- end }}
 
-{{/* Short enough for what is put behind it: a StatefulSet's name has room for 52 characters. */}}
+{{/* Truncated to leave space for suffixes: a StatefulSet's name is limited to 52 characters. */}}
 {{- define "ullage.fullname" -}}
 {{- $name := include "ullage.name" . }}
 {{- $full := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) }}
 {{- .Values.fullnameOverride | default $full | trunc 40 | trimSuffix "-" }}
 {{- end }}
 
-{{/* Of (dict "root" $ "component" …): labels that selectors have. They never change, since selectors cannot. */}}
+{{/* The selector labels. Takes (dict "root" $ "component" …). They must never change, because selectors are immutable. */}}
 {{- define "ullage.selector" -}}
 app.kubernetes.io/name: {{ include "ullage.name" .root | quote }}
 app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
@@ -20,7 +20,8 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 {{- end }}
 
-{{/* An object's metadata, of (dict "root" $ "component" …), and if need be "suffix" (behind the full name), "labels", "annotations". */}}
+{{/* A resource's metadata. Takes (dict "root" $ "component" …), and optionally "suffix" (appended to the full name), "labels" and
+"annotations". */}}
 {{- define "ullage.metadata" -}}
 {{- $root := .root }}
 {{- $chart := printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace "+" "_" | trunc 63 | trimSuffix "-" }}
@@ -29,14 +30,14 @@ app.kubernetes.io/component: {{ . }}
 name: {{ include "ullage.fullname" $root }}{{ with .suffix }}-{{ . }}{{ end }}
 namespace: {{ $root.Release.Namespace }}
 labels:
-  {{- include "ullage.texts" (list $release $root.Values.commonLabels .labels $selector) | nindent 2 }}
-{{- with include "ullage.texts" (list $root.Values.commonAnnotations .annotations) }}
+  {{- include "ullage.stringMap" (list $release $root.Values.commonLabels .labels $selector) | nindent 2 }}
+{{- with include "ullage.stringMap" (list $root.Values.commonAnnotations .annotations) }}
 annotations:
   {{- . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* Where Pods of a StatefulSet have their names: (dict "root" $ "component" …). */}}
+{{/* The DNS name of a component's Service, which is also the domain of a StatefulSet's Pods. Takes (dict "root" $ "component" …). */}}
 {{- define "ullage.domain" -}}
 {{- $root := .root }}
 {{- printf "%s-%s.%s.svc.%s" (include "ullage.fullname" $root) .component $root.Release.Namespace $root.Values.clusterDomain }}
@@ -46,7 +47,7 @@ annotations:
 {{- .Values.metad.advertiseDomain | default (include "ullage.domain" (dict "root" . "component" "metad")) }}
 {{- end }}
 
-{{/* Addresses of the first metadata nodes, of (list $ NUMBER). */}}
+{{/* The addresses of the first NUMBER metadata nodes. Takes (list $ NUMBER). */}}
 {{- define "ullage.metad.addresses" -}}
 {{- $root := index . 0 }}
 {{- $addresses := list }}
@@ -56,7 +57,7 @@ annotations:
 {{- join "," $addresses }}
 {{- end }}
 
-{{/* What the metadata nodes that run know as the addresses of all of them. Empty where Helm does not see any. */}}
+{{/* The list of peers of the running metadata nodes. Empty if there are none, or if Helm cannot access the cluster. */}}
 {{- define "ullage.metad.running" -}}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace (printf "%s-metad" (include "ullage.fullname" .)) }}
 {{- range dig "spec" "template" "spec" "containers" list $set }}
@@ -64,9 +65,9 @@ annotations:
 {{- end }}
 {{- end }}
 
-{{/* Addresses for gateways and vendors. One that answers is enough for them, and of five nodes that work one is among the first
-three: so they need not start anew when the nodes become more. */}}
-{{- define "ullage.metad.known" -}}
+{{/* The seed addresses for gateways and vendors, which need only one node that responds. Any majority of five nodes includes one of the
+first three, so listing only those avoids a restart when the cluster grows from three nodes to five. */}}
+{{- define "ullage.metad.seeds" -}}
 {{- include "ullage.metad.addresses" (list . (min 3 (int .Values.metad.replicas))) }}
 {{- end }}
 

@@ -1,18 +1,18 @@
-{{/* Parts of network policies. */}}
+{{/* Helpers for network policies. */}}
 
-{{/* The Pods of (list $ COMPONENT). */}}
+{{/* Selects the Pods of a component. Takes (list $ COMPONENT). */}}
 {{- define "ullage.peer" -}}
 podSelector:
   matchLabels:
     {{- include "ullage.selector" (dict "root" (index . 0) "component" (index . 1)) | nindent 4 }}
 {{- end }}
 
-{{/* Name servers; on OpenShift their Pods listen at 5353. */}}
+{{/* The egress rule for DNS. On OpenShift, the DNS Pods listen on port 5353. */}}
 {{- define "ullage.dns" -}}
 - ports: [{port: 53}, {port: 53, protocol: UDP}, {port: 5353}, {port: 5353, protocol: UDP}]
 {{- end }}
 
-{{/* Who reads metrics at a port: (list $ PORT). */}}
+{{/* The ingress rule for metrics scrapers. Takes (list $ PORT). */}}
 {{- define "ullage.metrics.from" -}}
 {{- with (index . 0).Values.networkPolicy.metricsFrom -}}
 - ports: [{port: {{ index $ 1 }}}]
@@ -21,7 +21,7 @@ podSelector:
 {{- end }}
 {{- end }}
 
-{{/* Name servers, metadata nodes and vendors: (list $ INSIDE METAD-PORTS VENDOR-PORTS). */}}
+{{/* The egress rules for DNS, metadata nodes and vendors. Takes (list $ INSIDE METAD-PORTS VENDOR-PORTS). */}}
 {{- define "ullage.to.services" -}}
 {{- $root := index . 0 -}}
 {{ include "ullage.dns" $root }}

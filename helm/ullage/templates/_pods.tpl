@@ -1,18 +1,18 @@
-{{/* What all Pods have. Each template takes (dict "root" $ "component" … "settings" …): `settings` are the component's values. */}}
+{{/* Helpers shared by all Pods. Each takes (dict "root" $ "component" … "settings" …), where "settings" are the component's values. */}}
 
-{{/* Labels and annotations; "annotations" are more of them. */}}
+{{/* A Pod's labels and annotations. The optional "annotations" are added to those from the values. */}}
 {{- define "ullage.pod.metadata" -}}
 {{- $root := .root -}}
 labels:
-  {{- include "ullage.texts" (list $root.Values.commonLabels .settings.podLabels (include "ullage.selector" . | fromYaml)) | nindent 2 }}
-{{- with include "ullage.texts" (list .annotations .settings.podAnnotations) }}
+  {{- include "ullage.stringMap" (list $root.Values.commonLabels .settings.podLabels (include "ullage.selector" . | fromYaml)) | nindent 2 }}
+{{- with include "ullage.stringMap" (list .annotations .settings.podAnnotations) }}
 annotations:
   {{- . | nindent 2 }}
 {{- end }}
 {{- end }}
 
-{{/* By which a Prometheus without operator finds a Pod. */}}
-{{- define "ullage.pod.scraped" -}}
+{{/* The annotations by which a Prometheus without the operator discovers a Pod. */}}
+{{- define "ullage.pod.scrapeAnnotations" -}}
 {{- if and .root.Values.metrics.scrapeAnnotations (not .root.Values.metrics.serviceMonitor.enabled) }}
 prometheus.io/scrape: "true"
 prometheus.io/port: {{ .port | quote }}
@@ -20,12 +20,12 @@ prometheus.io/path: /metrics
 {{- end }}
 {{- end }}
 
-{{/* Who may do what, and where the Pod runs. With "token" it gets the token of its service account. "account" overrides
-the service account, and "affinity" is the default for each kind of affinity that the values do not set. */}}
+{{/* A Pod's security and scheduling fields. "token" mounts the service account token, "account" overrides the service account, and
+"affinity" is the default for each kind of affinity that the values do not set. */}}
 {{- define "ullage.pod.spec" -}}
 {{- $root := .root }}
 {{- $settings := .settings }}
-{{- /* OpenShift gives each namespace ids of its own, and refuses others. */}}
+{{- /* OpenShift assigns user and group IDs per namespace, and rejects all others. */}}
 {{- $ids := $root.Capabilities.APIVersions.Has "security.openshift.io/v1" | ternary (dict "runAsUser" nil "runAsGroup" nil "fsGroup" nil) (dict) -}}
 automountServiceAccountToken: {{ .token | default false }}
 {{- /* Always set: if the field is removed, Kubernetes keeps the old account through the deprecated `serviceAccount` field. */}}
@@ -75,7 +75,7 @@ topologySpreadConstraints:
 {{- end }}
 {{- end }}
 
-{{/* A container but for its arguments, environment and mounts. */}}
+{{/* A container, without its arguments, environment and mounts. */}}
 {{- define "ullage.container" -}}
 {{- $image := .root.Values.image -}}
 name: {{ .component }}
@@ -91,12 +91,12 @@ resources:
 {{- end }}
 {{- end }}
 
-{{/* Probes of a service, on its port "admin". */}}
+{{/* The probes of a service, which use its "admin" port. */}}
 {{- define "ullage.probes" -}}
 {{- range $probe, $path := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" "ready" }}
-{{- $given := get $.settings $probe }}
+{{- $timing := get $.settings $probe }}
 {{ $probe }}:
   httpGet: {path: /health/{{ $path }}, port: admin}
-  {{- toYaml $given | nindent 2 }}
+  {{- toYaml $timing | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -1,20 +1,20 @@
-{{/* Secrets, and how Pods get them. */}}
+{{/* Helpers for naming and mounting Secrets. */}}
 
-{{/* The Secret of a kind: (list $ "cluster"), kek, join or root. */}}
+{{/* The name of a Secret. Takes (list $ KIND), where KIND is "cluster", "kek", "join" or "root". */}}
 {{- define "ullage.secret.name" -}}
 {{- $root := index . 0 }}
 {{- $kind := index . 1 }}
 {{- $fullname := include "ullage.fullname" $root }}
 {{- if eq $kind "root" }}
-{{- $made := empty $root.Values.auth.rootUser | ternary "root" "auth" }}
-{{- $root.Values.auth.existingSecret | default (printf "%s-%s" $fullname $made) }}
+{{- $suffix := empty $root.Values.auth.rootUser | ternary "root" "auth" }}
+{{- $root.Values.auth.existingSecret | default (printf "%s-%s" $fullname $suffix) }}
 {{- else }}
 {{- (get $root.Values.secrets $kind).existingSecret | default (printf "%s-%s" $fullname $kind) }}
 {{- end }}
 {{- end }}
 
-{{/* A volume with the secrets of (list $ KIND…), each in a file of that name: no Pod has others than it needs, since its node may
-read them whole. Only the owner and the Pod's group may read them, as the product demands. */}}
+{{/* A volume with one file per secret. Takes (list $ KIND…). A Pod mounts only the Secrets that it needs, because its node can read
+them in full. Ullage requires that only the owner and the Pod's group can read the files. */}}
 {{- define "ullage.secrets.volume" -}}
 {{- $root := first . -}}
 name: secrets

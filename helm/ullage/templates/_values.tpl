@@ -1,11 +1,11 @@
-{{/* Values as objects want them. */}}
+{{/* Helpers that convert values for use in manifests. */}}
 
-{{/* A value as text. Helm reads numbers as floats, which would be written 1e+06. */}}
-{{- define "ullage.text" -}}
+{{/* Formats a value as a string. Helm parses numbers as floats, which would otherwise be printed as 1e+06. */}}
+{{- define "ullage.string" -}}
 {{- if and (kindIs "float64" .) (eq (floor .) .) }}{{ int64 . }}{{ else }}{{ . }}{{ end }}
 {{- end }}
 
-{{/* Several maps as one: later ones win, and null takes an entry away. */}}
+{{/* Merges a list of maps. Later maps take precedence, and null removes an entry. */}}
 {{- define "ullage.overlay" -}}
 {{- $all := dict }}
 {{- range . }}
@@ -16,43 +16,43 @@
 {{- with $all }}{{ toYaml . }}{{ end }}
 {{- end }}
 
-{{/* The same for labels and annotations, whose values are texts. */}}
-{{- define "ullage.texts" -}}
+{{/* Like "ullage.overlay", for labels and annotations, whose values must be strings. */}}
+{{- define "ullage.stringMap" -}}
 {{- $all := dict }}
 {{- range . }}
 {{- range $key, $value := . }}
-{{- if kindIs "invalid" $value }}{{ $_ := unset $all $key }}{{ else }}{{ $_ := set $all $key (include "ullage.text" $value) }}{{ end }}
+{{- if kindIs "invalid" $value }}{{ $_ := unset $all $key }}{{ else }}{{ $_ := set $all $key (include "ullage.string" $value) }}{{ end }}
 {{- end }}
 {{- end }}
 {{- with $all }}{{ toYaml . }}{{ end }}
 {{- end }}
 
-{{/* A service's `config`, by the product's names, and its `extraEnv`: entries of a container's environment. */}}
+{{/* A container's environment variables, from a service's `config` (keyed by setting name) and its `extraEnv`. */}}
 {{- define "ullage.env" -}}
 {{- $entries := list }}
 {{- range $name, $value := .config }}
-{{- $entries = dict "name" (printf "ULLAGE_%s" (upper $name)) "value" (include "ullage.text" $value) | append $entries }}
+{{- $entries = dict "name" (printf "ULLAGE_%s" (upper $name)) "value" (include "ullage.string" $value) | append $entries }}
 {{- end }}
 {{- with concat $entries .extraEnv }}{{ toYaml . }}{{ end }}
 {{- end }}
 
-{{/* `storageClassName` of a claim, of its settings. */}}
+{{/* The `storageClassName` of a claim. Takes the `persistence` values. */}}
 {{- define "ullage.storageClass" -}}
 {{- if eq .storageClass "-" }}storageClassName: ""
 {{- else if .storageClass }}storageClassName: {{ .storageClass }}
 {{- end }}
 {{- end }}
 
-{{/* A file of the chart, of (list $ PATH). */}}
+{{/* The contents of a file in the chart. Takes (list $ PATH). */}}
 {{- define "ullage.file" -}}
 {{- $text := (index . 0).Files.Get (index . 1) }}
 {{- if not $text }}
-{{- fail (printf "%s is missing in this copy of the chart: in the repository it is a symbolic link. Use what `helm package` makes" (index . 1)) }}
+{{- fail (printf "%s is missing from this copy of the chart, because `files` is a symbolic link in the repository. Install the archive that `helm package` creates" (index . 1)) }}
 {{- end }}
 {{- $text }}
 {{- end }}
 
-{{/* Bytes of a quantity as Kubernetes writes it, to compare: 1Gi is 1024Mi. */}}
+{{/* Converts a Kubernetes quantity to bytes, so that 1Gi and 1024Mi compare as equal. */}}
 {{- define "ullage.bytes" -}}
 {{- $number := regexFind "^[0-9.]+" . | float64 }}
 {{- $unit := regexFind "[a-zA-Z]+$" . }}
@@ -61,16 +61,16 @@
 {{- printf "%.0f" $number }}
 {{- end }}
 
-{{/* How many Pods a StatefulSet is to have, of (list $ COMPONENT). */}}
-{{- define "ullage.wanted" -}}
+{{/* The desired number of Pods in a component's StatefulSet. Takes (list $ COMPONENT). */}}
+{{- define "ullage.desiredReplicas" -}}
 {{- $settings := get (index . 0).Values (index . 1) }}
 {{- eq (get $settings "kind") "DaemonSet" | ternary 0 $settings.replicas }}
 {{- end }}
 
-{{/* How many of its Pods go with this upgrade. 0 where Helm does not see the cluster. */}}
-{{- define "ullage.gone" -}}
+{{/* The number of Pods that this upgrade removes from that StatefulSet. 0 if Helm cannot access the cluster. */}}
+{{- define "ullage.removedReplicas" -}}
 {{- $root := index . 0 }}
-{{- $now := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (printf "%s-%s" (include "ullage.fullname" $root) (index . 1)) }}
-{{- $wanted := include "ullage.wanted" . | int }}
-{{- max 0 (sub (dig "spec" "replicas" $wanted $now | int) $wanted) }}
+{{- $current := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (printf "%s-%s" (include "ullage.fullname" $root) (index . 1)) }}
+{{- $desired := include "ullage.desiredReplicas" . | int }}
+{{- max 0 (sub (dig "spec" "replicas" $desired $current | int) $desired) }}
 {{- end }}

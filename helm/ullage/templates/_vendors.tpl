@@ -1,20 +1,20 @@
-{{/* A vendor's Pods, of either kind: (dict "root" $ "component" "vendor" "settings" .Values.vendor). */}}
+{{/* The Pod template of vendors, for a StatefulSet or a DaemonSet. Takes (dict "root" $ "component" "vendor" "settings" .Values.vendor). */}}
 
 {{- define "ullage.vendor.template" -}}
 {{- $root := .root }}
 {{- $settings := .settings }}
-{{- $isSet := eq $settings.kind "StatefulSet" -}}
+{{- $isStatefulSet := eq $settings.kind "StatefulSet" -}}
 metadata:
-  {{- $scraped := include "ullage.pod.scraped" (merge (dict "port" 9321) .) | fromYaml }}
-  {{- include "ullage.pod.metadata" (merge (dict "annotations" $scraped) .) | nindent 2 }}
+  {{- $annotations := include "ullage.pod.scrapeAnnotations" (merge (dict "port" 9321) .) | fromYaml }}
+  {{- include "ullage.pod.metadata" (merge (dict "annotations" $annotations) .) | nindent 2 }}
 spec:
-  {{- include ($isSet | ternary "ullage.pod.spread" "ullage.pod.spec") . | nindent 2 }}
+  {{- include ($isStatefulSet | ternary "ullage.pod.spread" "ullage.pod.spec") . | nindent 2 }}
   terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds }}
   containers:
     - {{ include "ullage.container" . | indent 6 | trim }}
       args: [vendor-agent]
       env:
-        {{- if $isSet }}
+        {{- if $isStatefulSet }}
         - name: ULLAGE_NAME
           valueFrom: {fieldRef: {fieldPath: metadata.name}}
         - {name: ULLAGE_ADVERTISE, value: "$(ULLAGE_NAME).{{ include "ullage.domain" . }}:9320"}
@@ -35,14 +35,15 @@ spec:
           {{- else if eq ($settings.failureDomain | default "zone") "host" }}
           valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
           {{- else }}
-          # Kubernetes copies it from the node; where it does not, the vendor counts for no zone.
+          # Kubernetes copies this label from the node. If it does not, the vendor has no zone.
           valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
           {{- end }}
         - {name: ULLAGE_LISTEN, value: ":9320"}
         - {name: ULLAGE_ADMIN_LISTEN, value: ":9321"}
-        - {name: ULLAGE_METAD, value: {{ include "ullage.metad.known" $root | quote }}}
+        - {name: ULLAGE_METAD, value: {{ include "ullage.metad.seeds" $root | quote }}}
         - {name: ULLAGE_JOIN_KEY_FILE, value: /etc/ullage/secrets/join}
-        # While vendors of other zones are away, it serves on. Half a minute is left for the end itself.
+        # The vendor keeps serving while vendors in other zones are offline. The last 30 s are reserved for the shutdown.
+        # This is the old name of `shutdown_timeout_s`, which older images also accept.
         - {name: ULLAGE_SHUTDOWN_PATIENCE_S, value: {{ sub $settings.terminationGracePeriodSeconds 30 | max 0 | quote }}}
         {{- with include "ullage.env" $settings }}{{ . | nindent 8 }}{{ end }}
       ports:
@@ -51,7 +52,7 @@ spec:
         - {name: admin, containerPort: 9321}
       {{- include "ullage.probes" . | trim | nindent 6 }}
       volumeMounts:
-        {{- if $isSet }}
+        {{- if $isStatefulSet }}
         - {name: data, mountPath: /var/lib/ullage}
         {{- else }}
         {{- range $number, $_ := $settings.hostPaths }}
@@ -62,9 +63,9 @@ spec:
         {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
   volumes:
     - {{ include "ullage.secrets.volume" (list $root "join") | indent 6 | trim }}
-    {{- if not $isSet }}
+    {{- if not $isStatefulSet }}
     {{- range $number, $disk := $settings.hostPaths }}
-    # Directory: a mount that is missing must not become a folder of the root disk.
+    # The directory must exist, so that a missing mount is not replaced by a new directory on the root disk.
     - {name: disk-{{ $number }}, hostPath: {path: {{ kindIs "map" $disk | ternary (get (kindIs "map" $disk | ternary $disk (dict)) "path") $disk | quote }}, type: Directory}}
     {{- end }}
     {{- end }}
@@ -75,7 +76,7 @@ spec:
 {{- $devices := list }}
 {{- range $number, $disk := .settings.hostPaths }}
 {{- $device := printf "/var/lib/ullage/%d/device" $number }}
-{{- with $disk.capacity }}{{ $device = printf "%s,capacity=%s" $device (include "ullage.text" .) }}{{ end }}
+{{- with $disk.capacity }}{{ $device = printf "%s,capacity=%s" $device (include "ullage.string" .) }}{{ end }}
 {{- $device = print $device (include "ullage.vendor.keepFree" $disk) }}
 {{- $devices = printf "%s,class=%s" $device ($disk.class | default "ssd") | append $devices }}
 {{- end }}
@@ -84,5 +85,5 @@ spec:
 
 {{/* The keep_free option of a device, if its values set one. 0 is a value, so `with` cannot be used. */}}
 {{- define "ullage.vendor.keepFree" -}}
-{{- if and (not (kindIs "invalid" .keepFree)) (ne (toString .keepFree) "") }},keep_free={{ include "ullage.text" .keepFree }}{{ end }}
+{{- if and (not (kindIs "invalid" .keepFree)) (ne (toString .keepFree) "") }},keep_free={{ include "ullage.string" .keepFree }}{{ end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- /* None for a single Pod, which could never be drained, and none for a DaemonSet, which drains leave alone. */}}
+{{- /* A single Pod gets no budget, which could block node drains. Neither does a DaemonSet, whose Pods a drain does not evict. */}}
 {{- $counts := dict "metad" .Values.metad.replicas "vendor" .Values.vendor.replicas "gateway" .Values.gateway.replicas }}
 {{- if .Values.gateway.autoscaling.enabled }}{{ $_ := set $counts "gateway" .Values.gateway.autoscaling.minReplicas }}{{ end }}
 {{- if eq .Values.vendor.kind "DaemonSet" }}{{ $_ := unset $counts "vendor" }}{{ end }}
@@ -13,7 +13,7 @@ metadata:
 spec:
   maxUnavailable: {{ $budget.maxUnavailable }}
   {{- if eq $component "gateway" }}
-  # One that does not serve protects nothing.
+  # An unready gateway serves no requests, so evicting it does not reduce availability.
   unhealthyPodEvictionPolicy: AlwaysAllow
   {{- end }}
   selector:

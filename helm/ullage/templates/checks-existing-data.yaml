@@ -27,17 +27,17 @@ so vendor.allowScaleDown does not help. */}}
 {{- range $component, $names := $claims }}
   {{- $name := printf "%s-%s" $fullname $component }}
   {{- $_ := or (lookup "apps/v1" "StatefulSet" $namespace $name) (lookup "apps/v1" "DaemonSet" $namespace $name) | set $running $component }}
-  {{- $wanted := include "ullage.wanted" (list $ $component) | int }}
+  {{- $desired := include "ullage.desiredReplicas" (list $ $component) | int }}
   {{- $unused := list }}
   {{- $needed := 0 }}
   {{- range $names }}
     {{- $number := splitList "-" . | last | atoi }}
     {{- $needed = max $needed (add1 $number) }}
-    {{- if ge $number $wanted }}{{ $unused = append $unused . }}{{ end }}
+    {{- if ge $number $desired }}{{ $unused = append $unused . }}{{ end }}
   {{- end }}
   {{- if and $unused (not (get $running $component)) }}
     {{- $kind := eq $component "vendor" | ternary "vendor.kind=StatefulSet and " "" }}
-    {{- fail (printf "the existing store has volumes that no Pod would use, which can make its data unavailable: %s. Install with %s%s.replicas=%d, then shrink as the chart's README describes. If these Pods were already removed from the store, delete their claims:\n\n  kubectl -n %s delete pvc %s\n" (join ", " $unused) $kind $component $needed $namespace (join " " $unused)) }}
+    {{- fail (printf "the existing store has volumes that no Pod would use, which can make its data unavailable: %s. Install with %s%s.replicas=%d, then scale down as the chart's README describes. If these Pods were already removed from the store, delete their claims:\n\n  kubectl -n %s delete pvc %s\n" (join ", " $unused) $kind $component $needed $namespace (join " " $unused)) }}
   {{- end }}
 {{- end }}
 {{- if and $claims.metad (not (or $claims.vendor $running.vendor .Values.vendor.allowScaleDown)) (eq .Values.vendor.kind "StatefulSet") }}

@@ -1,12 +1,12 @@
-{{- /* Renders nothing: refuses values that fit the schema and cannot work together, by their names. */}}
+{{- /* Renders nothing. Rejects combinations of values that pass the schema but cannot work, and names the values involved. */}}
 {{- $vendor := .Values.vendor }}
 {{- if eq $vendor.kind "DaemonSet" }}
-  {{- if not $vendor.hostPaths }}{{ fail "vendor.hostPaths is empty: a DaemonSet needs directories of the nodes" }}{{ end }}
+  {{- if not $vendor.hostPaths }}{{ fail "vendor.hostPaths is empty: with vendor.kind=DaemonSet, list the host directories in which vendors store data" }}{{ end }}
 {{- else }}
-  {{- if $vendor.hostPaths }}{{ fail "vendor.hostPaths is for vendor.kind DaemonSet: a StatefulSet has volumes" }}{{ end }}
+  {{- if $vendor.hostPaths }}{{ fail "vendor.hostPaths requires vendor.kind=DaemonSet. A StatefulSet uses the volumes of vendor.persistence" }}{{ end }}
   {{- range $name, $class := .Values.classes }}
     {{- if and (gt (int $class.copies) (int $vendor.replicas)) (not $.Values.metad.advertiseDomain) }}
-      {{- fail (printf "classes.%s.copies is %d, but vendor.replicas only %d: each copy needs a vendor of its own" $name (int $class.copies) (int $vendor.replicas)) }}
+      {{- fail (printf "classes.%s.copies is %d, but vendor.replicas is only %d: each copy must be stored on a different vendor" $name (int $class.copies) (int $vendor.replicas)) }}
     {{- end }}
   {{- end }}
 {{- end }}
@@ -25,10 +25,10 @@
 {{- $autoscaling := .Values.gateway.autoscaling }}
 {{- if $autoscaling.enabled }}
   {{- if not (dig "requests" "cpu" "" .Values.gateway.resources) }}
-    {{- fail "gateway.autoscaling goes by a share of the CPU that is asked for: set gateway.resources.requests.cpu" }}
+    {{- fail "gateway.autoscaling targets a percentage of the requested CPU: set gateway.resources.requests.cpu" }}
   {{- end }}
   {{- if gt (int $autoscaling.minReplicas) (int $autoscaling.maxReplicas) }}
-    {{- fail "gateway.autoscaling.minReplicas is more than maxReplicas" }}
+    {{- fail "gateway.autoscaling.minReplicas must not be greater than maxReplicas" }}
   {{- end }}
 {{- end }}
 
@@ -44,11 +44,11 @@
 {{- end }}
 
 {{- if ne (empty .Values.auth.rootUser) (empty .Values.auth.rootPassword) }}
-  {{- fail "auth.rootUser and auth.rootPassword belong together: give both, or none to have a pair made" }}
+  {{- fail "auth.rootUser and auth.rootPassword must be set together: set both, or neither to generate a key pair" }}
 {{- end }}
-{{- if and .Values.tls.enabled (not .Values.tls.certSecret) }}{{ fail "tls.certSecret is empty: name the Secret with the certificate" }}{{ end }}
-{{- if and .Values.ingress.enabled (not .Values.ingress.hosts) }}{{ fail "ingress.hosts is empty: name the host" }}{{ end }}
-{{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) }}{{ fail "httpRoute.parentRefs is empty: name the Gateway" }}{{ end }}
+{{- if and .Values.tls.enabled (not .Values.tls.certSecret) }}{{ fail "tls.certSecret is empty: set it to the Secret that contains the certificate" }}{{ end }}
+{{- if and .Values.ingress.enabled (not .Values.ingress.hosts) }}{{ fail "ingress.hosts is empty: set the host name of the S3 API" }}{{ end }}
+{{- if and .Values.httpRoute.enabled (not .Values.httpRoute.parentRefs) }}{{ fail "httpRoute.parentRefs is empty: set the Gateway to attach the route to" }}{{ end }}
 {{- $console := (.Values.console).ingress | default dict }}
 {{- if $console.enabled }}
   {{- if not $console.hosts }}{{ fail "console.ingress.hosts is empty: set the console's host name" }}{{ end }}
@@ -74,12 +74,12 @@
 {{- $backup := .Values.backup }}
 {{- if $backup.enabled }}
   {{- if eq (empty $backup.target) (empty $backup.existingClaim) }}
-    {{- fail "backup.target or backup.existingClaim: say where backups go, to one of them" }}
+    {{- fail "backup.enabled requires a destination: set exactly one of backup.target and backup.existingClaim" }}
   {{- end }}
-  {{- if and $backup.target (not $backup.existingSecret) }}{{ fail "backup.existingSecret is empty: name the Secret with the keys for backup.target" }}{{ end }}
+  {{- if and $backup.target (not $backup.existingSecret) }}{{ fail "backup.existingSecret is empty: set it to the Secret that contains the credentials for backup.target" }}{{ end }}
 {{- end }}
 
-{{- /* What runs already, where Helm sees the cluster. */}}
+{{- /* The remaining checks compare the values with the running workloads, so they apply only if Helm can access the cluster. */}}
 {{- range $component, $settings := pick .Values "metad" "vendor" }}
   {{- $name := printf "%s-%s" (include "ullage.fullname" $) $component }}
   {{- $claims := dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" $.Release.Namespace $name) }}
@@ -87,11 +87,12 @@
     {{- $size := (first .).spec.resources.requests.storage }}
     {{- if ne (include "ullage.bytes" $size) (include "ullage.bytes" $settings.persistence.size) }}
       {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $settings.persistence.size))) | toJson }}
-      {{- fail (printf "%s.persistence.size was %s: Kubernetes changes volumes one by one, and StatefulSets not at all. Type this, then upgrade again:\n\n  kubectl -n %s get pvc -o name -l app.kubernetes.io/instance=%s,app.kubernetes.io/component=%s | xargs -n 1 kubectl -n %s patch --patch '%s'\n  kubectl -n %s delete statefulset %s --cascade=orphan\n" $component $size $.Release.Namespace $.Release.Name $component $.Release.Namespace $patch $.Release.Namespace $name) }}
+      {{- fail (printf "%s.persistence.size was %s, and Kubernetes cannot change the volume size in a StatefulSet. Run these commands to resize each claim and delete the StatefulSet without its Pods, then upgrade again:\n\n  kubectl -n %s get pvc -o name -l app.kubernetes.io/instance=%s,app.kubernetes.io/component=%s | xargs -n 1 kubectl -n %s patch --patch '%s'\n  kubectl -n %s delete statefulset %s --cascade=orphan\n" $component $size $.Release.Namespace $.Release.Name $component $.Release.Namespace $patch $.Release.Namespace $name) }}
     {{- end }}
   {{- end }}
 {{- end }}
-{{- /* Nodes that were removed and come again must be new ones. How many there were, their peers tell: Pods may be scaled otherwise. */}}
+{{- /* A removed metadata node can rejoin only with an empty volume. Count the current nodes by their list of peers, because the
+StatefulSet may have been scaled by hand. */}}
 {{- $name := printf "%s-metad" (include "ullage.fullname" .) }}
 {{- $peers := int $metad.replicas }}
 {{- with include "ullage.metad.running" . }}{{ $peers = splitList "," . | len }}{{ end }}
@@ -101,13 +102,13 @@
   {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}{{ $old = append $old $claim }}{{ end }}
 {{- end }}
 {{- with $old }}
-  {{- fail (printf "metad.replicas goes up, and volumes of nodes that were removed are still there. Type this, then upgrade again:\n\n  kubectl -n %s delete pvc %s\n" $.Release.Namespace (join " " .)) }}
+  {{- fail (printf "metad.replicas was increased, but the volumes of previously removed metadata nodes still exist. Delete them, then upgrade again:\n\n  kubectl -n %s delete pvc %s\n" $.Release.Namespace (join " " .)) }}
 {{- end }}
-{{- $gone := include "ullage.gone" (list . "vendor") | int }}
-{{- if and $gone (not $vendor.allowScaleDown) }}
-  {{- fail (printf "%d of the vendors would go for good, and what they hold with them. Either leave vendor.replicas and vendor.kind as they were, or drain them first, the last ones (ullage admin vendor drain NAME), and set vendor.allowScaleDown" $gone) }}
+{{- $removed := include "ullage.removedReplicas" (list . "vendor") | int }}
+{{- if and $removed (not $vendor.allowScaleDown) }}
+  {{- fail (printf "this upgrade would remove %d of the vendors, along with the copies that they store. Either keep the previous vendor.replicas and vendor.kind, or drain the highest-numbered vendors first (ullage admin vendor drain NAME) and set vendor.allowScaleDown" $removed) }}
 {{- end }}
 {{- $daemons := lookup "apps/v1" "DaemonSet" .Release.Namespace (printf "%s-vendor" (include "ullage.fullname" .)) }}
 {{- if and $daemons (eq $vendor.kind "StatefulSet") (not $vendor.allowScaleDown) }}
-  {{- fail "vendor.kind was DaemonSet: all its vendors would go, and what they hold with them. If that is meant, set vendor.allowScaleDown" }}
+  {{- fail "vendor.kind was DaemonSet: this upgrade would remove all of its vendors, along with the copies that they store. If you intend this, set vendor.allowScaleDown" }}
 {{- end }}

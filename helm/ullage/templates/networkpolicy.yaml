@@ -1,10 +1,10 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $policy := .Values.networkPolicy }}
-{{- /* With vendors outside the cluster, services are called from there, and call there: then any address will do. */}}
+{{- /* With vendors outside the cluster, connections go to and come from unknown addresses, so the rules restrict only ports. */}}
 {{- $inside := empty .Values.metad.advertiseDomain }}
 {{- $metadPorts := list (dict "port" 9310) | toJson }}
 {{- $vendorPorts := list (dict "port" 9320) (dict "port" 9320 "protocol" "UDP") | toJson }}
-# Metadata nodes: reached by all services.
+# Metadata nodes accept connections from all services.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -29,7 +29,7 @@ spec:
         - {{ include "ullage.peer" (list . "metad") | indent 10 | trim }}
       {{- end }}
 ---
-# Vendors: reached by gateways and by each other.
+# Vendors accept connections from gateways and other vendors.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -52,7 +52,7 @@ spec:
     - ports: [{port: 9330}]
     {{- end }}
 ---
-# Gateways: reached by clients, and their admin port by jobs and the configured peers.
+# Gateways accept S3 connections from clients, and admin connections from jobs and the configured peers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -79,7 +79,7 @@ spec:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
     {{- with $policy.gatewayEgress }}{{ toYaml . | nindent 4 }}{{ end }}
 ---
-# Jobs speak with gateways, and with the place where backups go.
+# Jobs connect to the gateways and to the backup target.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -98,7 +98,8 @@ spec:
   egress: [{}]
   {{- end }}
 ---
-# The job that makes Secrets speaks with Kubernetes, whose address no policy can name. It runs before the other objects are there.
+# The job that generates Secrets connects to the Kubernetes API server, which a policy cannot select. This policy is a hook, because
+# the job runs before the other resources exist.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,6 +1,6 @@
 {{- $settings := .Values.gateway }}
-{{- $of := dict "root" . "component" "gateway" "settings" $settings }}
-{{- /* For this long a Pod that ends takes new connections, until all proxies know that it has gone. */}}
+{{- $context := dict "root" . "component" "gateway" "settings" $settings }}
+{{- /* A terminating Pod accepts new connections for this many seconds, so that all proxies have time to remove it. */}}
 {{- $delay := 10 }}
 {{- $config := deepCopy ($settings.config | default dict) }}
 {{- $clusterIssuer := ($settings.clusterIssuer).enabled }}
@@ -14,7 +14,7 @@
 apiVersion: apps/v1
 kind: {{ if $published }}StatefulSet{{ else }}Deployment{{ end }}
 metadata:
-  {{- include "ullage.metadata" (merge (dict "suffix" "gateway") $of) | nindent 2 }}
+  {{- include "ullage.metadata" (merge (dict "suffix" "gateway") $context) | nindent 2 }}
 spec:
   {{- if not $settings.autoscaling.enabled }}
   replicas: {{ $settings.replicas }}
@@ -28,20 +28,20 @@ spec:
   {{- end }}
   selector:
     matchLabels:
-      {{- include "ullage.selector" $of | nindent 6 }}
+      {{- include "ullage.selector" $context | nindent 6 }}
   template:
     metadata:
-      {{- $annotations := include "ullage.pod.scraped" (merge (dict "port" 9001) $of) | fromYaml }}
+      {{- $annotations := include "ullage.pod.scrapeAnnotations" (merge (dict "port" 9001) $context) | fromYaml }}
       {{- with .Values.auth.rootUser }}
-      {{- /* New keys start new Pods. Derived slowly, since a hash would help to guess a short password. */}}
+      {{- /* Restart the Pods when the keys change. Use a slow derivation, because a plain hash would help to guess a short password. */}}
       {{- $_ := derivePassword 1 "maximum" $.Values.auth.rootPassword . $.Release.Name | sha256sum | trunc 16 | set $annotations "ullage/root-keys" }}
       {{- end }}
-      {{- include "ullage.pod.metadata" (merge (dict "annotations" $annotations) $of) | nindent 6 }}
+      {{- include "ullage.pod.metadata" (merge (dict "annotations" $annotations) $context) | nindent 6 }}
     spec:
-      {{- include "ullage.pod.spread" $of | nindent 6 }}
+      {{- include "ullage.pod.spread" $context | nindent 6 }}
       terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds | default (add $delay $settings.drainSeconds 15) }}
       containers:
-        - {{ include "ullage.container" $of | indent 10 | trim }}
+        - {{ include "ullage.container" $context | indent 10 | trim }}
           args: [gateway]
           env:
             - {name: ULLAGE_DATA, value: /var/lib/ullage}
@@ -53,7 +53,7 @@ spec:
             - {name: ULLAGE_VENDOR_LISTEN, value: ":9330"}
             - {name: ULLAGE_VENDOR_ADVERTISE, value: "$(POD_NAME).{{ .Values.metad.advertiseDomain }}:9330"}
             {{- end }}
-            - {name: ULLAGE_METAD, value: {{ include "ullage.metad.known" . | quote }}}
+            - {name: ULLAGE_METAD, value: {{ include "ullage.metad.seeds" . | quote }}}
             - {name: ULLAGE_CLUSTER_SECRET_FILE, value: /etc/ullage/secrets/cluster}
             - {name: ULLAGE_KEK_FILE, value: /etc/ullage/secrets/kek}
             {{- include "ullage.root.keys" . | nindent 12 }}
@@ -71,10 +71,10 @@ spec:
             - {name: ULLAGE_TLS_CERT_FILE, value: /etc/ullage/tls/tls.crt}
             - {name: ULLAGE_TLS_KEY_FILE, value: /etc/ullage/tls/tls.key}
             {{- end }}
-            # The admin port is plain HTTP, and S3 without a certificate.
+            # The admin port uses plain HTTP, and so does the S3 port unless it has a certificate.
             - {name: ULLAGE_INSECURE, value: "true"}
             - {name: ULLAGE_SHUTDOWN_DELAY_S, value: {{ $delay | quote }}}
-            - {name: ULLAGE_SHUTDOWN_GRACE_S, value: {{ include "ullage.text" $settings.drainSeconds | quote }}}
+            - {name: ULLAGE_SHUTDOWN_GRACE_S, value: {{ include "ullage.string" $settings.drainSeconds | quote }}}
             {{- if .Values.metrics.buckets }}
             - {name: ULLAGE_METRICS_BUCKETS, value: "true"}
             {{- end }}
@@ -85,7 +85,7 @@ spec:
             {{- if $published }}
             - {name: vendors, containerPort: 9330}
             {{- end }}
-          {{- include "ullage.probes" $of | trim | nindent 10 }}
+          {{- include "ullage.probes" $context | trim | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ullage}
             - {{ include "ullage.secrets.mount" . }}
@@ -97,7 +97,7 @@ spec:
             {{- end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
-        # Who the gateway is: it outlives a crash, and not the Pod.
+        # Holds the gateway's identity, which must survive a container restart but not the Pod.
         - {name: data, emptyDir: {}}
         - {{ include "ullage.secrets.volume" (list . "cluster" "kek" "root") | indent 10 | trim }}
         {{- if .Values.tls.enabled }}

@@ -1,6 +1,6 @@
 {{- if .Values.ingress.enabled }}
-{{- $behind := .Values.tls.enabled | ternary (dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS") (dict) }}
-{{- $annotations := include "ullage.texts" (list $behind .Values.ingress.annotations) | fromYaml }}
+{{- $backend := .Values.tls.enabled | ternary (dict "nginx.ingress.kubernetes.io/backend-protocol" "HTTPS") (dict) }}
+{{- $annotations := include "ullage.stringMap" (list $backend .Values.ingress.annotations) | fromYaml }}
 apiVersion: networking.k8s.io/v1
 kind: Ingress
 metadata:
@@ -18,7 +18,7 @@ spec:
     - host: {{ . | quote }}
       http:
         paths:
-          # As it is: the signature covers host and path.
+          # Do not rewrite requests: the signature covers the host and the path.
           - path: /
             pathType: Prefix
             backend: {service: {name: {{ include "ullage.fullname" $ }}, port: {name: s3}}}

@@ -15,7 +15,7 @@ spec:
   selector:
     {{- include "ullage.selector" (dict "root" . "component" "gateway") | nindent 4 }}
 ---
-# Admin API and metrics, apart from S3: at most its path /console is published.
+# The admin API and metrics have a separate Service. The chart exposes at most its path /console.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,5 +1,5 @@
-{{- /* What the store has, from the values: `ullage admin apply` waits for the store, changes what differs and deletes nothing. No
-Pod waits for it. */}}
+{{- /* Applies the classes, policies, users and buckets from the values. `ullage admin apply` waits for the store, changes what differs
+and deletes nothing. No Pod depends on this Job. */}}
 {{- $users := list }}
 {{- $files := list }}
 {{- range $number, $user := .Values.users }}
@@ -9,7 +9,7 @@ Pod waits for it. */}}
 {{- $files = append $files (dict "secret" (dict "name" $user.existingSecret "items" (list $item))) }}
 {{- end }}
 {{- $document := dict "classes" .Values.classes "policies" .Values.policies "users" $users "buckets" .Values.buckets }}
-{{- $of := dict "root" . "component" "admin" "suffix" "apply" }}
+{{- $context := dict "root" . "component" "admin" "suffix" "apply" }}
 {{- $volumes := list (dict "name" "document" "configMap" (dict "name" (printf "%s-apply" (include "ullage.fullname" .)))) }}
 {{- $mounts := list (dict "name" "document" "mountPath" "/etc/ullage/apply" "readOnly" true) }}
 {{- with $files }}
@@ -19,7 +19,7 @@ Pod waits for it. */}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  {{- include "ullage.metadata" $of | nindent 2 }}
+  {{- include "ullage.metadata" $context | nindent 2 }}
 data:
   store.yaml: |
     {{- toYaml $document | nindent 4 }}
@@ -28,4 +28,4 @@ data:
 {{- $pod := include "ullage.admin.pod" (dict "root" . "args" $args "volumes" $volumes "mounts" $mounts) | fromYaml }}
 {{- /* The retries take over two minutes, in which changed root keys reach all gateways. */}}
 {{- $spec := dict "backoffLimit" 4 "activeDeadlineSeconds" 900 "template" $pod | toYaml }}
-{{ include "ullage.job" (merge (dict "hook" (list "post-install,post-upgrade" "0") "spec" $spec "input" (toYaml $document)) $of) }}
+{{ include "ullage.job" (merge (dict "hook" (list "post-install,post-upgrade" "0") "spec" $spec "input" (toYaml $document)) $context) }}

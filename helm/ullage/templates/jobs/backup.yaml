@@ -1,6 +1,6 @@
 {{- $backup := .Values.backup }}
 {{- if $backup.enabled }}
-{{- /* The region is the gateway's own: AWS_REGION is that of the other store. */}}
+{{- /* Pass the gateway's region explicitly, because AWS_REGION is the region of the backup target. */}}
 {{- $args := list "--region" .Values.gateway.region "backup" ($backup.target | default "/backups") "--keep" (toString $backup.keep) }}
 {{- $pod := dict "root" . "args" $args }}
 {{- if $backup.target }}

@@ -1,21 +1,22 @@
-{{- /* Before Pods go for good: vendors must hold nothing, else the upgrade stops, and nothing has changed. Then metadata nodes leave
-the cluster one by one, the last first. */}}
+{{- /* These hooks run before an upgrade removes Pods. The first fails the upgrade, before anything has changed, unless the vendors to be
+removed are empty. The second removes metadata nodes from the cluster one at a time, starting with the highest-numbered. */}}
 {{- $commands := dict }}
-{{- $metad := include "ullage.gone" (list . "metad") | int }}
+{{- $metad := include "ullage.removedReplicas" (list . "metad") | int }}
 {{- if $metad }}
-{{- $left := int .Values.metad.replicas }}
-{{- /* By the names that they have now: this upgrade may give others. */}}
-{{- $known := include "ullage.metad.running" . | default (include "ullage.metad.addresses" (list . 1)) }}
-{{- $domain := (splitn "." 2 (splitList "," $known | first))._1 }}
-{{- $gone := list }}
-{{- range untilStep $left (add $left $metad | int) 1 }}
-{{- $gone = printf "%s-metad-%d.%s" (include "ullage.fullname" $) . $domain | prepend $gone }}
+{{- $remaining := int .Values.metad.replicas }}
+{{- /* Use the nodes' current names, because this upgrade may change them. */}}
+{{- $peers := include "ullage.metad.running" . | default (include "ullage.metad.addresses" (list . 1)) }}
+{{- $domain := (splitn "." 2 (splitList "," $peers | first))._1 }}
+{{- $removed := list }}
+{{- range untilStep $remaining (add $remaining $metad | int) 1 }}
+{{- $removed = printf "%s-metad-%d.%s" (include "ullage.fullname" $) . $domain | prepend $removed }}
 {{- end }}
-{{- $_ := concat (list "metad" "remove") $gone (list "--if-there") | set $commands "metad" }}
+{{- /* Older images do not accept the flag's new name, --if-exists. */}}
+{{- $_ := concat (list "metad" "remove") $removed (list "--if-there") | set $commands "metad" }}
 {{- end }}
-{{- if include "ullage.gone" (list . "vendor") | int }}
+{{- if include "ullage.removedReplicas" (list . "vendor") | int }}
 {{- $prefix := printf "%s-vendor-" (include "ullage.fullname" .) }}
-{{- $_ := list "vendor" "check-empty" $prefix "--from" (include "ullage.wanted" (list . "vendor")) | set $commands "vendor" }}
+{{- $_ := list "vendor" "check-empty" $prefix "--from" (include "ullage.desiredReplicas" (list . "vendor")) | set $commands "vendor" }}
 {{- end }}
 {{- range $component, $args := $commands }}
 {{- $pod := dict "root" $ "args" $args }}

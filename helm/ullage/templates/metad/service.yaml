@@ -4,7 +4,7 @@ metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "metad" "suffix" "metad") | nindent 2 }}
 spec:
   clusterIP: None
-  # Nodes find each other before they are ready, and are not ready before.
+  # Nodes must find each other before they can become ready.
   publishNotReadyAddresses: true
   ports:
     - {name: metad, port: 9310, targetPort: metad}

@@ -1,27 +1,27 @@
 {{- $settings := .Values.metad }}
-{{- $of := dict "root" . "component" "metad" "settings" $settings }}
+{{- $context := dict "root" . "component" "metad" "settings" $settings }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  {{- include "ullage.metadata" (merge (dict "suffix" "metad") $of) | nindent 2 }}
+  {{- include "ullage.metadata" (merge (dict "suffix" "metad") $context) | nindent 2 }}
 spec:
   replicas: {{ $settings.replicas }}
   serviceName: {{ include "ullage.fullname" . }}-metad
-  # The first node waits for all others before it makes the cluster.
+  # The first node waits for all others before it bootstraps the cluster.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   selector:
     matchLabels:
-      {{- include "ullage.selector" $of | nindent 6 }}
+      {{- include "ullage.selector" $context | nindent 6 }}
   template:
     metadata:
-      {{- $scraped := include "ullage.pod.scraped" (merge (dict "port" 9311) $of) | fromYaml }}
-      {{- include "ullage.pod.metadata" (merge (dict "annotations" $scraped) $of) | nindent 6 }}
+      {{- $annotations := include "ullage.pod.scrapeAnnotations" (merge (dict "port" 9311) $context) | fromYaml }}
+      {{- include "ullage.pod.metadata" (merge (dict "annotations" $annotations) $context) | nindent 6 }}
     spec:
-      {{- include "ullage.pod.spread" $of | nindent 6 }}
+      {{- include "ullage.pod.spread" $context | nindent 6 }}
       terminationGracePeriodSeconds: {{ $settings.terminationGracePeriodSeconds }}
       containers:
-        - {{ include "ullage.container" $of | indent 10 | trim }}
+        - {{ include "ullage.container" $context | indent 10 | trim }}
           args: [metad]
           env:
             - name: POD_NAME
@@ -29,7 +29,7 @@ spec:
             - {name: ULLAGE_DATA, value: /var/lib/ullage}
             - {name: ULLAGE_LISTEN, value: ":9310"}
             - {name: ULLAGE_ADMIN_LISTEN, value: ":9311"}
-            # Spelled as in the list of peers.
+            # This must match the node's entry in the list of peers exactly.
             - {name: ULLAGE_ADVERTISE, value: "$(POD_NAME).{{ include "ullage.metad.domain" . }}:9310"}
             - {name: ULLAGE_PEERS, value: {{ include "ullage.metad.addresses" (list . $settings.replicas) | quote }}}
             - {name: ULLAGE_CLUSTER_SECRET_FILE, value: /etc/ullage/secrets/cluster}
@@ -38,7 +38,7 @@ spec:
           ports:
             - {name: metad, containerPort: 9310}
             - {name: admin, containerPort: 9311}
-          {{- include "ullage.probes" $of | trim | nindent 10 }}
+          {{- include "ullage.probes" $context | trim | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/ullage}
             - {{ include "ullage.secrets.mount" . }}
@@ -46,4 +46,4 @@ spec:
       volumes:
         - {{ include "ullage.secrets.volume" (list . "cluster" "join") | indent 10 | trim }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
-  {{- include "ullage.claims" $of | nindent 2 }}
+  {{- include "ullage.claims" $context | nindent 2 }}

@@ -2,7 +2,7 @@
 {{- if $settings.enabled }}
 {{- $alerts := include "ullage.file" (list . "files/alerts.yaml") | fromYaml }}
 {{- $disabled := dict }}
-{{- range $name, $yes := $settings.disabled }}{{ $_ := set $disabled (trimPrefix "Ullage" $name) $yes }}{{ end }}
+{{- range $name, $isDisabled := $settings.disabled }}{{ $_ := set $disabled (trimPrefix "Ullage" $name) $isDisabled }}{{ end }}
 {{- $names := list }}
 {{- $groups := list }}
 {{- range $group := $alerts.groups }}
@@ -11,7 +11,7 @@
 {{- $name := $rule.alert | default "" | trimPrefix "Ullage" }}
 {{- if $name }}
 {{- $names = append $names $name }}
-{{- $_ := include "ullage.texts" (list $rule.labels $settings.additionalRuleLabels) | fromYaml | set $rule "labels" }}
+{{- $_ := include "ullage.stringMap" (list $rule.labels $settings.additionalRuleLabels) | fromYaml | set $rule "labels" }}
 {{- with $settings.runbookUrl }}{{ $_ := printf "%s/%s.md" (trimSuffix "/" .) $name | set $rule.annotations "runbook_url" }}{{ end }}
 {{- end }}
 {{- if not (get $disabled $name) }}{{ $rules = append $rules $rule }}{{ end }}
@@ -20,7 +20,7 @@
 {{- end }}
 {{- range $name, $_ := $disabled }}
 {{- if not (has $name $names) }}
-{{- fail (printf "metrics.prometheusRule.disabled: there is no alert %s. There are %s" $name ($names | uniq | sortAlpha | join ", ")) }}
+{{- fail (printf "metrics.prometheusRule.disabled: unknown alert %s. The alerts are: %s" $name ($names | uniq | sortAlpha | join ", ")) }}
 {{- end }}
 {{- end }}
 apiVersion: monitoring.coreos.com/v1

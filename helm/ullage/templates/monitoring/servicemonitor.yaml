@@ -9,7 +9,7 @@ spec:
     matchLabels:
       {{- include "ullage.selector" (dict "root" .) | nindent 6 }}
   endpoints:
-    # Only one Service of each Pod has this port, so that no figure is there twice.
+    # Only one Service of each Pod has this port, so no Pod is scraped twice.
     {{- range $path := .Values.metrics.buckets | ternary (list "/metrics" "/metrics/buckets") (list "/metrics") }}
     - port: admin
       path: {{ $path }}
@@ -20,7 +20,7 @@ spec:
           regex: gateway
           action: keep
         {{- end }}
-        # Alerts go by this name, whatever the release is called.
+        # The alert rules select by this job name, regardless of the release's name.
         - sourceLabels: [__meta_kubernetes_service_label_app_kubernetes_io_component]
           targetLabel: job
           replacement: ullage-$1{{ if ne $path "/metrics" }}-buckets{{ end }}

@@ -1,5 +1,5 @@
-{{- /* A job makes the Secrets that are not there, and leaves the others alone. It may make Secrets, and nothing else: not even read
-them. Made so, they are the same at every upgrade, under every tool that applies the chart, and stay when it is uninstalled. */}}
+{{- /* A Job generates the missing Secrets and leaves existing ones unchanged. It can only create Secrets, not read them. Secrets that
+are created this way stay the same across upgrades, with any tool that applies the chart, and survive an uninstall. */}}
 {{- $fullname := include "ullage.fullname" . }}
 {{- $args := list "keygen" "--kubernetes" "--namespace" .Release.Namespace }}
 {{- range $kind, $flag := dict "cluster" "--cluster-secret" "kek" "--kek" "join" "--join-key" }}
@@ -15,30 +15,30 @@ them. Made so, they are the same at every upgrade, under every tool that applies
 {{- range $name, $value := include "ullage.selector" (dict "root" .) | fromYaml }}
 {{- $args = concat $args (list "--label" (printf "%s=%s" $name $value)) }}
 {{- end }}
-{{- $of := dict "root" . "component" "keygen" "settings" .Values.jobs "suffix" "keygen" }}
-{{- $before := merge (dict "annotations" (include "ullage.hook" (list "pre-install,pre-upgrade" "-10") | fromYaml)) $of }}
+{{- $context := dict "root" . "component" "keygen" "settings" .Values.jobs "suffix" "keygen" }}
+{{- $hooked := merge (dict "annotations" (include "ullage.hook" (list "pre-install,pre-upgrade" "-10") | fromYaml)) $context }}
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  {{- include "ullage.metadata" $before | nindent 2 }}
+  {{- include "ullage.metadata" $hooked | nindent 2 }}
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
-  {{- include "ullage.metadata" $before | nindent 2 }}
+  {{- include "ullage.metadata" $hooked | nindent 2 }}
 rules:
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
 metadata:
-  {{- include "ullage.metadata" $before | nindent 2 }}
+  {{- include "ullage.metadata" $hooked | nindent 2 }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $fullname }}-keygen}
 subjects:
   - {kind: ServiceAccount, name: {{ $fullname }}-keygen, namespace: {{ .Release.Namespace }}}
 ---
-{{ include "ullage.job" (merge (dict "hook" (list "pre-install,pre-upgrade" "-5") "spec" (include "ullage.keygen.spec" (merge (dict "args" $args) $of))) $of) }}
+{{ include "ullage.job" (merge (dict "hook" (list "pre-install,pre-upgrade" "-5") "spec" (include "ullage.keygen.spec" (merge (dict "args" $args) $context))) $context) }}
 {{- end }}
 
 {{- define "ullage.keygen.spec" -}}

@@ -1,0 +1,45 @@
+# Invalid values, each with the strings that the error message must contain.
+- {values: {metda: {replicas: 3}}, mentions: [metda]}
+- {values: {metad: {replicas: 2}}, mentions: [metad.replicas, "1, 3, 5"]}
+- {values: {metad: {replica: 3}}, mentions: [metad, replica]}
+- {values: {metad: {config: {raft_heartbeat: 200}}}, mentions: [metad.config, raft_heartbeat]}
+- {values: {metad: {config: {peers: "a:1"}}}, mentions: [metad.config, peers]}
+- {values: {metad: {podDisruptionBudget: {maxUnavailable: 2}}}, mentions: [metad.podDisruptionBudget.maxUnavailable, majority]}
+- values: {policies: [{name: p, statements: [{effect: Deny, actions: ["s3:*"], resources: ["*"], conditions: {StringEquals: {"aws:PrincipalAccount": 2}}}]}]}
+  mentions: ["aws:PrincipalAccount", quotes]
+- {values: {gateway: {replicas: 0}}, mentions: [gateway.replicas]}
+- {values: {gateway: {replicas: two}}, mentions: [gateway.replicas, integer]}
+- {values: {gateway: {autoscaling: {enabled: true}}}, mentions: [gateway.resources.requests.cpu]}
+- {values: {gateway: {resources: {requests: {cpu: 1}}, autoscaling: {enabled: true, minReplicas: 11}}}, mentions: [gateway.autoscaling.minReplicas]}
+- {values: {vendor: {kind: Deployment}}, mentions: [vendor.kind, StatefulSet, DaemonSet]}
+- {values: {vendor: {kind: DaemonSet}}, mentions: [vendor.hostPaths]}
+- {values: {vendor: {hostPaths: [{path: /mnt/disk1}]}}, mentions: [vendor.hostPaths, DaemonSet]}
+- {values: {vendor: {kind: DaemonSet, hostPaths: [{path: mnt}]}}, mentions: [vendor.hostPaths.0.path]}
+- {values: {vendor: {replicas: 1}}, mentions: [classes.STANDARD.copies, vendor.replicas]}
+- {values: {vendor: {persistence: {size: 100 GB}}}, mentions: [vendor.persistence.size]}
+- {values: {classes: {COLD: {copies: 2, region: eu}}}, mentions: [classes.COLD, region]}
+- {values: {classes: {COLD: {copies: 2, regions: eu}}}, mentions: [classes.COLD.regions]}
+- {values: {auth: {rootUser: root}}, mentions: [auth.rootPassword]}
+- {values: {auth: {rootUser: root, rootPassword: short}}, mentions: [auth.rootPassword]}
+- {values: {tls: {enabled: true}}, mentions: [tls.certSecret]}
+- {values: {ingress: {enabled: true}}, mentions: [ingress.hosts]}
+- {values: {httpRoute: {enabled: true}}, mentions: [httpRoute.parentRefs]}
+- {values: {backup: {enabled: true}}, mentions: [backup.target, backup.existingClaim]}
+- {values: {backup: {enabled: true, target: "s3://a/b"}}, mentions: [backup.existingSecret]}
+- {values: {image: {digest: latest}}, mentions: [image.digest]}
+- {values: {users: [{accessKey: ann}]}, mentions: [users.0, existingSecret]}
+- {values: {metrics: {prometheusRule: {enabled: true, disabled: {DataLots: true}}}}, mentions: [DataLots, DataLost]}
+- {values: {fullnameOverride: My_Store}, mentions: [fullnameOverride]}
+- {values: {fullnameOverride: a-name-that-has-more-than-the-forty-letters-that-fit}, mentions: [fullnameOverride, 40]}
+- {values: {console: {ingress: {enabled: true}}}, mentions: [console.ingress.hosts]}
+- {values: {console: {ingress: {enabled: true, hosts: [a.test]}}, ingress: {enabled: true, hosts: [a.test]}}, mentions: [a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.a.test]}}, ingress: {enabled: true, hosts: ["*.a.test"]}}, mentions: [c.a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.a.test]}}, gateway: {websiteDomain: a.test}}, mentions: [c.a.test, own host name]}
+- {values: {console: {ingress: {enabled: true, hosts: [c.test]}}, networkPolicy: {enabled: true}}, mentions: [networkPolicy.consoleFrom]}
+- {values: {gateway: {clusterIssuer: {enabled: true}}, networkPolicy: {enabled: true}}, mentions: [networkPolicy.gatewayEgress]}
+- {values: {networkPolicy: {gatewayEgress: [{port: 443}]}}, mentions: [networkPolicy.gatewayEgress.0, port]}
+- {values: {vendor: {zone: a, failureDomain: host}}, mentions: [vendor.zone, vendor.failureDomain]}
+- {values: {outsideVendors: {enabled: true}}, mentions: [metad.advertiseDomain]}
+- values: {outsideVendors: {enabled: true}, metad: {advertiseDomain: a.test}, gateway: {resources: {requests: {cpu: 1}}, autoscaling: {enabled: true}}}
+  mentions: [outsideVendors.enabled, gateway.autoscaling]
+- {values: {vendor: {config: {outbound_only: true}}}, mentions: [outsideVendors.enabled]}
