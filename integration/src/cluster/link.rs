@@ -137,7 +137,7 @@ pub(super) fn connect(link: EmulatedLink, vendor: File, router: File) -> anyhow:
 }
 
 fn spawn(work: impl FnOnce() + Send + 'static) -> anyhow::Result<()> {
-    let thread = std::thread::Builder::new().name("line".to_owned()).spawn(|| {
+    let thread = std::thread::Builder::new().name("link".to_owned()).spawn(|| {
         // On Linux this affects only the calling thread. Without the privilege, a busy machine merely adds jitter.
         let _ = rustix::process::setpriority_process(None, -10);
         work();

@@ -26,7 +26,7 @@ pub(super) const GATEWAY_ADMIN_PORT: u16 = 9001;
 /// For [`Plan::metad_settings`]: declares a vendor lost after a few seconds instead of ten minutes, but still
 /// tolerates a busy disk that stalls it for a second or two.
 pub const SHORT_VENDOR_TIMEOUTS: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000\nvendors.dead_ms = 4000\n\
-                             vendors.give_up_ms = 5000";
+                             vendors.lost_after_ms = 5000";
 
 /// The topology of a cluster. The default is 3 metadata nodes, 4 vendors with 2 devices each, and 2 gateways.
 #[derive(Clone, Debug)]

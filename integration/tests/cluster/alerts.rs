@@ -150,7 +150,7 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
         "no 503 was counted"
     );
     let printed = doctor(&cluster)?;
-    ensure!(printed.contains("WRONG   metadata_no_quorum: "), "{printed}");
+    ensure!(printed.contains("FAILED  metadata_no_quorum: "), "{printed}");
     let status = cluster.admin(0).output(&["status"])?;
     ensure!(
         status.status.code() == Some(1)
@@ -174,7 +174,7 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
     cluster.admin(0).wait_until_healthy(METRIC_TIMEOUT).await?;
     settle::until(METRIC_TIMEOUT, async || {
         let printed = doctor(&cluster)?;
-        ensure!(printed.ends_with("All is well.\n"), "{printed}");
+        ensure!(printed.ends_with("All checks passed.\n"), "{printed}");
         Ok(())
     })
     .await

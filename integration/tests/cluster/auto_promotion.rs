@@ -9,7 +9,7 @@ use ullage_integration::daemon::output_within;
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
 
-const BUCKET: &str = "seats";
+const BUCKET: &str = "promotion";
 /// How long a membership change may take.
 const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -122,7 +122,7 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
         &removed[0],
         &removed[1],
         "metad-9.example:9310",
-        "--if-there",
+        "--if-exists",
     ];
     cluster.admin(0).run(&remove)?;
     wait_for_voters(&cluster, 3).await?;
@@ -165,8 +165,8 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
         .map(|node| std::fs::read_to_string(node.directory.join("log")));
     let logs = logs.collect::<Result<String, _>>().context("read the logs")?;
     for reason in [
-        "caught up at seats of `peers`",
-        "an operator removes",
+        "caught up at addresses in `peers`",
+        "an operator removed node",
         "data is gone",
     ] {
         ensure!(logs.contains(reason), "no log contains {reason:?}");
@@ -179,7 +179,7 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
     let address = |node: usize| cluster.metads[node].address.to_string();
     let rejection = cluster
         .admin(0)
-        .run(&["metad", "remove", &address(online), "--if-there"]);
+        .run(&["metad", "remove", &address(online), "--if-exists"]);
     let rejection = rejection
         .expect_err("a removal that loses the quorum was accepted")
         .to_string();
@@ -238,7 +238,7 @@ async fn survivor_logs_recovery_steps_when_two_of_three_nodes_lose_their_disks()
         .iter()
         .map(|node| std::fs::read_to_string(node.directory.join("log")));
     let logs = logs.collect::<Result<String, _>>().context("read the logs")?;
-    let bootstraps = logs.matches("a new cluster begins").count();
+    let bootstraps = logs.matches("bootstrapping a new cluster").count();
     ensure!(bootstraps == 1, "a second cluster was bootstrapped: {logs}");
     Ok(())
 }

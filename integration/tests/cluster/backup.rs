@@ -236,7 +236,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         .await?;
 
     ensure!(
-        cluster.admin(0).run(&["vendor", "erase-quarantined"]).is_err(),
+        cluster.admin(0).run(&["vendor", "delete-quarantined"]).is_err(),
         "deleting quarantined copies must require --yes"
     );
     settle::until(COMPARISON_TIMEOUT, async || {
@@ -248,7 +248,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         Ok(())
     })
     .await?;
-    let rejection = cluster.admin(0).run(&["vendor", "erase-quarantined", "--yes"]);
+    let rejection = cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"]);
     let rejection = format!(
         "{:#}",
         rejection.err().context(
@@ -261,7 +261,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
     );
     cluster
         .admin(0)
-        .run(&["vendor", "erase-quarantined", "--yes", "--force"])?;
+        .run(&["vendor", "delete-quarantined", "--yes", "--force"])?;
     settle::until(COMPARISON_TIMEOUT, async || {
         let status = json(&cluster, &["status"])?;
         let left = number(&status, "quarantined_copies");
@@ -378,7 +378,7 @@ async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     // A quarter of the objects are inline, half have one chunk, and a quarter have three chunks.
     ensure!(chunks.full == 6 * (1 + 1 + 3), "{chunks:?}");
     // A quarantined copy is not needed if its chunk was re-replicated before the vendor offered the copy.
-    cluster.admin(0).run(&["vendor", "erase-quarantined", "--yes"])?;
+    cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"])?;
     settle::until(COMPARISON_TIMEOUT, async || {
         let left = number(&json(&cluster, &["status"])?, "quarantined_copies");
         ensure!(left == 0, "{left} copies are still quarantined");
@@ -499,9 +499,13 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
     let mut other = Cluster::prepare(small())?;
     let cases = [
         ("other cluster's", bytes.as_slice(), "another cluster secret"),
-        ("truncated", &bytes[..bytes.len() - 5], "not whole"),
+        ("truncated", &bytes[..bytes.len() - 5], "is truncated"),
         ("altered", &altered, "damaged"),
-        ("foreign", b"-----BEGIN CERTIFICATE-----\n", "no backup"),
+        (
+            "foreign",
+            b"-----BEGIN CERTIFICATE-----\n",
+            "not an Ullage metadata backup",
+        ),
     ];
     for (number, (case, content, reason)) in cases.into_iter().enumerate() {
         if number == 1 {

@@ -178,7 +178,7 @@ async fn checkout_resumes_without_data_loss_after_kill_at_each_step() -> anyhow:
     }
     let proxy = HaltingProxy::start(gateway, Halt::Never).await?;
     let printed = run(&mut checkout(&cluster, proxy.address, &file)?)?;
-    ensure!(printed.contains("is whole on disk"), "{printed}");
+    ensure!(printed.contains("is complete on disk"), "{printed}");
     let fetched = proxy
         .requests()
         .into_iter()
@@ -193,9 +193,9 @@ async fn checkout_resumes_without_data_loss_after_kill_at_each_step() -> anyhow:
     ensure!(left == [file, receipts.clone(), proof.clone()], "{left:?}");
 
     let proven = verify(&receipts)?;
-    ensure!(proven.contains(&format!("erased {COPIES} copies")), "{proven}");
+    ensure!(proven.contains(&format!("deleted {COPIES} copies")), "{proven}");
     let compared = run(ullage(&[])?.arg("verify").args([&receipts, &proof]))?;
-    let all = format!("names {COPIES} copies, and {COPIES} of them are signed as erased");
+    let all = format!("lists {COPIES} copies, and {COPIES} of them have deletion receipts");
     ensure!(compared.contains(&all), "{compared}");
     check_modified_receipts_are_rejected(&receipts, &mut seed::generator(seed, 1))?;
     cluster.settle(0).await
@@ -311,7 +311,7 @@ async fn offline_vendor_signs_deletion_receipt_when_it_returns() -> anyhow::Resu
     ensure!(printed.contains(&status_hint), "{printed}");
     let waiting = verify(&receipts)?;
     ensure!(
-        waiting.contains(&format!("{name} has still to sign for")),
+        waiting.contains(&format!("{name} has not yet signed for")),
         "{waiting}"
     );
 
@@ -319,10 +319,10 @@ async fn offline_vendor_signs_deletion_receipt_when_it_returns() -> anyhow::Resu
     let status = ["release", "status", &receipts.display().to_string(), "--wait"];
     let printed = run(&mut admin(&cluster, &status)?)?;
     ensure!(
-        printed.contains(&name) && !printed.contains("Later:"),
+        printed.contains(&name) && !printed.contains("Check later with:"),
         "{printed}"
     );
     let proven = verify(&receipts)?;
-    ensure!(proven.contains(&format!("erased {COPIES} copies")), "{proven}");
+    ensure!(proven.contains(&format!("deleted {COPIES} copies")), "{proven}");
     Ok(())
 }

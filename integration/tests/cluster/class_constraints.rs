@@ -168,10 +168,10 @@ async fn placement_follows_class_constraints_and_is_explained() -> anyhow::Resul
     for (at, reason) in [
         (0, "selected: score"),
         (1, "selected: score"),
-        (2, "ms there and back, more than the 75 ms of the class"),
-        (3, "in no region of the class"),
-        (4, "price 9, above the 2 of the class"),
-        (LOW_AVAILABILITY_VENDOR, "of the last days"),
+        (2, "ms round trip, above the class limit of 75 ms"),
+        (3, "not in a region that the class allows"),
+        (4, "price 9, above the class limit of 2"),
+        (LOW_AVAILABILITY_VENDOR, "recent availability of only"),
     ] {
         why.check(&names[at], reason)?;
     }
@@ -212,7 +212,7 @@ async fn check_unsatisfiable_constraints(s3: &S3, admin: &Admin, seed: u64) -> a
         ),
         (
             &["--regions", "eu-north", "--min-availability", "90%"],
-            "there for 90 % of the last days",
+            "recent availability of at least 90 %",
         ),
     ] {
         let rule = ["class", "set", "NOWHERE", "--copies", "2"];
@@ -304,7 +304,7 @@ async fn check_what_if_predictions(admin: &Admin, names: &[String]) -> anyhow::R
         moved += why
             .holders()
             .iter()
-            .filter(|name| why.reasons(name).contains("a move brought it: most room"))
+            .filter(|name| why.reasons(name).contains("selected for a move: most free space"))
             .count();
     }
     ensure!(moved > 0, "`fat why` does not report a move for any object");

@@ -174,8 +174,13 @@ async fn updates_classes(cluster: &Cluster) -> anyhow::Result<()> {
         "either set it or clear it",
     )
     .await?;
-    expect_rejection(&admin, "class update EU --copies 1", "least copies").await?;
-    expect_rejection(&admin, "class update NONE --copies 1", "no class named NONE").await?;
+    expect_rejection(&admin, "class update EU --copies 1", "the write quorum must be").await?;
+    expect_rejection(
+        &admin,
+        "class update NONE --copies 1",
+        "no storage class named NONE",
+    )
+    .await?;
     expect_rejection(&admin, "class set EU --zones 1", "--copies").await?;
 
     let output = admin.output(&split_arguments("class set EU --copies 2 --zones 2"))?;

@@ -144,7 +144,7 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
         metads: 1,
         gateways: 1,
         agents: vec![AgentPlan {
-            settings: "lost_after_s = 3600\nshutdown_patience_s = 0".to_owned(),
+            settings: "lost_after_s = 3600\nshutdown_timeout_s = 0".to_owned(),
             ..AgentPlan::default()
         }],
         copies: 1,

@@ -119,7 +119,7 @@ async fn vendors_enrol_concurrently_with_matching_join_key() -> anyhow::Result<(
 
     let wrong_key_vendor = add(&mut cluster, &other)?;
     let expected_error = [
-        "does not take this join key",
+        "rejected this join key",
         "join_key_file",
         "ullage admin invite vendor",
     ];
@@ -165,7 +165,7 @@ async fn enrolment_fails_through_impostor_or_man_in_the_middle() -> anyhow::Resu
     let expected_error = ["does not have this join key", &impostor];
     expect_startup_error(&mut cluster.agents[victim], &expected_error).await?;
     set_metad_address(&proxy.address)?;
-    let expected_error = ["does not take this join key", &proxy.address];
+    let expected_error = ["rejected this join key", &proxy.address];
     expect_startup_error(&mut cluster.agents[victim], &expected_error).await?;
     ensure!(proxy.count() > 0, "no connection passed through the proxy");
     ensure!(cluster.admin(0).vendors()?.is_empty(), "a vendor was registered");
@@ -192,7 +192,7 @@ fn rejects_cluster_secret_or_short_key_as_join_key() -> anyhow::Result<()> {
     let short = directory.path().join("short");
     write(&short, &"5e".repeat(8))?;
     for (key, expected) in [
-        (&secret, "it is the cluster secret"),
+        (&secret, "this is the cluster secret"),
         (&short, "64 hexadecimal digits"),
     ] {
         let mut command = ullage(&[])?;

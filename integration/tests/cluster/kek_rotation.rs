@@ -101,7 +101,12 @@ async fn rotates_kek_on_two_gateways_under_load() -> anyhow::Result<()> {
         .run(&["kek", "rotate"])
         .err()
         .context("the rotation succeeded although a gateway lacks the new key")?;
-    ensure!(error.to_string().contains("does not hold the new"), "{error}");
+    ensure!(
+        error
+            .to_string()
+            .contains("does not have the new key-encryption key"),
+        "{error}"
+    );
     write(&cluster, 0, &mut objects).await?;
 
     cluster.gateways[1].stop().await?;

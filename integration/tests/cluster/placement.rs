@@ -170,7 +170,7 @@ async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<
         );
         let log = cluster.gateways[0].daemon.log()?;
         ensure!(
-            log.contains("2 vendors away, too few left for class SPREAD"),
+            log.contains("2 vendors offline, too few left for class SPREAD"),
             "{log}"
         );
         Ok(())

@@ -201,15 +201,18 @@ async fn placement_history_shows_copies_before_drain_and_vendor_loss() -> anyhow
 
     // Times for which there is no history are rejected with an explanation.
     let early = fat_show_error(&admin, &["--at", "2020-01-01 12:00"])?;
-    ensure!(early.contains("before what is remembered"), "{early}");
+    ensure!(
+        early.contains("before the start of the placement history"),
+        "{early}"
+    );
     let late = fat_show_error(&admin, &["--at", "9998-01-01"])?;
-    ensure!(late.contains("still to come"), "{late}");
+    ensure!(late.contains("is in the future"), "{late}");
     let none = fat_show_error(&admin, &["--at", &before])?;
-    ensure!(none.contains("is stored any more"), "{none}");
+    ensure!(none.contains("is still stored"), "{none}");
     s3.put(BUCKET, "wine", Body::Content(Content::new(seed, "two", BYTES)))
         .await?;
     let replaced = fat_show_error(&admin, &["--at", &second])?;
-    ensure!(replaced.contains("is stored any more"), "{replaced}");
+    ensure!(replaced.contains("is still stored"), "{replaced}");
     check_versioned_bucket(&admin, &s3, seed).await
 }
 

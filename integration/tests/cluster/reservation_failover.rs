@@ -156,7 +156,7 @@ fn prepare() -> anyhow::Result<Cluster> {
         // No vendor is declared dead during the test: space must move long before that. A vendor that is merely slow must
         // not become stale, or the gateway would obtain a lease at the spare vendor before the fault.
         metad_settings: "vendors.heartbeat_ms = 300\nvendors.stale_ms = 8000\nvendors.dead_ms = 900000\n\
-                         vendors.give_up_ms = 1800000"
+                         vendors.lost_after_ms = 1800000"
             .to_owned(),
         ..Plan::default()
     })

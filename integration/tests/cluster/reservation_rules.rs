@@ -141,7 +141,11 @@ async fn check_only_owner_and_root_have_access(cluster: &Cluster, anna: &S3) -> 
     for _ in 0..100 {
         reserve(&bert, "1").await?.expect(200)?;
     }
-    expect_response(&reserve(&bert, "1").await?, 400, "100 reservations")
+    expect_response(
+        &reserve(&bert, "1").await?,
+        400,
+        "a user can have at most 100 at a time",
+    )
 }
 
 async fn check_only_stored_chunks_consume_reservation(admin: &Admin, anna: &S3) -> anyhow::Result<()> {

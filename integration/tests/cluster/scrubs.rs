@@ -30,7 +30,7 @@ fn plan(metads: usize, settings: &str) -> Plan {
     let agent = AgentPlan {
         devices: 1,
         device_capacity: 400 << 20,
-        settings: format!("{settings}shutdown_patience_s = 0\n"),
+        settings: format!("{settings}shutdown_timeout_s = 0\n"),
         ..AgentPlan::default()
     };
     Plan {

@@ -12,7 +12,7 @@ use ullage_model::health::Code;
 
 const BUCKET: &str = "filtered";
 /// A vendor that became healthy by mistake would not be declared lost again for 4 s, which polling notices.
-const SETTINGS: &str = "vendors.stale_ms = 10000\nvendors.dead_ms = 12000\nvendors.give_up_ms = 16000";
+const SETTINGS: &str = "vendors.stale_ms = 10000\nvendors.dead_ms = 12000\nvendors.lost_after_ms = 16000";
 
 /// Returns the names of the vendors that are reported as unreachable.
 fn unreachable(admin: &Admin) -> anyhow::Result<Vec<String>> {

@@ -179,7 +179,7 @@ async fn vendor_that_lost_all_disks_rejoins_under_same_name() -> anyhow::Result<
         let log = agent.daemon.log_tail();
         let last = log.lines().last().unwrap_or_default();
         ensure!(
-            !status.success() && last.contains("empty folders") && last.contains(&device),
+            !status.success() && last.contains("empty device directories") && last.contains(&device),
             "{log}"
         );
         std::fs::remove_dir_all(agent.data())?;
@@ -215,7 +215,7 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
     let mut plan = plan(3, 2, "");
     for agent in &mut plan.agents {
         // The shutdown timeout must not expire, however busy this machine is.
-        agent.settings = "shutdown_patience_s = 300\n".to_owned();
+        agent.settings = "shutdown_timeout_s = 300\n".to_owned();
     }
     let mut cluster = Cluster::start(plan).await?;
     let stored = store(&cluster.s3(0), seed, 6).await?;
@@ -254,7 +254,7 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
         let row = output.lines().find(|line| line.contains(name.as_str()));
         ensure!(row.is_some_and(|row| row.contains("stopping")), "{output}");
         let output = admin.run(&["status"])?;
-        let row = output.lines().find(|line| line.starts_with("leaving"));
+        let row = output.lines().find(|line| line.starts_with("shutting_down"));
         ensure!(row.is_some_and(|row| row.contains(name.as_str())), "{output}");
         Ok(())
     })
@@ -269,7 +269,7 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
     ensure!(status.success(), "{status}");
     let log = cluster.agents[second].daemon.log_tail();
     ensure!(
-        log.contains("is away") && !log.contains("without the leader's approval"),
+        log.contains("is offline") && !log.contains("without the leader's approval"),
         "{log}"
     );
     check(&cluster.s3(0), &stored)

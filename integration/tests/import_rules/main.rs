@@ -1,4 +1,4 @@
-//! Enforces "Who may use what" of `docs/architecture.md`: the dependencies between the crates, and the rules inside them that
+//! Enforces the "Dependency rules" of `docs/architecture.md`: the dependencies between the crates, and the rules inside them that
 //! Cargo cannot check. No server runs here.
 
 mod cycles;
@@ -146,7 +146,7 @@ fn only_transport_uses_tls_libraries() {
             krate.folder
         );
     }
-    assert_only_in("transport", &["authority"], &["rcgen"]);
+    assert_only_in("transport", &["certificate_authority"], &["rcgen"]);
 }
 
 /// The simulator replaces the network and the clocks, and must replay a seed exactly.
@@ -179,7 +179,7 @@ fn metad_is_layered() {
             &["raft"],
             &["leader", "propose", "reads"],
             &["node"],
-            &["duties", "health"],
+            &["tasks", "health"],
             &["service"],
             &["http"],
             &["server", "recover"],

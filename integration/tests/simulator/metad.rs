@@ -76,7 +76,7 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         vendors: VendorsSection {
             stale_ms: Some(2_000),
             dead_ms: Some(4_000),
-            give_up_ms: Some(8_000),
+            lost_after_ms: Some(8_000),
             ..VendorsSection::default()
         },
     };

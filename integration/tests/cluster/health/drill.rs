@@ -80,7 +80,7 @@ impl Drill {
                         "`{command}` omits {row:?}: {output:?}"
                     );
                 }
-                ensure!(!text.contains("All is well.\n"), "{text}");
+                ensure!(!text.contains("All checks passed.\n"), "{text}");
                 let must_fail = command == "doctor" && is_unhealthy;
                 ensure!(
                     !(must_fail && output.status.success()),

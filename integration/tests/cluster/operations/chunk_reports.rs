@@ -50,11 +50,11 @@ fn why_explains_each_chunk(store: &Fixture) -> anyhow::Result<()> {
         .lines()
         .map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
     let lines: BTreeSet<String> = lines.collect();
-    ensure!(lines.contains("CHUNK VENDOR COPY WHY"), "{table}");
+    ensure!(lines.contains("CHUNK VENDOR COPY REASON"), "{table}");
     for chunk in &chunks {
         for vendor in &vendors {
             let expected = if vendor.name == EXPENSIVE {
-                "no price 10, above the 5 of the class"
+                "no price 10, above the class limit of 5"
             } else if chunk.copies.iter().any(|copy| copy.vendor == vendor.vendor) {
                 "yes "
             } else {
@@ -113,7 +113,7 @@ async fn proof_of_a_range_counts_the_bytes_that_were_not_compared(
         let expected = [
             "8 copies of 4 chunks".to_owned(),
             format!(
-                "{} bytes of {} are what the vendors hold",
+                "{} bytes of {} match the data that the vendors store",
                 2 * MIB,
                 file.display()
             ),

@@ -13,11 +13,15 @@ use ullage_integration::process::visit_files;
 
 use super::fixture::TIMEOUT;
 
-const PAGES: [&str; 3] = [
-    "docs/operating/operations.md",
-    "docs/operating/placement.md",
-    "docs/using-s3/proofs.md",
+const DIRECTORIES: [&str; 4] = [
+    "docs/getting-started",
+    "docs/offering-a-disk",
+    "docs/operating",
+    "docs/runbooks",
 ];
+const EXTRA_PAGE: &str = "docs/using-s3/proofs.md";
+/// This page deliberately quotes invalid commands, and log lines that look like abbreviated commands.
+const EXCLUDED_PAGE: &str = "docs/operating/troubleshooting.md";
 /// The text abbreviates `ullage admin vendor list` to `vendor list`.
 const ADMIN_GROUPS: [&str; 4] = ["vendor ", "fat ", "class ", "metad "];
 /// Values that are tried for placeholders such as `SIZE` and `TIME`.
@@ -33,16 +37,25 @@ fn every_documented_command_is_accepted_by_the_parser() -> anyhow::Result<()> {
         ensure!(parse(wrong).is_err(), "invalid command was accepted: {wrong}");
     }
 
-    let mut pages = Vec::from(PAGES.map(|page| repository().join(page)));
-    visit_files(&repository().join("docs/runbooks"), &mut |path| {
-        pages.push(path.to_owned())
-    });
+    let mut pages = vec![repository().join(EXTRA_PAGE)];
+    for directory in DIRECTORIES {
+        let count_before = pages.len();
+        visit_files(&repository().join(directory), &mut |path| {
+            pages.push(path.to_owned())
+        });
+        ensure!(pages.len() > count_before, "{directory} has no pages");
+    }
+    pages.retain(|page| !page.ends_with(EXCLUDED_PAGE));
     let mut commands = BTreeMap::new();
     for page in &pages {
         let found = commands_in(&std::fs::read_to_string(page)?);
         commands.extend(found.into_iter().map(|command| (command, page)));
     }
-    ensure!(commands.len() > 60, "only {} commands were found", commands.len());
+    ensure!(
+        commands.len() > 100,
+        "only {} commands were found",
+        commands.len()
+    );
     let rejected: Vec<String> = commands
         .iter()
         .filter_map(|(command, page)| Some(format!("{}: {:#}", page.display(), parse(command).err()?)))
@@ -56,7 +69,10 @@ fn commands_in(page: &str) -> Vec<String> {
     let mut commands = Vec::new();
     for (index, part) in page.split("```").enumerate() {
         if index % 2 == 1 {
-            commands.extend(part.lines().map(|line| line.trim_start_matches("$ ").to_owned()));
+            commands.extend(
+                part.lines()
+                    .map(|line| line.trim_start().trim_start_matches("$ ").to_owned()),
+            );
             continue;
         }
         for span in part.split('`').skip(1).step_by(2) {
@@ -67,6 +83,7 @@ fn commands_in(page: &str) -> Vec<String> {
     }
     commands.retain(|command| command.starts_with("ullage "));
     let without_shell_syntax = |command: &String| {
+        let command = join_quoted_words(command);
         let words = command.split_whitespace();
         let words = words.take_while(|word| !["#", "|", ">", "&&"].contains(word));
         let words = words.map(|word| {
@@ -81,20 +98,34 @@ fn commands_in(page: &str) -> Vec<String> {
     commands.iter().map(without_shell_syntax).collect()
 }
 
+/// Replaces the spaces inside double quotes, so that a quoted value remains one argument.
+fn join_quoted_words(command: &str) -> String {
+    let parts = command.split('"').enumerate();
+    parts
+        .map(|(index, part)| match index % 2 {
+            0 => part.to_owned(),
+            _ => part.replace(' ', "_"),
+        })
+        .collect()
+}
+
 fn parse(command: &str) -> anyhow::Result<()> {
     let is_placeholder = |word: &str| {
         word.chars()
             .all(|letter| letter.is_ascii_uppercase() || letter == ':')
     };
+    // The text may end a command with a flag and omit its value. This error shows that the flag exists.
+    let last_word = command.rsplit(' ').next().unwrap_or_default();
+    let missing_value = format!("a value is required for '{last_word} ");
     let mut message = String::new();
     for sample in SAMPLE_VALUES {
         let words = command.split(' ').skip(1);
         let arguments = words.map(|word| if is_placeholder(word) { sample } else { word });
         let output = output_within(ullage(&[])?.args(arguments).arg("--help"), TIMEOUT)?;
-        if output.status.success() {
+        message = String::from_utf8_lossy(&output.stderr).into_owned();
+        if output.status.success() || message.contains(&missing_value) {
             return Ok(());
         }
-        message = String::from_utf8_lossy(&output.stderr).into_owned();
     }
     anyhow::bail!("{command}: {message}")
 }

@@ -20,7 +20,7 @@ async fn token_admits_one_vendor_until_it_expires() -> anyhow::Result<()> {
     let mut store = Fixture::start("tokens", one_copy).await?;
     let used_file = store.cluster.agents[0].directory.join(TOKEN_FILE);
     let used = std::fs::read_to_string(&used_file)?;
-    let expired = store.admin.run(&["invite", "vendor", "--life", "1s"])?;
+    let expired = store.admin.run(&["invite", "vendor", "--ttl", "1s"])?;
     tokio::time::sleep(Duration::from_secs(3)).await;
 
     let index = store.cluster.add_agent(&AgentPlan::default())?;

@@ -28,7 +28,7 @@ pub fn plan(metad_settings: &str) -> Plan {
         ..AgentPlan::default()
     };
     let timeouts = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 800000\nvendors.dead_ms = 900000\n\
-                    vendors.give_up_ms = 1800000";
+                    vendors.lost_after_ms = 1800000";
     fixture::plan(vec![agent; 2], &format!("{timeouts}\n{metad_settings}"))
 }
 

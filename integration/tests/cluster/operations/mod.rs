@@ -1,6 +1,5 @@
-//! Follows the procedures of docs/operating/operations.md, docs/operating/placement.md, docs/using-s3/proofs.md and the runbooks step by
-//! step on real processes. Procedures that have their own test module, such as backups, are not repeated
-//! here.
+//! Follows the procedures of docs/operating, docs/using-s3/proofs.md and the runbooks step by step on real
+//! processes. Procedures that have their own test module, such as backups, are not repeated here.
 
 mod audit_outages;
 mod audit_rules;

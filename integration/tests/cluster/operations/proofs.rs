@@ -72,7 +72,7 @@ async fn old_version_is_proven_as_long_as_one_vendor_signs() -> anyhow::Result<(
         prove().await?;
         let output = verify(&proof, &old)?;
         let report = String::from_utf8_lossy(&output.stdout);
-        let named = report.contains("Not signed for: 1 copy (vendor-1");
+        let named = report.contains("No receipt: 1 copy (vendor-1");
         ensure!(output.status.success() && named, "{output:?}");
         Ok(())
     })

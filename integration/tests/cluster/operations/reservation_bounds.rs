@@ -78,7 +78,9 @@ async fn check_limits(store: &Fixture) -> anyhow::Result<()> {
     })
     .await?;
     let one_more = split_args("reserve create --size 1 --for 1h");
-    store.expect_rejection(&one_more, "1000 reservations").await?;
+    store
+        .expect_rejection(&one_more, "the store can have at most 1000 at a time")
+        .await?;
     store.run(&["reserve", "return", &active[0].reservation]).await?;
     store.run(&one_more).await.map(drop)
 }
@@ -98,7 +100,7 @@ async fn reserve_100(store: &Fixture, user: u32) -> anyhow::Result<()> {
         settle::until(TIMEOUT, async || {
             let response = s3.send(&request, Body::Empty).await?;
             // A request that was retried may have created two reservations.
-            let is_full = response.text().contains("100 reservations");
+            let is_full = response.text().contains("a user can have at most 100 at a time");
             ensure!(response.status() == 200 || is_full, "{}", response.text());
             Ok(())
         })

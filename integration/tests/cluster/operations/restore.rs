@@ -37,7 +37,7 @@ async fn restore_at_other_addresses_serves_the_backup_and_reports_quarantined_co
     store.store(1).await?;
 
     wait_for_findings(&store, "copies_quarantined", &[("copies_quarantined", "info")]).await?;
-    store.run(&["vendor", "erase-quarantined", "--yes"]).await?;
+    store.run(&["vendor", "delete-quarantined", "--yes"]).await?;
     wait_for_findings(&store, "copies_quarantined", &[]).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
     store.read_all().await

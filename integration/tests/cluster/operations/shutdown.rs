@@ -17,7 +17,7 @@ const LONG_TIMEOUT_S: u64 = 600;
 async fn one_zone_stops_together_and_the_next_waits_until_its_timeout() -> anyhow::Result<()> {
     let agent = |(zone, timeout_s): (&str, u64)| AgentPlan {
         zone: Some(zone.to_owned()),
-        settings: format!("shutdown_patience_s = {timeout_s}"),
+        settings: format!("shutdown_timeout_s = {timeout_s}"),
         ..AgentPlan::default()
     };
     let agents = [
@@ -70,7 +70,7 @@ async fn one_zone_stops_together_and_the_next_waits_until_its_timeout() -> anyho
 #[tokio::test(flavor = "multi_thread")]
 async fn vendor_with_the_last_copy_waits_for_repair_after_sigterm() -> anyhow::Result<()> {
     let agent = AgentPlan {
-        settings: format!("shutdown_patience_s = {LONG_TIMEOUT_S}"),
+        settings: format!("shutdown_timeout_s = {LONG_TIMEOUT_S}"),
         ..AgentPlan::default()
     };
     let mut store = Fixture::start("last_copy", plan(vec![agent; 3], "")).await?;

@@ -85,7 +85,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     // Once the lost object is deleted, the quarantined copies can be deleted without `--force`.
     settle::until(TIMEOUT, async || {
         s3.delete(BUCKET, "deleted").await?;
-        admin.run(&["vendor", "erase-quarantined", "--yes"])?;
+        admin.run(&["vendor", "delete-quarantined", "--yes"])?;
         let status = json(&admin, &["status"])?;
         ensure!(status["quarantined_copies"].is_null(), "{status}");
         Ok(())

@@ -169,7 +169,7 @@ async fn rate_limits_apply_to_writes_reads_and_moves_and_usage_survives_crash() 
     let limited = AgentPlan {
         outbound_only: true,
         ..agent(
-            "upload_rate = \"4 Mbit/s\"\ndownload_rate = \"4000kbps\"\nmonthly_traffic = \"10GB\"\nshutdown_patience_s = 0",
+            "upload_rate = \"4 Mbit/s\"\ndownload_rate = \"4000kbps\"\nmonthly_traffic = \"10GB\"\nshutdown_timeout_s = 0",
         )
     };
     let mut store = Store::start("rates", 1, vec![limited]).await?;
@@ -242,7 +242,7 @@ async fn rate_limits_apply_to_writes_reads_and_moves_and_usage_survives_crash() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repair() -> anyhow::Result<()> {
-    let limited = agent("monthly_traffic = \"10GB\"\nshutdown_patience_s = 0");
+    let limited = agent("monthly_traffic = \"10GB\"\nshutdown_timeout_s = 0");
     let mut store = Store::start("monthly", 2, vec![limited; 2]).await?;
     let used = |percent: u64| ("sent_bytes", MONTHLY_BYTES / 100 * percent);
     store.put("old", OBJECT_BYTES).await?;

@@ -124,7 +124,7 @@ async fn saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyhow:
     );
     let log = cluster.metads[0].daemon.log()?;
     let is_problem = |line: &&str| {
-        line.contains("is silent") && line.contains(SLOW)
+        line.contains("is unresponsive") && line.contains(SLOW)
             || ["unreachable", "damaged", "no progress"]
                 .iter()
                 .any(|word| line.contains(word))

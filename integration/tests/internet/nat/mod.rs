@@ -157,9 +157,15 @@ async fn vendors_reconnect_after_address_change_expired_mapping_and_gateway_rest
     }
     let mut cluster = start(2, 2).await?;
     // A write needs both vendors, so it shows that both have reconnected.
-    cluster
-        .admin(0)
-        .run(&["class", "set", DEFAULT_CLASS, "--copies", "2", "--least", "2"])?;
+    cluster.admin(0).run(&[
+        "class",
+        "set",
+        DEFAULT_CLASS,
+        "--copies",
+        "2",
+        "--write-quorum",
+        "2",
+    ])?;
     put(&cluster, "first").await?;
 
     // A vendor needs half a minute to notice either event, so both happen at once.

@@ -215,7 +215,7 @@ fn fail_to_join(cluster: &Cluster, machine: &Machine, listen: &str) -> anyhow::R
         1,
         "the name vendor-1 is taken",
     )?;
-    let expired = admin.run(&["invite", "vendor", "--life", "1ms"])?;
+    let expired = admin.run(&["invite", "vendor", "--ttl", "1ms"])?;
     // Use a name that is taken, so that the attempt cannot succeed before cluster time has passed the token's
     // expiry.
     let attempt = || {

@@ -1,5 +1,5 @@
 //! Reads from vendors with slow uplinks. How reads are divided among the uplinks is tested with paused time
-//! in the gateway's `data_path` tests, and measured by `bench lines`.
+//! in the gateway's `data_path` tests, and measured by `bench links`.
 
 use anyhow::ensure;
 use futures::future::try_join_all;

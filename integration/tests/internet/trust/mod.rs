@@ -290,7 +290,7 @@ async fn vendors_on_probation_hold_one_copy_until_they_pass_their_audits() -> an
         .wait_for_findings(&["probation_stalled"], "vendor-3")
         .await?;
 
-    store.run("class set STANDARD --copies 3 --least 3")?;
+    store.run("class set STANDARD --copies 3 --write-quorum 3")?;
     store.expect_put_rejection("on probation").await?;
     store
         .wait_for_findings(&["class_unwritable", "repair_blocked"], "on probation")
