@@ -143,8 +143,8 @@ pub enum Commands {
     },
     /// Measure client latency while a lost vendor's chunks are re-replicated, and the repair rate without
     /// client load. Uses a cluster of five vendors and kills two of them.
-    #[command(name = "repair", alias = "upkeep")]
-    Upkeep {
+    #[command(alias = "upkeep")]
+    Repair {
         /// Data directory for the cluster.
         #[arg(long)]
         directory: PathBuf,
@@ -160,8 +160,8 @@ pub enum Commands {
     },
     /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
     /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
-    #[command(name = "links", alias = "lines")]
-    Lines(Lines),
+    #[command(alias = "lines")]
+    Links(Links),
     /// Measure raw disk performance: append and fdatasync at the table's object sizes.
     Disk {
         /// A directory on the disk to measure.
@@ -171,8 +171,8 @@ pub enum Commands {
         output: Output,
     },
     /// Run a plain in-memory HTTP server until interrupted, as an upper bound for comparison.
-    #[command(name = "baseline", alias = "bound")]
-    Bound {
+    #[command(alias = "bound")]
+    Baseline {
         /// Address to listen on.
         #[arg(long, default_value = "127.0.0.1:9999")]
         listen: SocketAddr,
@@ -236,7 +236,7 @@ pub struct Endpoints {
 }
 
 #[derive(Args)]
-pub struct Lines {
+pub struct Links {
     /// Run only these scenarios: 100-20, 100-10, 50-5, 20-2, 10-1 (Mbit/s to and from each vendor), unequal,
     /// nat, gigabit [default: all scenarios].
     #[arg(long, value_delimiter = ',')]

@@ -33,7 +33,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
 use ullage_integration::daemon::with_logs_on_failure;
 use ullage_integration::process::disk_bytes;
 
-use arguments::{Cli, Commands, Endpoints, Lines, Only, Output};
+use arguments::{Cli, Commands, Endpoints, Links, Only, Output};
 use baseline_server::BaselineServer;
 use compare::Comparison;
 use garage::Garage;
@@ -109,7 +109,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             finish(&output, Some(&directory), measured)
         }
-        Commands::Upkeep {
+        Commands::Repair {
             directory,
             size,
             seconds,
@@ -166,7 +166,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
-        Commands::Lines(options) => runtime(2)?.block_on(measure_lines(&options)),
+        Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),
         Commands::Disk { directory, output } => {
             let output = Output {
                 disk_directory: Some(directory),
@@ -174,7 +174,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             };
             finish(&output, None, Vec::new())
         }
-        Commands::Bound { listen, seed } => {
+        Commands::Baseline { listen, seed } => {
             let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
             runtime.block_on(async {
                 let server =
@@ -294,7 +294,7 @@ fn measure_commits(options: &commits::Options, threads: usize, json: bool) -> an
     Ok(())
 }
 
-async fn measure_lines(options: &Lines) -> anyhow::Result<()> {
+async fn measure_links(options: &Links) -> anyhow::Result<()> {
     let scenarios = Scenario::select(&options.scenarios)?;
     if let Some(reason) = Placement::Namespaces.unavailable() {
         bail!("cannot emulate network links: {reason}");

@@ -17,7 +17,7 @@ use ullage_integration::s3::S3;
 
 use crate::disk;
 
-const BUCKET: &str = "upkeep";
+const BUCKET: &str = "repair";
 const MIB: u64 = 1 << 20;
 /// The size of the objects that are stored before the measurement.
 const OBJECT_BYTES: u64 = 16 * MIB;

@@ -45,7 +45,7 @@ pub struct MetadConfig {
     pub dead_ms: u64,
     /// The time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
     /// It should be longer than any restart.
-    pub give_up_ms: u64,
+    pub lost_after_ms: u64,
     /// The average number of audits per vendor and day. 0 disables audits.
     pub audits_per_day: u32,
     /// The time that a vendor has to respond to an audit.
@@ -76,7 +76,7 @@ impl MetadConfig {
     pub(crate) fn vendor_timeouts(&self) -> Timeouts {
         Timeouts {
             dead_ms: self.dead_ms,
-            declare_lost_ms: self.give_up_ms,
+            declare_lost_ms: self.lost_after_ms,
         }
     }
 
@@ -107,7 +107,7 @@ impl MetadConfig {
             heartbeat_ms: VENDOR_HEARTBEAT_MS_DEFAULT,
             stale_ms: STALE_MS_DEFAULT,
             dead_ms: DEAD_MS_DEFAULT,
-            give_up_ms: LOST_AFTER_MS_DEFAULT,
+            lost_after_ms: LOST_AFTER_MS_DEFAULT,
             audits_per_day: AUDITS_PER_DAY_DEFAULT,
             audit_timeout_ms: 60_000,
             lifecycle_day_ms: None,
@@ -203,8 +203,8 @@ settings! {
         /// its data with the new node at its address.
         ///
         /// With `false`, only `ullage admin metad` promotes and replaces nodes.
-        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT, renamed = "auto_promotion")]
-        pub seats: Option<bool>,
+        #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT, alias = "seats")]
+        pub auto_promotion: Option<bool>,
     }
 }
 
@@ -227,8 +227,8 @@ settings! {
         #[setting(Milliseconds, shown_default = DEAD_MS_DEFAULT)]
         pub dead_ms: Option<u64>,
         /// Time without a heartbeat after which a vendor is declared lost and its chunks are re-replicated.
-        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT, renamed = "lost_after_ms")]
-        pub give_up_ms: Option<u64>,
+        #[setting(Milliseconds, shown_default = LOST_AFTER_MS_DEFAULT, alias = "give_up_ms")]
+        pub lost_after_ms: Option<u64>,
         /// How often per day, on average, each vendor must prove that it stores a copy; 0 = never.
         #[setting(Count, value_name = "NUMBER", shown_default = AUDITS_PER_DAY_DEFAULT)]
         pub audits_per_day: Option<u32>,
@@ -333,7 +333,7 @@ impl MetadFile {
                 format!("{dead} ms must be greater than stale_ms ({stale} ms)"),
             ));
         }
-        let lost_after = self.vendors.give_up_ms.unwrap_or(LOST_AFTER_MS_DEFAULT);
+        let lost_after = self.vendors.lost_after_ms.unwrap_or(LOST_AFTER_MS_DEFAULT);
         if lost_after < dead {
             return Err(invalid_setting(
                 "vendors.lost_after_ms",
@@ -384,7 +384,7 @@ impl MetadFile {
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);
         config.dead_ms = vendors.dead_ms.unwrap_or(config.dead_ms);
-        config.give_up_ms = vendors.give_up_ms.unwrap_or(config.give_up_ms);
+        config.lost_after_ms = vendors.lost_after_ms.unwrap_or(config.lost_after_ms);
         config.audits_per_day = vendors.audits_per_day.unwrap_or(config.audits_per_day);
         config
     }

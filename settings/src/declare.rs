@@ -5,7 +5,7 @@
 /// ```text
 /// /// Time for which requests in progress may continue.
 /// ///
-/// /// See [operations](operations.md).
+/// /// See [tuning](tuning.md).
 /// #[setting(Seconds, standalone)]
 /// pub shutdown_grace_s: u64 = 10,
 /// ```
@@ -15,7 +15,7 @@
 /// [`Format`](crate::Format), followed by options, which are builder methods of [`Setting`](crate::Setting). A field without
 /// `= VALUE` has the default of its type. Fields that are not settings go into a block `internal { … }` after the struct.
 ///
-/// The option `renamed = "NEW"` changes a released setting's name, and keeps the field's name as an alias. Flags override
+/// The option `alias = "OLD"` keeps the released name of a setting that has been renamed. Flags override
 /// variables and variables override the file, whichever name each uses. Among flags, and among variables, the new name wins. A
 /// file that contains both names is rejected.
 #[macro_export]

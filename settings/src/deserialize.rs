@@ -44,7 +44,7 @@ impl<'de, C: Declared> Visitor<'de> for TableVisitor<C> {
             entries.next_value_seed(ValueSeed(&mut config, field))?;
             given.push(field);
         }
-        let is_missing = |setting: &&Setting| setting.is_required && !given.contains(&setting.field());
+        let is_missing = |setting: &&Setting| setting.is_required && !given.contains(&setting.key);
         match settings.iter().find(is_missing) {
             Some(setting) => Err(A::Error::missing_field(setting.key)),
             None => Ok(config),
@@ -52,7 +52,7 @@ impl<'de, C: Declared> Visitor<'de> for TableVisitor<C> {
     }
 }
 
-/// Accepts the key or the alias of one of these settings, and returns its field. The second list has the fields that are already set.
+/// Accepts the key or the alias of one of these settings, and returns its key. The second list has the keys that are already set.
 struct KeySeed<'a>(&'a [Setting], &'a [&'static str]);
 
 impl<'de> DeserializeSeed<'de> for KeySeed<'_> {
@@ -61,7 +61,7 @@ impl<'de> DeserializeSeed<'de> for KeySeed<'_> {
     fn deserialize<D: Deserializer<'de>>(self, key: D) -> Result<&'static str, D::Error> {
         let key = String::deserialize(key)?;
         let Self(settings, given) = self;
-        let is_match = |setting: &&Setting| setting.key == key || setting.field() == key;
+        let is_match = |setting: &&Setting| setting.key == key || setting.alias == Some(&key);
         let Some(setting) = settings.iter().find(is_match) else {
             let expected = Vec::from_iter(settings.iter().map(|setting| setting.key)).join("`, `");
             return Err(D::Error::custom(format!(
@@ -69,11 +69,11 @@ impl<'de> DeserializeSeed<'de> for KeySeed<'_> {
             )));
         };
         match setting.alias {
-            Some(alias) if given.contains(&alias) => Err(D::Error::custom(format!(
+            Some(alias) if given.contains(&setting.key) => Err(D::Error::custom(format!(
                 "`{alias}` is the old name of `{}`: set only one of them",
                 setting.key
             ))),
-            _ => Ok(setting.field()),
+            _ => Ok(setting.key),
         }
     }
 }

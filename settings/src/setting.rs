@@ -13,7 +13,7 @@ pub trait Declared: Default {
     /// Returns the settings in the order of their declaration.
     fn settings() -> Vec<Setting>;
 
-    /// Stores `value` in the setting whose [field](Setting::field) is `key`.
+    /// Stores `value` in the setting `key`.
     ///
     /// # Errors
     /// There is no such setting, or the value is invalid.
@@ -126,10 +126,10 @@ impl Setting {
         self
     }
 
-    /// Gives the setting a new name. The field's name stays valid as a key, a flag and a variable.
+    /// Keeps the name that an earlier release used valid as a key, a flag and a variable.
     #[must_use]
-    pub fn renamed(mut self, key: &'static str) -> Self {
-        self.alias = Some(std::mem::replace(&mut self.key, key));
+    pub fn alias(mut self, old_key: &'static str) -> Self {
+        self.alias = Some(old_key);
         self
     }
 
@@ -160,12 +160,6 @@ impl Setting {
     pub fn shown_default<T: Display>(mut self, value: T) -> Self {
         self.default = Some(with_unit(value.to_string(), self.syntax));
         self
-    }
-
-    /// Returns the name of the struct's field.
-    #[must_use]
-    pub fn field(&self) -> &'static str {
-        self.alias.unwrap_or(self.key)
     }
 
     /// Returns this setting under its old name, if it was renamed.

@@ -122,8 +122,8 @@ settings! {
         /// at once.
         ///
         /// See [restarts and maintenance](../operating/maintenance.md).
-        #[setting(Seconds, renamed = "shutdown_timeout_s")]
-        pub shutdown_patience_s: u64 = 30,
+        #[setting(Seconds, alias = "shutdown_patience_s")]
+        pub shutdown_timeout_s: u64 = 30,
     }
     internal {
         /// The expected cluster, if the caller knows it. A data directory of another cluster is rejected

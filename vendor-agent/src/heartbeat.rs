@@ -179,9 +179,9 @@ impl Heartbeats {
         }
     }
 
-    /// Returns when the leader approves the shutdown, when no leader responds, or after `shutdown_patience_s`.
+    /// Returns when the leader approves the shutdown, when no leader responds, or after `shutdown_timeout_s`.
     pub(crate) async fn request_shutdown_approval(&self) {
-        let limit = Duration::from_secs(self.config.shutdown_patience_s);
+        let limit = Duration::from_secs(self.config.shutdown_timeout_s);
         if !limit.is_zero() && self.membership.is_ready() {
             let leaving = &self.membership.shutdown_approval;
             leaving.wait_for_approval(limit, &*self.metad, &self.report).await;

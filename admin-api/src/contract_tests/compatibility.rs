@@ -23,7 +23,7 @@ fn status_has_health_only_if_the_gateway_sent_a_summary() {
         None
     );
     let status = GetStatus::decode_response(br#"{"summary": "healthy", "healthy": true}"#).unwrap();
-    assert!(status.upkeep.is_some_and(|upkeep| upkeep.healthy));
+    assert!(status.upkeep.is_some_and(|overview| overview.healthy));
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The results of `bench lines`, their comparison with the goals, and their Markdown table.
+//! The results of `bench links`, their comparison with the goals, and their Markdown table.
 
 use ullage_integration::cluster::EmulatedLink;
 

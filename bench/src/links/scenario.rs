@@ -1,4 +1,4 @@
-//! The network links and workloads that `bench lines` measures, with their goals.
+//! The network links and workloads that `bench links` measures, with their goals.
 
 use std::time::Duration;
 

@@ -38,7 +38,7 @@ settings! {
         /// later.
         #[setting(Count)]
         pub copies: u32 = 2,
-        /// Space that each device may use.
+        /// Space that each device may use, at least 256 MiB.
         #[setting(Size, shown_default = "an equal share of 90% of the free space, or as much as the store has")]
         pub device_capacity: Option<u64>,
     }
@@ -80,7 +80,7 @@ impl Declared for Settings {
     }
 
     fn set<'de, D: Deserializer<'de>>(&mut self, key: &str, value: D) -> Result<(), D::Error> {
-        let is_in = |settings: Vec<Setting>| settings.iter().any(|setting| setting.field() == key);
+        let is_in = |settings: Vec<Setting>| settings.iter().any(|setting| setting.key == key);
         if is_in(shared::<DeviceConfig>()) {
             self.device.set(key, value)
         } else if is_in(shared::<AgentConfig>()) {

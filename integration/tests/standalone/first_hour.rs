@@ -179,7 +179,7 @@ async fn s3_client_on_the_admin_port_is_directed_to_the_s3_port() -> anyhow::Res
     }
 
     let name = "s3_client_on_the_admin_port_is_directed_to_the_s3_port";
-    let Some(aws) = Client::at(name, "aws", address, &credentials) else {
+    let Some(aws) = Client::for_address(name, "aws", address, &credentials) else {
         return Ok(());
     };
     let directory = tempfile::tempdir()?;

@@ -158,7 +158,7 @@ impl From<&MetadFile> for GroupConfig {
             election_max_ms: raft.election_max_ms.unwrap_or(defaults.election_max_ms),
             snapshot_after_bytes: raft.snapshot_after_bytes.unwrap_or(defaults.snapshot_after_bytes),
             keep_log_bytes: raft.keep_log_bytes.unwrap_or(defaults.keep_log_bytes),
-            auto_promotion: raft.seats.unwrap_or(defaults.auto_promotion),
+            auto_promotion: raft.auto_promotion.unwrap_or(defaults.auto_promotion),
             ..defaults
         }
     }

@@ -191,12 +191,12 @@ impl Gauges {
             )?,
             task_steps: gauge_vec(
                 "duty_steps",
-                "Commands proposed by a background task (duty) of the leader since this node started.",
+                "Commands proposed by a background task of the leader since this node started.",
                 &["duty"],
             )?,
             task_busy: gauge_vec(
                 "duty_busy",
-                "1 while a background task (duty) of the leader has more work than fits in one iteration.",
+                "1 while a background task of the leader has more work than fits in one iteration.",
                 &["duty"],
             )?,
             disk_capacity: single_gauge(

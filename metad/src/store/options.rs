@@ -14,7 +14,7 @@ const STATE_WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 const LEVELS: usize = 7;
 /// Numbers of L0 files at which a column of user keys is compacted, at which writes are slowed, and at which
 /// they are stopped. About half of the files are tiny, because each snapshot flushes twice. For this and the
-/// next two values, see docs/internals/decisions/speed-tried-ideas.md.
+/// next two values, see docs/internals/decisions/performance.md.
 const L0_FILE_TRIGGERS: (i32, i32, i32) = (12, 32, 48);
 /// The size ratio between consecutive levels of such a column.
 const LEVEL_GROWTH: f64 = 5.0;

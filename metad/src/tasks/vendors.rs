@@ -49,7 +49,7 @@ impl Task for UnresponsiveVendors {
                 VendorState::Dead => {
                     let plan = query::vendor_plan(&**state, vendor)?;
                     let waited = plan.silent.map_or(0, |since| time.since(since));
-                    let timeout = config.give_up_ms.saturating_sub(config.dead_ms);
+                    let timeout = config.lost_after_ms.saturating_sub(config.dead_ms);
                     if plan.silent.is_some()
                         && !plan.declared_lost
                         && !plan.in_maintenance(time)

@@ -11,15 +11,15 @@
 //! | availability | the vendor's recent availability meets the minimum | not checked |
 //! | device class | the devices are of that class | the space is on devices of that class |
 //! | pieces | the vendor has that many working devices of one class | the copy has that many pieces, or one per frame |
-//! | copies | there are at least `least` vendors | there are at least `least` distinct vendors |
+//! | copies | there are at least `write_quorum` vendors | there are at least `write_quorum` distinct vendors |
 //! | zones | the vendors cover that many zones | the same |
-//! | owners, probation ([`Limits`]) | the vendors can hold `least` copies within the limits | the copies are within the limits |
+//! | owners, probation ([`Limits`]) | the vendors can hold `write_quorum` copies within the limits | the copies are within the limits |
 //!
 //! The maximum latency depends on the writer, so each gateway measures and enforces it itself
 //! (`gateway/src/data/put/choose.rs`). Latency and availability change from day to day, so they constrain
 //! only new copies and never cause a move.
 //!
-//! `least` is the write quorum, which equals `copies` below format level 3. For each copy that a write lacks,
+//! `write_quorum` equals `copies` below format level 3. For each copy that a write lacks,
 //! it may also lack one zone, so an offline zone does not block writes either. Repair adds the missing copies
 //! later ([`super::chunks`]).
 //!
@@ -345,9 +345,9 @@ fn bad_state(state: CopyState) -> Option<BadCopyState> {
     match state {
         CopyState::Good => None,
         CopyState::Damaged => Some(BadCopyState::Damaged),
-        CopyState::Erasing => Some(BadCopyState::Deleting),
+        CopyState::Deleting => Some(BadCopyState::Deleting),
         CopyState::Leaving => Some(BadCopyState::Leaving),
-        CopyState::Away => Some(BadCopyState::Offline),
+        CopyState::Offline => Some(BadCopyState::Offline),
     }
 }
 

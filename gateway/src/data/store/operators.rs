@@ -125,7 +125,7 @@ impl Store {
         }
         // The query may be served by a metadata node that runs an earlier release.
         let vendors = expect_response!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
-        let convert = |(name, room): (String, SpaceRow1)| (name, SpaceRow::from(room));
+        let convert = |(name, space): (String, SpaceRow1)| (name, SpaceRow::from(space));
         let convert = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(convert).collect());
         Ok(vendors.into_iter().map(convert).collect())
     }
@@ -240,7 +240,7 @@ impl Store {
                 return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
             }
             None if has_write_quorum => {
-                let reason = "a write quorum (`least`) requires the format level of this release; run `ullage admin upgrade finalize`";
+                let reason = "a write quorum requires the format level of this release; run `ullage admin upgrade finalize`";
                 return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
             }
             None => Command::SetClass(ClassRow1::from(&class)),

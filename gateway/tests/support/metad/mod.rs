@@ -92,7 +92,7 @@ impl Metad {
             first_inline_bytes: 4096,
             stale_ms: VENDOR_TIMEOUT_MS,
             dead_ms: 2 * VENDOR_TIMEOUT_MS,
-            give_up_ms: 3 * VENDOR_TIMEOUT_MS,
+            lost_after_ms: 3 * VENDOR_TIMEOUT_MS,
             audits_per_day: 0,
             // The disk is polled on a blocking thread unless both are 0.
             free_mark_bytes: 0,

@@ -100,7 +100,7 @@ impl Cluster {
                 heartbeat_ms: Some(200),
                 stale_ms: Some(60_000),
                 dead_ms: Some(120_000),
-                give_up_ms: None,
+                lost_after_ms: None,
                 audits_per_day: None,
             },
         };

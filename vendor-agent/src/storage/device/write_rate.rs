@@ -5,7 +5,7 @@
 use std::time::Instant;
 
 /// The rate in bytes per second, and the burst size, up to which writes are not bulk. Allocating pages at
-/// this rate costs up to 6 % of a core (docs/internals/decisions/speed-tried-ideas.md).
+/// this rate costs up to 6 % of a core (docs/internals/decisions/performance.md).
 const BULK_THRESHOLD_BYTES: u64 = 32 * 1024 * 1024;
 
 /// A leaky bucket that measures the bytes written.
