@@ -179,7 +179,10 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
     settle::until(RELOAD_TIMEOUT, async || {
         let log = store.log()?;
         ensure!(log.contains("cannot be used"), "{log}");
-        ensure!(log.contains("tls.crt: it holds no certificate"), "{log}");
+        ensure!(
+            log.contains("tls.crt: the file contains no PEM certificate"),
+            "{log}"
+        );
         Ok(())
     })
     .await?;

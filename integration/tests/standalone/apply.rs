@@ -189,13 +189,16 @@ async fn applies_document_idempotently() -> anyhow::Result<()> {
     for (user, expected) in [
         (
             json!({"access_key": "reader", "secret_key": "another secret"}),
-            "another secret key",
+            "the secret key in the document does not match",
         ),
         (
             json!({"name": "reader", "access_key": "another"}),
-            "without the access key another",
+            "does not have access key another",
         ),
-        (json!({"name": "other", "access_key": "reader"}), "another user's"),
+        (
+            json!({"name": "other", "access_key": "reader"}),
+            "belongs to another user",
+        ),
         (json!({"access_key": "new"}), "secret_key_file"),
     ] {
         let document = json!({"buckets": [{"name": "never"}], "users": [user]}).to_string();
@@ -267,7 +270,7 @@ async fn rejects_invalid_document_with_error_location() -> anyhow::Result<()> {
         ),
         (
             "buckets:\n  - name: a-bucket\n  - name: a-bucket\n",
-            &["a-bucket", "twice"],
+            &["a-bucket", "duplicate bucket"],
         ),
         ("buckets: [{name: a-bucket/quota}]\n", &["a-bucket/quota"]),
         (
@@ -276,7 +279,7 @@ async fn rejects_invalid_document_with_error_location() -> anyhow::Result<()> {
         ),
         (
             "policies: [{name: readonly, statements: []}]\n",
-            &["readonly", "built in"],
+            &["readonly", "reserved for a built-in policy"],
         ),
         ("classes: {NEW: {zones: 2}}\n", &["NEW", "copies"]),
         ("buckets: [\n", &["line"]),

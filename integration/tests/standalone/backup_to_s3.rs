@@ -150,7 +150,10 @@ async fn backup_to_s3_is_all_or_nothing() -> anyhow::Result<()> {
     fill(&stores.source).await?;
 
     // After the first part, either the connection to the gateway breaks or the command receives SIGTERM.
-    for (ended_by_signal, expected_error) in [(false, "broke off"), (true, "interrupted")] {
+    for (ended_by_signal, expected_error) in [
+        (false, "the backup download was interrupted"),
+        (true, ": interrupted"),
+    ] {
         let listener = TcpListener::bind((admin.ip(), 0)).await?;
         let mut relayed_bytes = 0;
         let output = stores

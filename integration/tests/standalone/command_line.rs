@@ -111,13 +111,13 @@ async fn overview_without_subcommand_suggests_next_steps() -> anyhow::Result<()>
     )?;
     ensure!(!user_output.contains("ann-secret"), "{user_output}");
     let mut keyless = admin(&format!("--endpoint {}", store.admin_address()))?;
-    check(&mut keyless, 2, &["it needs keys", &console, "--data"])?;
+    check(&mut keyless, 2, &["requires access keys", &console, "--data"])?;
     store.stop().await?;
     ensure!(store.log()?.contains(&console), "{}", store.log_tail());
     check(
         &mut admin_for(&store, "")?,
         1,
-        &["No store answers", "standalone --data"],
+        &["No store is reachable", "standalone --data"],
     )?;
     check(keyless.arg("--json"), 1, &["\"unreachable\""])?;
     Ok(())
@@ -134,9 +134,13 @@ async fn flags_and_variables_override_data_directory() -> anyhow::Result<()> {
     let status = || admin_for(&store, "status");
     check(&mut status()?, 0, &[])?;
     let (right, wrong) = (store.admin_address().to_string(), store.s3_address().to_string());
-    check(status()?.args(["--endpoint", &wrong]), 1, &["the port of S3"])?;
+    check(
+        status()?.args(["--endpoint", &wrong]),
+        1,
+        &["this is the S3 port"],
+    )?;
     for variable in ["ULLAGE_ADMIN_ENDPOINT", "ULLAGE_ADMIN_LISTEN"] {
-        check(status()?.env(variable, &wrong), 1, &["the port of S3"])?;
+        check(status()?.env(variable, &wrong), 1, &["this is the S3 port"])?;
         for args in [
             format!("--endpoint {right} status"),
             format!("status --endpoint {right}"),
@@ -168,15 +172,24 @@ async fn json_and_status_keep_all_stable_fields() -> anyhow::Result<()> {
     let text = check(&mut admin_for(&store, "status")?, 0, &[])?;
     let status = json(&store, "status")?;
     for (field, value) in status.as_object().context("the status is not a JSON object")? {
+        let label = match field.as_str() {
+            "room" => "space",
+            "erase_backlog" => "deletion_backlog",
+            "release_queue" => "garbage_queue",
+            "surveying" => "placement_scan",
+            "oldest_ms" => "oldest_under_replicated_ms",
+            "leaving" => "shutting_down",
+            other => other,
+        };
         let has_line = text
             .lines()
-            .any(|line| line.split([' ', '.']).next() == Some(field.as_str()));
+            .any(|line| line.split([' ', '.']).next() == Some(label));
         ensure!(
             has_line || value.is_array() || field == "summary",
             "field {field} is missing from {text}"
         );
     }
-    let positions = ["\nchunks.lost ", "\nroom.free ", "\napplied_index "].map(|field| text.find(field));
+    let positions = ["\nchunks.lost ", "\nspace.free ", "\napplied_index "].map(|field| text.find(field));
     ensure!(positions[0].is_some() && positions.is_sorted(), "{text}");
     Ok(())
 }
@@ -248,11 +261,11 @@ async fn errors_and_warnings_suggest_next_step() -> anyhow::Result<()> {
             1,
             "the secret key",
         ),
-        (&format!("{ANN} status"), 1, "the root user's keys"),
+        (&format!("{ANN} status"), 1, "the root user's credentials"),
         (
             "class set COLD --copies 2 --device-class hdd",
             0,
-            "there are: ssd",
+            "existing device class: ssd",
         ),
         ("class set FAR --copies 2 --regions mars", 0, "in mars"),
         ("class set MANY --copies 4", 0, "more vendors"),
@@ -326,7 +339,7 @@ fn output_while_waiting(shell: &str, arguments: &[&str]) -> anyhow::Result<Strin
         .spawn()?;
     let mut output = child.stdout.take().context("stdout is not piped")?;
     let (mut printed, mut byte) = (Vec::new(), [0]);
-    while !printed.ends_with(b"Asking the store") && output.read(&mut byte)? == 1 {
+    while !printed.ends_with(b"Querying the store") && output.read(&mut byte)? == 1 {
         printed.extend(byte);
     }
     drop(unresponsive);
@@ -340,7 +353,7 @@ fn progress_is_redrawn_only_on_terminal() -> anyhow::Result<()> {
     let line = "\"$PROGRAM\" admin 2>&1";
     let drawn = output_while_waiting("script", &["--quiet", "--command", line, "/dev/null"])?;
     ensure!(
-        drawn.contains("Asking the store") && drawn.contains("\u{1b}[2KNo store answers"),
+        drawn.contains("Querying the store") && drawn.contains("\u{1b}[2KNo store is reachable"),
         "{drawn:?}"
     );
     let plain = output_while_waiting("sh", &["-c", line])?;

@@ -260,13 +260,13 @@ async fn admin_finds_credentials_in_standard_locations() -> anyhow::Result<()> {
     assert_rejected(&run_status(&[], &other_profile)?, &[&file, "[cellar]"]);
     // The environment takes precedence, and the error says so.
     let others = [
-        ("AWS_ACCESS_KEY_ID", "somebody"),
-        ("AWS_SECRET_ACCESS_KEY", "else"),
+        ("AWS_ACCESS_KEY_ID", "another-key"),
+        ("AWS_SECRET_ACCESS_KEY", "another-secret"),
     ];
     let rejected = run_status(&["--data", &data], &others)?;
     let stderr = String::from_utf8_lossy(&rejected.stderr).into_owned();
     assert!(
-        !rejected.status.success() && stderr.contains("win over --data"),
+        !rejected.status.success() && stderr.contains("take precedence over --data"),
         "{stderr}"
     );
     Ok(())

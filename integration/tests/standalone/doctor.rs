@@ -44,11 +44,11 @@ fn faults(command: &mut Command) -> anyhow::Result<Vec<String>> {
         "{}: {stdout}{stderr}",
         output.status
     );
-    ensure!(stderr.contains("not well"), "{stderr}");
+    ensure!(stderr.contains("the store is unhealthy"), "{stderr}");
     let mut found = Vec::new();
     let mut lines = stdout.lines();
     while let Some(line) = lines.next() {
-        if let Some(fault) = line.strip_prefix("WRONG") {
+        if let Some(fault) = line.strip_prefix("FAILED") {
             let remedy = lines.next().context("a fault has no remedy")?;
             ensure!(remedy.trim().starts_with("What to do: "), "{stdout}");
             found.push(format!("{} {}", fault.trim(), remedy.trim()));
@@ -94,7 +94,7 @@ async fn healthy_store_passes_and_is_left_unchanged() -> anyhow::Result<()> {
     let output = output_within(&mut doctor(&store, &[])?, 2 * ready_deadline())?;
     let (stdout, stderr) = stdout_and_stderr(&output);
     ensure!(output.status.success(), "{stdout}{stderr}");
-    ensure!(stdout.ends_with("All is well.\n"), "{stdout}");
+    ensure!(stdout.ends_with("All checks passed.\n"), "{stdout}");
     for size in ["of 1000 bytes was stored", "of 8389608 bytes was stored"] {
         ensure!(stdout.contains(size), "{stdout}");
     }
@@ -118,11 +118,11 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
     };
     assert_one_fault(
         &mut keys("nobody", "x")?,
-        &["does not know the access key nobody", "--access-key"],
+        &["does not recognize access key nobody", "--access-key"],
     )?;
     assert_one_fault(
         &mut keys(&store.credentials()?.access_key, "x")?,
-        &["secret key is not that", "root_secret_key"],
+        &["secret key does not match", "root_secret_key"],
     )?;
     admin.run(&[
         "user",
@@ -135,7 +135,7 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
     ])?;
     assert_one_fault(
         &mut keys("ALICE", "the secret of alice")?,
-        &["ALICE may not", "root user's keys"],
+        &["ALICE is not authorized", "root user's credentials"],
     )?;
     assert_one_fault(
         doctor(&store, &[])?.env("AWS_REGION", "mars"),
@@ -145,12 +145,12 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
     let closed_address = format!("{}:9", store.s3_address().ip());
     assert_one_fault(
         &mut doctor(&store, &["--s3", &closed_address])?,
-        &["no answer", &closed_address, "with --s3"],
+        &["no response from", &closed_address, "with --s3"],
     )?;
     let other = store.admin_address().to_string();
     assert_one_fault(
         &mut doctor(&store, &["--s3", &other])?,
-        &["not as S3 does", &other],
+        &["is the admin port, not the S3 port", &other],
     )?;
     let under_tls = format!("https://{}", store.s3_address());
     let mut without_ca = doctor(&store, &["--s3", &under_tls, "--ca", "/dev/null"])?;
@@ -173,7 +173,7 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
         "{found:#?}"
     );
     ensure!(
-        found[1].contains("store an object") && found[1].contains("no room at 5 vendors"),
+        found[1].contains("store an object") && found[1].contains("not enough free space on 5 vendors"),
         "{found:#?}"
     );
     assert_eq!(buckets(&store)?, [""; 0]);
@@ -240,12 +240,12 @@ async fn explains_tls_certificate_errors() -> anyhow::Result<()> {
     let plain = format!("http://{}", store.s3_address());
     assert_one_fault(
         &mut doctor(&store, &["--s3", &plain])?,
-        &["no answer", "https://NAME:PORT"],
+        &["no response from", "https://NAME:PORT"],
     )?;
     let ca = path("ca.pem");
     assert_one_fault(
         &mut doctor(&store, &["--ca", &ca])?,
-        &["s3.example.com", "as its certificate does"],
+        &["s3.example.com", "host name from the gateway's certificate"],
     )?;
     // Keep the old CA file, which will not match the new certificate.
     std::fs::copy(&ca, path("old.pem"))?;
@@ -350,7 +350,10 @@ async fn interrupted_smoke_test_is_cleaned_up() -> anyhow::Result<()> {
     let output = output_within(&mut doctor(&store, &[])?, 2 * ready_deadline())?;
     let (stdout, stderr) = stdout_and_stderr(&output);
     ensure!(output.status.success(), "{stdout}{stderr}");
-    ensure!(stdout.contains("was taken away"), "{stdout}");
+    ensure!(
+        stdout.contains("which an interrupted run had left behind"),
+        "{stdout}"
+    );
     assert_eq!(buckets(&store)?, [""; 0]);
     Ok(())
 }

@@ -233,10 +233,10 @@ const ALL: &str = "--namespace vineyard --cluster-secret u-cluster --kek u-kek/k
 async fn creates_missing_secrets_and_keeps_existing_ones() -> anyhow::Result<()> {
     let server = ApiServer::start("127.0.0.1").await?;
     server
-        .assert_succeeds("--kek u-kek", &["made the Secret cellar/u-kek"])
+        .assert_succeeds("--kek u-kek", &["created the Secret cellar/u-kek"])
         .await?;
     let names = ["u-cluster", "u-join", "u-kek", "u-root"];
-    let created = names.map(|name| format!("made the Secret vineyard/{name}"));
+    let created = names.map(|name| format!("created the Secret vineyard/{name}"));
     server
         .assert_succeeds(ALL, &created.each_ref().map(String::as_str))
         .await?;
@@ -268,15 +268,15 @@ async fn creates_missing_secrets_and_keeps_existing_ones() -> anyhow::Result<()>
             ensure!(length == expected, "{name}/{key} has {length} characters");
         }
     }
-    let again = names.map(|name| format!("the Secret vineyard/{name} is there already"));
+    let again = names.map(|name| format!("the Secret vineyard/{name} already exists"));
     server
         .assert_succeeds(ALL, &again.each_ref().map(String::as_str))
         .await?;
     ensure!(server.state().secrets == before, "an existing Secret was changed");
     server.state().secrets.remove("vineyard/u-join");
     let expected = [
-        "made the Secret vineyard/u-join",
-        "the Secret vineyard/u-kek is there already",
+        "created the Secret vineyard/u-join",
+        "the Secret vineyard/u-kek already exists",
     ];
     server.assert_succeeds(ALL, &expected).await?;
     let now = server.state().secrets.clone();
@@ -299,7 +299,7 @@ async fn deleted_kek_or_cluster_secret_is_not_regenerated() -> anyhow::Result<()
         .assert_succeeds("--namespace vineyard --kek u-kek", &[])
         .await?;
     server
-        .assert_succeeds(&arguments, &["made the Secret vineyard/u-cluster"])
+        .assert_succeeds(&arguments, &["created the Secret vineyard/u-cluster"])
         .await?;
     for name in ["vineyard/u-kek", "vineyard/u-cluster"] {
         let deleted = server
@@ -318,12 +318,12 @@ async fn deleted_kek_or_cluster_secret_is_not_regenerated() -> anyhow::Result<()
     for name in ["vineyard/u-join", "vineyard/u-root"] {
         server.state().secrets.remove(name);
         server
-            .assert_succeeds(&arguments, &[&format!("made the Secret {name}")])
+            .assert_succeeds(&arguments, &[&format!("created the Secret {name}")])
             .await?;
     }
     server.state().secrets.clear();
     server
-        .assert_succeeds(&arguments, &["made the Secret vineyard/u-kek"])
+        .assert_succeeds(&arguments, &["created the Secret vineyard/u-kek"])
         .await?;
     let others = server.state().other_requests.clone();
     ensure!(
@@ -345,7 +345,7 @@ async fn api_server_errors_are_explained_or_retried() -> anyhow::Result<()> {
         (StatusCode::CONFLICT, "Conflict", "the quota was changed"),
     ];
     server.inject_errors(&transient);
-    let expected = ["Trying again", "leader changed", "made the Secret cellar/u-kek"];
+    let expected = ["Retrying", "leader changed", "created the Secret cellar/u-kek"];
     server.assert_succeeds("--kek u-kek", &expected).await?;
     server.inject_errors(&transient);
     server
@@ -367,7 +367,7 @@ async fn api_server_errors_are_explained_or_retried() -> anyhow::Result<()> {
         "NotFound",
         "namespaces \"attic\" not found",
     )]);
-    let expected = ["404", "is there a namespace attic?"];
+    let expected = ["404", "check that the namespace attic exists"];
     server
         .assert_fails("--namespace attic --join-key u-join", &expected)
         .await?;
@@ -396,10 +396,7 @@ async fn retries_while_api_server_is_unreachable() -> anyhow::Result<()> {
     let mut server = ApiServer::start("127.0.0.1").await?;
     let address = server.address;
     server.address = SocketAddr::new(address.ip(), 1);
-    let expected = [
-        "Trying again",
-        "cannot reach the API server at https://127.0.0.1:1",
-    ];
+    let expected = ["Retrying", "cannot reach the API server at https://127.0.0.1:1"];
     server.assert_fails("--kek u-kek --wait 3s", &expected).await
 }
 
@@ -411,7 +408,7 @@ async fn supports_api_server_with_ipv6_address() -> anyhow::Result<()> {
     }
     let server = ApiServer::start("::1").await?;
     server
-        .assert_succeeds("--kek u-kek", &["made the Secret cellar/u-kek"])
+        .assert_succeeds("--kek u-kek", &["created the Secret cellar/u-kek"])
         .await
 }
 
@@ -445,6 +442,6 @@ fn reports_what_is_missing_outside_a_pod() -> anyhow::Result<()> {
     );
     std::fs::write(directory.path().join("ca.crt"), "no certificate")?;
     let printed = run(directory.path(), Some("127.0.0.1"))?;
-    ensure!(printed.contains("there is no certificate in it"), "{printed}");
+    ensure!(printed.contains("the file contains no certificate"), "{printed}");
     Ok(())
 }

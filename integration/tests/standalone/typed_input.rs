@@ -184,7 +184,10 @@ async fn permissions_are_reported_and_never_granted_by_empty_value() -> anyhow::
             format!("{user}    policy: null\n"),
             ["line 4", "`policy` is empty"],
         ),
-        (format!("{user}    policy: ''\n"), ["ann", "not among"]),
+        (
+            format!("{user}    policy: ''\n"),
+            ["ann", "not defined in `policies`"],
+        ),
         (format!("{user}    name: ~\n"), ["line 4", "`name` is empty"]),
         (
             "buckets:\n- name: abc\n  policy:\n".into(),
