@@ -28,7 +28,7 @@ fn check(heading: &str, expected: &BTreeSet<String>) {
 #[test]
 fn docs_list_the_support_status_of_every_operation() {
     let expected = operations().map(|operation| operation.documentation()).collect();
-    check("| operation | here | what of it |", &expected);
+    check("| operation | status | notes |", &expected);
 }
 
 #[test]
@@ -37,8 +37,8 @@ fn docs_list_every_rejected_header() {
     for operation in operations() {
         for header in operation.rejects.iter().copied().flatten() {
             let unless: Vec<String> = header.unless.iter().map(|value| format!("`{value}`")).collect();
-            let but = if unless.is_empty() { "" } else { " but " };
-            let cell = format!("`{}`{but}{}", header.name, unless.join(", "));
+            let except = if unless.is_empty() { "" } else { " except " };
+            let cell = format!("`{}`{except}{}", header.name, unless.join(", "));
             rejected.entry(cell).or_default().insert(operation.name);
         }
     }
@@ -46,7 +46,7 @@ fn docs_list_every_rejected_header() {
         format!("| {header} | {} |", by.into_iter().collect::<Vec<_>>().join(", "))
     };
     check(
-        "| header | refused by |",
+        "| header | rejected by |",
         &rejected.into_iter().map(row).collect(),
     );
 }
