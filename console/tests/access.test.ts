@@ -1,4 +1,4 @@
-// Users, keys, groups, policies and accounts: what the pages do is checked by using the keys.
+// Tests the pages for users, keys, groups, policies and accounts. Each change is verified with signed requests.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -6,7 +6,7 @@ import type { Locator, Page } from "playwright-core";
 import { templates } from "../src/policy/templates";
 import {
   admin,
-  checkLooks,
+  checkAppearance,
   createUser,
   eventually,
   go,
@@ -17,17 +17,17 @@ import {
   tryS3,
   visit,
 } from "./harness";
-import { fill, follow, press, refused, remains, see, submit } from "./harness/steps";
+import { browserState, expectError, fill, follow, press, see, submit } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
 await s3(store, "PUT", "/cellar");
 
 const template = (title: string) => templates({ name: "cellar" }).get(title) ?? assert.fail(title);
-const answers = (user: Target, method: string, path: string, status: number) =>
+const expectStatus = (user: Target, method: string, path: string, status: number) =>
   eventually(async () => assert.equal((await tryS3(user, method, path)).status, status));
 
-test("a user is made by keyboard alone; its secret can be copied without TLS, and is shown once", () =>
+test("a user is created with only the keyboard; its secret can be copied without TLS, and is shown once", () =>
   visit(
     store,
     "#/keys",
@@ -39,13 +39,13 @@ test("a user is made by keyboard alone; its secret can be copied without TLS, an
       await page.keyboard.type(" ann \n");
       const ann = await shownKeys(page);
       await page.keyboard.press("Escape");
-      await checkLooks(page, "secret");
+      await checkAppearance(page, "secret");
       await enter(page, page.getByRole("button", { name: "Copy secret key" }));
       await enter(page, page.getByRole("button", { name: "I have saved them" }));
       await create.and(page.locator(":focus")).waitFor();
-      assert.ok(!(await remains(page)).includes(ann.secretKey));
-      await answers(ann, "GET", "/cellar", 200);
-      await answers(ann, "PUT", "/cellar/a", 403);
+      assert.ok(!(await browserState(page)).includes(ann.secretKey));
+      await expectStatus(ann, "GET", "/cellar", 200);
+      await expectStatus(ann, "PUT", "/cellar/a", 403);
 
       await page.keyboard.press("Enter");
       await page.getByRole("dialog").waitFor();
@@ -57,13 +57,13 @@ test("a user is made by keyboard alone; its secret can be copied without TLS, an
     { lan: true },
   ));
 
-test("a user with a hostile name is shown as text, given rights and deleted", async () => {
+test("a user with a hostile name is shown as text, granted permissions and deleted", async () => {
   const name = `<img src=x onerror=alert(1)>/../%2F?a=b&c#+ שלום \u202egnp.exe${"w".repeat(50)}`;
   const user = await createUser(store, name, "none");
   await visit(store, "#/access", async (page) => {
     const shown = name.replace("\u202e", "U+202E");
     await see(page, shown);
-    await checkLooks(page, "users");
+    await checkAppearance(page, "users");
     await page.getByLabel("Filter users").fill(user.accessKey);
     await eventually(async () => assert.equal(await page.locator("tbody tr").count(), 1));
     await page.locator("tbody a").click();
@@ -75,22 +75,22 @@ test("a user with a hostile name is shown as text, given rights and deleted", as
     await page.locator("dialog form:invalid").waitFor();
     await page.getByLabel("Bucket", { exact: true }).pressSequentially(" s3://cellar/");
     assert.equal(await document.inputValue(), template("Read one bucket"));
-    await checkLooks(page, "policy-editor");
+    await checkAppearance(page, "policy-editor");
     await document.fill(unnamed);
     await see(page, "Replace BUCKET");
     await page.locator("dialog textarea:invalid").waitFor();
     const policy = template("Upload only to one bucket");
     await fill(page, { "Policy document": policy.replace('"Effect"', '"Effect": "Deny", "Effect"') });
-    await refused(page, "Save", "Effect");
+    await expectError(page, "Save", "Effect");
     await fill(page, { "Policy document": `\ufeff${policy}\r\n` });
     await submit(page, "Save");
-    await answers(user, "PUT", "/cellar/a", 200);
+    await expectStatus(user, "PUT", "/cellar/a", 200);
     assert.equal(await page.locator("h1").textContent(), shown);
-    await checkLooks(page, "user");
+    await checkAppearance(page, "user");
 
     await press(page, "Delete user");
     await submit(page, "Delete");
-    await answers(user, "PUT", "/cellar/a", 403);
+    await expectStatus(user, "PUT", "/cellar/a", 403);
     assert.doesNotMatch(await iam(store, "ListUsers"), /onerror/);
   });
 });
@@ -110,7 +110,7 @@ test("a group gives its members a policy, whose versions can be restored", async
     await press(page, "Attach policy");
     await fill(page, { Policy: { label: "tasting" } });
     await submit(page, "Attach");
-    await answers(bob, "GET", "/cellar", 200);
+    await expectStatus(bob, "GET", "/cellar", 200);
 
     const PolicyArn = "arn:aws:iam::000000000000:policy/tasting";
     for (let version = 2; version <= 5; version++)
@@ -120,19 +120,19 @@ test("a group gives its members a policy, whose versions can be restored", async
     await see(page, "Saving deletes v2");
     await fill(page, { "Policy document": template("Read and write one bucket") });
     await submit(page, "Save");
-    await answers(bob, "PUT", "/cellar/b", 200);
+    await expectStatus(bob, "PUT", "/cellar/b", 200);
     await press(page, "Delete policy");
-    await refused(page, "Delete", "in use");
+    await expectError(page, "Delete", "in use");
     await submit(page, "Cancel");
     await press(page, "View v1");
     await submit(page, "Restore");
-    await answers(bob, "PUT", "/cellar/b", 403);
-    await checkLooks(page, "policy");
+    await expectStatus(bob, "PUT", "/cellar/b", 403);
+    await checkAppearance(page, "policy");
 
     await follow(page, "staff");
     await press(page, "Delete group");
     await submit(page, "Delete");
-    await answers(bob, "GET", "/cellar", 403);
+    await expectStatus(bob, "GET", "/cellar", 403);
     await follow(page, "Policies");
     await follow(page, "tasting");
     await press(page, "Delete policy");
@@ -141,16 +141,16 @@ test("a group gives its members a policy, whose versions can be restored", async
   });
 });
 
-test("an account's root makes a user, who rotates its own key", () =>
+test("an account's root user creates a user, who rotates their own key", () =>
   visit(store, "#/access/accounts", async (page) => {
     await press(page, "Create account");
     await fill(page, { Name: "winery", Email: "it@winery.example" });
     await submit(page, "Create");
     const owner = await savedKeys(page);
-    await checkLooks(page, "accounts");
-    await visit(owner, "#/keys", makeCooper);
+    await checkAppearance(page, "accounts");
+    await visit(owner, "#/keys", createUserWhoRotatesKey);
 
-    // The ids of these two differ only beyond the 53 bits of a number.
+    // The IDs of these two users differ only beyond the 53-bit precision of a JavaScript number.
     await follow(page, "Users");
     await see(page.getByRole("row", { name: "000000000001/root" }), new RegExp(`^${owner.accessKey}$`));
     await follow(page, "000000000001/cooper");
@@ -159,15 +159,15 @@ test("an account's root makes a user, who rotates its own key", () =>
     await go(page, "#/access/accounts");
     await press(page, "Replace key");
     await submit(page, "Replace");
-    await answers(await savedKeys(page), "GET", "/", 200);
-    await answers(owner, "GET", "/", 403);
+    await expectStatus(await savedKeys(page), "GET", "/", 200);
+    await expectStatus(owner, "GET", "/", 403);
     await press(page, "Delete");
     await fill(page, { "Type “delete” to confirm": "delete" });
     await submit(page, "Delete");
     assert.equal((await admin(store, "GET", "accounts")).length, 1);
   }));
 
-test("a list has all pages of IAM's, and shows fifty rows at a time", async () => {
+test("a list loads all pages from IAM, and shows fifty rows at a time", async () => {
   await Promise.all(
     Array.from({ length: 101 }, (_, index) =>
       iam(store, "CreateGroup", { GroupName: `team-${100 + index}` }),
@@ -181,7 +181,7 @@ test("a list has all pages of IAM's, and shows fifty rows at a time", async () =
   });
 });
 
-test("the store takes every template", async () => {
+test("the store accepts every policy template", async () => {
   await createUser(store, "NAME", "none");
   await s3(store, "PUT", "/templates");
   for (const body of templates({ bucket: "templates" }).values())
@@ -192,7 +192,7 @@ test("the store takes every template", async () => {
     });
 });
 
-async function makeCooper(page: Page): Promise<void> {
+async function createUserWhoRotatesKey(page: Page): Promise<void> {
   await follow(page, "Access");
   await see(page, "No users yet");
   await press(page, "Create user");
@@ -236,7 +236,7 @@ async function savedKeys(page: Page): Promise<Target> {
   return keys;
 }
 
-/** Reaches a control by Tab, and presses Enter. */
+/** Moves the focus to a control with Tab, and presses Enter. */
 async function enter(page: Page, control: Locator): Promise<void> {
   for (let tabs = 0; !(await control.evaluate((element) => element === document.activeElement)); tabs++) {
     assert.ok(tabs < 30, `Tab does not reach ${control}`);

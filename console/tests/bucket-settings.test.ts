@@ -1,4 +1,4 @@
-// The settings of a bucket, and that their forms lose nothing.
+// Tests a bucket's settings page, and that its forms preserve the values that they do not edit.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -6,20 +6,20 @@ import {
   attempt,
   complete,
   configure,
+  createBucket,
+  createColdClass,
   keysOf,
-  makeBucket,
-  makeColdClass,
   openObject,
   texts,
 } from "./buckets/steps";
-import { admin, checkLooks, s3, startStore, tryS3, visit } from "./harness";
+import { admin, checkAppearance, s3, startStore, tryS3, visit } from "./harness";
 import { press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
 
-test("versioning, object lock and quota are set, and an unfinished upload is aborted", async () => {
-  await makeBucket(store, "vault");
+test("versioning, object lock and quota are set, and an incomplete upload is aborted", async () => {
+  await createBucket(store, "vault");
   await s3(store, "POST", "/vault/left%20over?uploads");
   await visit(store, "#/buckets/vault/settings", async (page) => {
     for (const [verb, status] of [
@@ -78,9 +78,9 @@ test("versioning, object lock and quota are set, and an unfinished upload is abo
   });
 });
 
-test("lifecycle rules keep what the form has no field for, and what others changed meanwhile", async () => {
-  await makeColdClass(store);
-  await makeBucket(store, "aging");
+test("editing a lifecycle rule preserves concurrent changes and elements that the form does not show", async () => {
+  await createColdClass(store);
+  await createBucket(store, "aging");
   const minimum = "x-amz-transition-default-minimum-object-size";
   const put = (...rules: string[]) =>
     configure(
@@ -103,7 +103,7 @@ test("lifecycle rules keep what the form has no field for, and what others chang
     const row = (name: string) => page.getByRole("row", { name });
     await press(row("tagged"), "Edit lifecycle rule");
     await see(page.locator("dialog"), "Tagged kind=");
-    await checkLooks(page, "lifecycle");
+    await checkAppearance(page, "lifecycle");
     await put(older, tagged(tag, 30));
     await complete(page, "Save", {
       Prefix: "tmp/",
@@ -126,7 +126,7 @@ test("lifecycle rules keep what the form has no field for, and what others chang
     });
     await see(row("cool"), "Transition to COLD after 10 days");
     await see(row("cool"), "Abort incomplete uploads after 7 days");
-    await checkLooks(page, "settings");
+    await checkAppearance(page, "settings");
 
     await press(row("tagged"), "Edit lifecycle rule");
     await put(tagged(tag, 90));
@@ -140,7 +140,7 @@ test("lifecycle rules keep what the form has no field for, and what others chang
 });
 
 test("CORS rules and the policy take effect", async () => {
-  await makeBucket(store, "site", ["index"]);
+  await createBucket(store, "site", ["index"]);
   await configure(
     store,
     "/site?cors",
@@ -152,7 +152,7 @@ test("CORS rules and the policy take effect", async () => {
   await visit(store, "#/buckets/site/settings", async (page) => {
     await press(page, "Edit CORS rule");
     await page.getByLabel("PUT").check();
-    await checkLooks(page, "cors");
+    await checkAppearance(page, "cors");
     await complete(page, "Save", { "Allowed origins": " https://a.test/ \r\nhttps://b.test/" });
     await press(page, "Add CORS rule");
     await complete(page, "Save", { "Allowed origins": "*", "Max age": "60" });

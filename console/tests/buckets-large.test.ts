@@ -1,4 +1,4 @@
-// A large upload and a large folder. ULLAGE_CONSOLE_UPLOAD_MIB and ULLAGE_CONSOLE_FOLDER_KEYS (1000 or more) set other sizes.
+// Tests a large upload and a large folder. ULLAGE_CONSOLE_UPLOAD_MIB and ULLAGE_CONSOLE_FOLDER_KEYS (1000 or more) set the sizes.
 
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
@@ -6,8 +6,8 @@ import { once } from "node:events";
 import { appendFile } from "node:fs/promises";
 import { Agent, request } from "node:http";
 import { after, type TestContext, test } from "node:test";
-import { choose, configure, file, lists, MIB, makeBucket, numbered } from "./buckets/steps";
-import { admin, eventually, PATIENCE_MS, startStore, tryS3, visit } from "./harness";
+import { choose, configure, createBucket, expectListing, file, MIB, numbered } from "./buckets/steps";
+import { admin, eventually, startStore, TIMEOUT_MS, tryS3, visit } from "./harness";
 import { follow, press, see } from "./harness/steps";
 
 const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? 1024);
@@ -16,14 +16,14 @@ const FOLDER_KEYS = Number(process.env.ULLAGE_CONSOLE_FOLDER_KEYS ?? 100_000);
 const store = await startStore({ ULLAGE_DEVICE_CAPACITY: `${2048 + 2 * UPLOAD_MIB}MiB` });
 after(store.stop);
 
-async function timed(t: TestContext, what: string, work: () => Promise<unknown>): Promise<void> {
+async function timed(t: TestContext, label: string, work: () => Promise<unknown>): Promise<void> {
   const start = performance.now();
   await work();
-  t.diagnostic(`${what}: ${Math.round(performance.now() - start)} ms`);
+  t.diagnostic(`${label}: ${Math.round(performance.now() - start)} ms`);
 }
 
-test(`an upload of ${UPLOAD_MIB} MiB arrives byte for byte`, async (t) => {
-  await makeBucket(store, "large");
+test(`an upload of ${UPLOAD_MIB} MiB is stored intact`, async (t) => {
+  await createBucket(store, "large");
   const path = file("large", "");
   const [sent, stored] = [createHash("sha256"), createHash("sha256")];
   for (let count = 0; count < UPLOAD_MIB; count++) {
@@ -35,7 +35,7 @@ test(`an upload of ${UPLOAD_MIB} MiB arrives byte for byte`, async (t) => {
     timed(t, `upload of ${UPLOAD_MIB} MiB`, async () => {
       await choose(page, [path]);
       assert.equal(
-        await page.getByText(/1 file uploaded|1 upload failed/).innerText({ timeout: 5 * PATIENCE_MS }),
+        await page.getByText(/1 file uploaded|1 upload failed/).innerText({ timeout: 5 * TIMEOUT_MS }),
         "1 file uploaded",
       );
     }),
@@ -49,13 +49,13 @@ test(`a folder of ${FOLDER_KEYS} keys takes one request for each view`, async (t
   await timed(t, `storing ${FOLDER_KEYS} keys`, () => fill("crowd", numbered("all/", FOLDER_KEYS)));
   assert.equal((await admin(store, "GET", "buckets/crowd")).objects, FOLDER_KEYS);
   await visit(store, "#/buckets/crowd", async (page) => {
-    await lists(page, ["all/"]);
+    await expectListing(page, ["all/"]);
     let listings = 0;
     page.on("request", (sent) => {
       if (sent.url().includes("prefix=all")) listings++;
     });
-    const view = (what: string, act: () => Promise<void>, names: string[]) =>
-      timed(t, what, () => act().then(() => lists(page, names)));
+    const view = (label: string, act: () => Promise<void>, names: string[]) =>
+      timed(t, label, () => act().then(() => expectListing(page, names)));
     const last = numbered("", 1, FOLDER_KEYS - 1);
     await view("opening the folder", () => follow(page, "all/"), numbered("", 100));
     await view(
@@ -68,7 +68,7 @@ test(`a folder of ${FOLDER_KEYS} keys takes one request for each view`, async (t
 
     await follow(page, "crowd");
     await page.getByLabel("Select all/").check();
-    await timed(t, "the second look before deleting it", async () => {
+    await timed(t, "counting the objects before deletion", async () => {
       await press(page, "Delete");
       await see(
         page,
@@ -78,25 +78,25 @@ test(`a folder of ${FOLDER_KEYS} keys takes one request for each view`, async (t
   });
 });
 
-/** Stores empty objects without signatures and without fetch, which would take most of the time. */
+/** Stores empty objects anonymously and without fetch, because signing and fetch would dominate the run time. */
 async function fill(bucket: string, keys: string[]): Promise<void> {
-  await makeBucket(store, bucket);
+  await createBucket(store, bucket);
   const Statement = [
     { Effect: "Allow", Principal: "*", Action: "s3:PutObject", Resource: `arn:aws:s3:::${bucket}/*` },
   ];
   await configure(store, `/${bucket}?policy`, JSON.stringify({ Version: "2012-10-17", Statement }));
   const agent = new Agent({ keepAlive: true });
   const put = async (key: string) => {
-    const [answer] = await once(
+    const [response] = await once(
       request(`${store.s3Url}/${bucket}/${key}`, { method: "PUT", agent }).end(),
       "response",
     );
-    await once(answer.resume(), "end");
-    assert.equal(answer.statusCode, 200);
+    await once(response.resume(), "end");
+    assert.equal(response.statusCode, 200);
   };
   const shared = keys.values();
   const work = async () => {
-    // A busy store may answer SlowDown.
+    // A busy store may return SlowDown.
     for (const key of shared) await eventually(() => put(key));
   };
   await Promise.all(Array.from({ length: 64 }, work)).finally(() => agent.destroy());

@@ -1,29 +1,29 @@
-// Buckets and folders: making, browsing and deleting them, with any names.
+// Tests creating, browsing and deleting buckets and folders, including unusual names.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { visitOverLine } from "./buckets/line";
+import { visitThroughProxy } from "./buckets/fault-proxy";
 import {
   attempt,
   choose,
   complete,
+  createBucket,
   download,
+  expectListing,
+  expectPreview,
   file,
   keysOf,
-  lists,
   MIB,
-  makeBucket,
   numbered,
-  previews,
 } from "./buckets/steps";
-import { admin, checkLooks, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
+import { admin, checkAppearance, createUser, eventually, go, s3, startStore, tryS3, visit } from "./harness";
 import { follow, press, see } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
 
 test("a bucket is created, listed with its usage, emptied and deleted", async () => {
-  await makeBucket(store, "backups");
+  await createBucket(store, "backups");
   await visit(store, "#/buckets", async (page) => {
     await press(page, "Create bucket");
     await attempt(page, "Create", { Name: "My Photos" });
@@ -44,7 +44,7 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
       await page.getByRole("row", { name: "photos" }).innerText(),
       /photos\s+2\s+2 KiB\s+25% of 8 KiB\s+Enabled/,
     );
-    await checkLooks(page, "buckets");
+    await checkAppearance(page, "buckets");
 
     await follow(page, "photos");
     await follow(page, "Settings");
@@ -61,8 +61,8 @@ test("a bucket is created, listed with its usage, emptied and deleted", async ()
   });
 });
 
-test("a user who may see one folder opens it by name, and is told what is not allowed", async () => {
-  await makeBucket(store, "homes", ["ann/letter", "bob/secret"]);
+test("a user who may list only one folder opens it by name, and sees which actions are denied", async () => {
+  await createBucket(store, "homes", ["ann/letter", "bob/secret"]);
   const Statement = [
     {
       Effect: "Allow",
@@ -88,42 +88,42 @@ test("a user who may see one folder opens it by name, and is told what is not al
       await follow(page, "Settings");
       await see(page, /You do not have permission to view these settings: ([^,]+, ){5}Versioning/);
       assert.deepEqual(await page.locator("main h2").allTextContents(), ["Empty or delete"]);
-      await checkLooks(page, "settings-refused");
+      await checkAppearance(page, "settings-denied");
     },
   );
 });
 
 test("a folder is paged and searched, and its deletion can be stopped and finished", async () => {
-  await makeBucket(store, "logs", [...numbered("app/", 310), "app.txt", "apple/kept"]);
-  await visitOverLine(store, "#/buckets/logs", async (page, line) => {
+  await createBucket(store, "logs", [...numbered("app/", 310), "app.txt", "apple/kept"]);
+  await visitThroughProxy(store, "#/buckets/logs", async (page, proxy) => {
     await follow(page, "app/");
-    await lists(page, numbered("", 100));
+    await expectListing(page, numbered("", 100));
     await press(page.locator(".bucket-bar"), "Next page");
-    await lists(page, numbered("", 100, 100));
+    await expectListing(page, numbered("", 100, 100));
     await follow(page, "000100");
-    await previews(page, "app/000100");
+    await expectPreview(page, "app/000100");
     await page.goBack();
-    await lists(page, numbered("", 100, 100));
+    await expectListing(page, numbered("", 100, 100));
     await page.getByLabel("Show deleted").click();
-    await lists(page, numbered("", 100));
+    await expectListing(page, numbered("", 100));
     await press(page.locator(".bucket-bar"), "Next page");
-    await lists(page, numbered("", 100, 100));
+    await expectListing(page, numbered("", 100, 100));
     await press(page.locator(".bucket-bar"), "Previous page");
-    await lists(page, numbered("", 100));
+    await expectListing(page, numbered("", 100));
     await page.getByLabel("Search by prefix").fill("00030");
-    await lists(page, numbered("", 10, 300));
+    await expectListing(page, numbered("", 10, 300));
     await page.goBack();
 
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
     await see(page, "310 objects, 3 KiB. This cannot be undone.");
     assert.ok(await page.getByRole("button", { name: "Delete permanently" }).isDisabled());
-    await checkLooks(page, "delete");
-    line.fault = ({ query }) => query.has("delete") && "hold";
+    await checkAppearance(page, "delete");
+    proxy.fault = ({ query }) => query.has("delete") && "hold";
     await attempt(page, "Delete permanently", { "to confirm": "delete" });
-    await eventually(() => assert.equal(line.held.length, 1));
+    await eventually(() => assert.equal(proxy.held.length, 1));
     await press(page, "Stop");
-    line.release();
+    proxy.release();
     await see(page, "300 objects deleted");
     await complete(page, "Done");
     assert.equal((await keysOf(store, "logs")).length, 12);
@@ -131,14 +131,14 @@ test("a folder is paged and searched, and its deletion can be stopped and finish
     await page.getByLabel("Select app/").check();
     await press(page, "Delete");
     await complete(page, "Delete permanently", { "to confirm": "delete" });
-    await lists(page, ["apple/", "app.txt"]);
+    await expectListing(page, ["apple/", "app.txt"]);
     await page.locator("main:focus").waitFor();
     assert.deepEqual(await keysOf(store, "logs"), ["app.txt", "apple/kept"]);
   });
 });
 
 test("any key is shown as text, opened, restored and deleted", async () => {
-  // In the order of their bytes: the key, and how it is shown where that differs.
+  // Each key, followed by its displayed form if that differs. The keys are in byte order.
   const names = [
     ["\0\x01\r\n", "“U+0000U+0001U+000DU+000A”"],
     [" spaces ", "“ spaces ”"],
@@ -150,12 +150,12 @@ test("any key is shown as text, opened, restored and deleted", async () => {
     ["שלום مرحبا 日本語 🍷.txt"],
   ] as const;
   const keys = names.map(([key]) => key);
-  await makeBucket(store, "names", [], { versioned: true });
+  await createBucket(store, "names", [], { versioned: true });
   await visit(store, "#/buckets/names?prefix=%2F..%2F%2F%01%2F", async (page) => {
     await choose(page, [file("deep", Buffer.alloc(8 * MIB + 1))]);
-    await lists(page, ["deep"]);
+    await expectListing(page, ["deep"]);
     await press(page, "Close uploads");
-    // Node's fetch would fold the dots.
+    // Node's fetch would normalize the dot segments.
     await page.evaluate(async (keys) => {
       const headers = { "x-ullage-token": (await (await fetch("api/session")).json()).token };
       for (const [index, key] of keys.entries()) {
@@ -165,16 +165,16 @@ test("any key is shown as text, opened, restored and deleted", async () => {
     }, keys);
     assert.deepEqual(await keysOf(store, "names"), [...keys, "/..//\x01/deep"].sort());
     await follow(page, "names");
-    await lists(page, ["/", ...names.map(([key, shown]) => shown ?? key)]);
-    await checkLooks(page, "folder");
+    await expectListing(page, ["/", ...names.map(([key, shown]) => shown ?? key)]);
+    await checkAppearance(page, "folder");
 
     const rows = page.locator(".bucket-name a");
     for (const index of keys.keys()) {
       await rows.nth(index + 1).click();
-      await previews(page, `new ${index}`);
+      await expectPreview(page, `new ${index}`);
       await press(page, "Restore");
       await complete(page, "Restore");
-      await previews(page, `old ${index}`);
+      await expectPreview(page, `old ${index}`);
       await page.goBack();
     }
     assert.deepEqual(await download(page, `Download ${keys.at(-1)}`), {
@@ -183,7 +183,7 @@ test("any key is shown as text, opened, restored and deleted", async () => {
     });
     for (const inside of ["../", "/", "U+0001/", "deep"]) {
       await rows.first().click();
-      await lists(page, [inside]);
+      await expectListing(page, [inside]);
     }
     await follow(page, "names");
     await see(page, "9 items");

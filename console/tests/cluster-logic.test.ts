@@ -1,4 +1,4 @@
-// What the cluster's pages compute, in the cases that a small live cluster does not bring about.
+// Unit tests of the cluster pages' logic, for cases that a small live cluster does not produce.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -11,7 +11,7 @@ import { timeLeftMs } from "../src/cluster/progress";
 import type { Vendor } from "../src/cluster/types";
 import { conditionOf } from "../src/cluster/vendor";
 import { joinCommand, type NewVendor } from "../src/cluster/vendors/joinCommand";
-import { CHUNKS, COPY, OAK, STATUS, TRAFFIC, UPKEEP } from "./harness/samples";
+import { CHUNKS, COPY, OAK, PLAN_STATUS, STATUS, TRAFFIC } from "./harness/samples";
 
 test("a vendor's condition shows probation, traffic limits and unreachability, the most urgent first", () => {
   const label = (changes: Partial<Vendor>) => conditionOf({ ...OAK, ...changes }).label;
@@ -48,7 +48,7 @@ test("one unreadable chunk among 10,000 shows in the strip", () => {
   );
 });
 
-test("like events are one line, and their arrow goes when they are old", () => {
+test("similar events are grouped, and their arrow disappears when they are old", () => {
   const event = { chunk: "1.1", ago_s: 10, event: "copied", from: "oak", to: "elm", reason: "drain" };
   const eventGroups = groupEvents(
     ["00:01", "00:02", "01:00"].map((time) => ({ ...event, at: `2026-01-01T00:${time}Z` })),
@@ -62,9 +62,9 @@ test("like events are one line, and their arrow goes when they are old", () => {
   assert.deepEqual(recentArrows(eventGroups, RECENT_S, vendors), []);
 });
 
-test("rates add up gateways, and make nothing of a restart or a pause", () => {
+test("rates are summed over gateways, and ignore restarts and gaps", () => {
   let rates = NO_RATES;
-  const answer = (gateway: string, at: number, uptime_ms: number, requests: number) => {
+  const sample = (gateway: string, at: number, uptime_ms: number, requests: number) => {
     rates = addSample(
       rates,
       { gateway, uptime_ms, requests, errors: 0, received_bytes: 0, sent_bytes: 0 },
@@ -72,16 +72,16 @@ test("rates add up gateways, and make nothing of a restart or a pause", () => {
     );
     return rates.points.map((it) => it.requests);
   };
-  assert.deepEqual(answer("a", 0, 5000, 100), []);
-  assert.deepEqual(answer("b", 1000, 9000, 7000), []);
-  assert.deepEqual(answer("a", 2000, 7000, 120), [10]);
-  assert.deepEqual(answer("b", 3000, 11_000, 7010), [10, 15]);
-  assert.deepEqual(answer("a", 4000, 500, 1), [10, 15]);
-  assert.deepEqual(answer("a", 64_000, 60_500, 900), []);
+  assert.deepEqual(sample("a", 0, 5000, 100), []);
+  assert.deepEqual(sample("b", 1000, 9000, 7000), []);
+  assert.deepEqual(sample("a", 2000, 7000, 120), [10]);
+  assert.deepEqual(sample("b", 3000, 11_000, 7010), [10, 15]);
+  assert.deepEqual(sample("a", 4000, 500, 1), [10, 15]);
+  assert.deepEqual(sample("a", 64_000, 60_500, 900), []);
 });
 
-test("the time left counts a drain's bytes once, and is not told while chunks wait", () => {
-  const sender: VendorPlanStatus = { ...UPKEEP, bytes_per_second: 50, in_flight: 1 };
+test("the remaining time counts a drain's bytes once, and is unknown while chunks are waiting", () => {
+  const sender: VendorPlanStatus = { ...PLAN_STATUS, bytes_per_second: 50, in_flight: 1 };
   const status: Status = {
     ...STATUS,
     chunks: { ...CHUNKS, moving: 30 },
@@ -89,7 +89,7 @@ test("the time left counts a drain's bytes once, and is not told while chunks wa
     vendors: [sender, { ...sender, vendor: 2, plan: "drain", bytes_per_second: 100 }],
   };
   assert.equal(timeLeftMs(status), 60_000);
-  assert.equal(timeLeftMs({ ...status, waiting: [{ reason: "no room", chunks: 1 }] }), undefined);
+  assert.equal(timeLeftMs({ ...status, waiting: [{ reason: "no space", chunks: 1 }] }), undefined);
   assert.equal(timeLeftMs({ ...status, vendors: [] }), undefined);
 });
 
@@ -127,7 +127,7 @@ test("deleting quarantined copies is not offered for pasting", () => {
     );
 });
 
-test("the command to join takes addresses as people write them, and refuses what cannot work", () => {
+test("the join command accepts common address forms and rejects invalid input", () => {
   const command = (changes: Partial<NewVendor>) =>
     joinCommand({
       name: "oak",

@@ -1,15 +1,16 @@
-// The console on a cluster of real processes under a light load. The tests run in order, and wear the cluster down.
+// Tests the console on a cluster of real processes under a light load. The tests run in order, and later ones kill services.
 //
-// On a busy machine any vendor may be stale for a moment, and the store rightly refuses some things then: so what it may
-// refuse is tried until it succeeds. Nobody is given up meanwhile, which takes ten minutes.
+// On a busy machine any vendor may be stale for a moment, and the store then correctly rejects some requests, so those
+// are retried until they succeed. No vendor is declared lost meanwhile, because that takes ten minutes.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { after, test } from "node:test";
 import type { Locator, Page } from "playwright-core";
+import { spaceOf } from "../src/api/terms";
 import type { ErrorBody, FatChunk, FatObject, Finding, Vendor } from "../src/api-types";
 import { formatBytes } from "../src/format";
-import { admin, checkLooks, createUser, eventually, go, s3, startStore, visit } from "./harness";
+import { admin, checkAppearance, createUser, eventually, go, s3, startStore, visit } from "./harness";
 import { Cluster, startLoad } from "./harness/cluster";
 import { COPY, TRAFFIC } from "./harness/samples";
 
@@ -44,7 +45,7 @@ stopLoad = startLoad(cluster, "cellar");
 test("every page and each of its tabs opens without an error", () =>
   visit(cluster, "#/overview", async (page) => {
     const routes = new Set([
-      ...(await targets(page.locator("nav a"))),
+      ...(await hrefsOf(page.locator("nav a"))),
       "#/buckets/cellar",
       `#/buckets/cellar/object?key=${encodeURIComponent(KEY)}`,
     ]);
@@ -56,17 +57,17 @@ test("every page and each of its tabs opens without an error", () =>
         await page.locator("main:has(h1):not(:has(.loading))", { hasNotText: "Page not found" }).waitFor();
         assert.deepEqual(await page.getByRole("alert").allInnerTexts(), [], route);
       });
-      for (const tab of await targets(page.locator("main .tabs a"))) routes.add(tab);
+      for (const tab of await hrefsOf(page.locator("main .tabs a"))) routes.add(tab);
     }
     assert.ok(routes.has("#/map?view=paths"));
   }));
 
-test("the overview shows health, room, nodes and the traffic of the load", () =>
+test("the overview shows health, capacity, metadata nodes and traffic", () =>
   visit(cluster, "#/overview", async (page) => {
     await heading(page, "Healthy").waitFor();
     await eventually(async () => {
-      const { room } = await eventually(() => admin(cluster, "GET", "status"));
-      assert.ok((await card(page, "Capacity").innerText()).includes(`free of ${formatBytes(room.capacity)}`));
+      const { capacity } = spaceOf(await eventually(() => admin(cluster, "GET", "status")));
+      assert.ok((await card(page, "Capacity").innerText()).includes(`free of ${formatBytes(capacity)}`));
     });
     await eventually(async () =>
       assert.equal(await card(page, "Metadata nodes").getByText("Online").count(), 3),
@@ -77,10 +78,10 @@ test("the overview shows health, room, nodes and the traffic of the load", () =>
         .getByText(/Peak .*[1-9]/)
         .waitFor();
     await page.getByText(`--keep 14 --endpoint ${new URL(page.url()).origin}`).waitFor();
-    await checkLooks(page, "overview");
+    await checkAppearance(page, "overview");
   }));
 
-test("an object lights up the vendors that the FAT names, and all names stay text", () =>
+test("the map highlights the vendors that store an object, and renders all names as text", () =>
   visit(cluster, "#/map", async (page) => {
     const finder = page.getByLabel("Object to show");
     await finder.fill("cellar/2026/");
@@ -88,7 +89,7 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
     await finder.fill(` s3://cellar/${KEY} `);
     await finder.press("Enter");
     await heading(page, `cellar / ${KEY}`).waitFor();
-    await checkLit(page);
+    await checkHighlights(page);
     await heading(page, `Zone ${ZONE}`).waitFor();
     await page.getByRole("button", { name: "مخزن, [U+202E]酒: Healthy" }).waitFor();
     await activate(page.getByRole("button", { name: MARKUP }));
@@ -104,7 +105,7 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
       const close = await page.getByRole("button", { name: "Stop showing this object" }).boundingBox();
       assert.ok(title && close && close.y < title.y + title.height, "the button is beside the title");
     });
-    await checkLooks(page, "map");
+    await checkAppearance(page, "map");
 
     await page.getByRole("slider", { name: "Chunk" }).press("End");
     await page.getByText("Chunk 12 of 12: 1 MiB at offset 11 MiB").waitFor();
@@ -113,7 +114,7 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
     await eventually(async () => {
       const holders = (await chunks()).at(-1)?.copies.map((it) => `#/vendors/${it.vendor}`);
       const rows = page.getByRole("row", { name: "Stores this chunk" });
-      assert.deepEqual((await targets(rows.getByRole("link"))).sort(), holders?.sort());
+      assert.deepEqual((await hrefsOf(rows.getByRole("link"))).sort(), holders?.sort());
     });
     await activate(page.getByRole("link", { name: "Paths" }));
     await page
@@ -125,7 +126,7 @@ test("an object lights up the vendors that the FAT names, and all names stay tex
     await page.getByRole("alert").getByText('Object "missing" does not exist').waitFor();
   }));
 
-test("a user who is not root learns how his own objects are kept, and nothing of others", async () => {
+test("a non-root user sees how their own objects are stored, but not other users' objects", async () => {
   const user = await eventually(() => createUser(cluster, `guest-${Date.now()}`, "readwrite"));
   await eventually(() => s3(user, "PUT", "/cellar/own", { body: randomBytes(100_000) }));
   await visit(user, "#/map?bucket=cellar&key=own", async (page) => {
@@ -135,13 +136,13 @@ test("a user who is not root learns how his own objects are kept, and nothing of
   });
 });
 
-test("the map stays small with answers multiplied to 300 vendors and 10,000 chunks", () =>
+test("the map's DOM stays small with 300 vendors and 10,000 chunks", () =>
   visit(cluster, "#/nowhere", async (page) => {
-    const model = (await vendors())[0] ?? assert.fail("there is no vendor");
+    const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
     const many = Array.from(
       { length: 300 },
       (_, n): Vendor => ({
-        ...model,
+        ...template,
         vendor: n + 1,
         name: `store-${n}`,
         state: n === 77 ? "dead" : "alive",
@@ -177,28 +178,28 @@ test("the map stays small with answers multiplied to 300 vendors and 10,000 chun
 
 test("a vendor's page shows that it is outbound-only, on probation and at its traffic limit", () =>
   visit(cluster, "#/nowhere", async (page) => {
-    const vendor = (await vendors())[0] ?? assert.fail("there is no vendor");
-    const home: Vendor = {
+    const vendor = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
+    const outbound: Vendor = {
       ...vendor,
       state: "alive",
       address: "outbound-only",
       probation: { passed: 12, required: 100 },
       traffic: { ...TRAFFIC, state: "at_limit" },
     };
-    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: [home] }));
-    await go(page, `#/vendors/${home.vendor}`);
+    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: [outbound] }));
+    await go(page, `#/vendors/${outbound.vendor}`);
     await page.getByText("At traffic limit", { exact: true }).waitFor();
     await card(page, "About").getByText("outbound-only").waitFor();
     await card(page, "About").getByText("12 of 100 audits passed").waitFor();
   }));
 
-test("the command of an invitation, pasted into a shell, makes a vendor join", () =>
+test("pasting an invitation's command into a shell joins a new vendor", () =>
   visit(cluster, "#/vendors", async (page) => {
     const host = cluster.newHost();
     const zone = `-it's "$(echo new)"`;
     await activate(button(page, "Invite vendor"));
     const form = {
-      // Another vendor's number.
+      // This name is another vendor's ID.
       Name: " 1 ",
       Address: host.listen,
       Zone: zone,
@@ -210,7 +211,7 @@ test("the command of an invitation, pasted into a shell, makes a vendor join", (
       await page.getByLabel(label, { exact: true }).fill(value);
     await submit(page, "Create invitation");
     const command = await page.locator("dialog .copy-block code").innerText();
-    // Tests listen on loopback alone.
+    // Tests listen only on loopback.
     assert.match(command, /--listen=0\.0\.0\.0:19310 /);
     await cluster.paste("1", command.replace("0.0.0.0:19310", host.listen), host["admin-listen"]);
 
@@ -219,14 +220,14 @@ test("the command of an invitation, pasted into a shell, makes a vendor join", (
     await activate(button(page, "Done"));
     await page.getByRole("row", { name: zone }).waitFor();
 
-    const answer = page.waitForResponse(/what-if/);
+    const response = page.waitForResponse(/what-if/);
     await go(page, "#/map?without=1");
-    const query = Object.fromEntries(new URL((await answer).url()).searchParams);
-    const supposed = await eventually(() => admin(cluster, "GET", "fat/what-if", { query }));
-    assert.equal(supposed.vendors.find((it) => it.refused === "assumed to be removed")?.vendor, 1);
+    const query = Object.fromEntries(new URL((await response).url()).searchParams);
+    const simulation = await eventually(() => admin(cluster, "GET", "fat/what-if", { query }));
+    assert.equal(simulation.vendors.find((it) => it.refused === "assumed to be removed")?.vendor, 1);
   }));
 
-test("a what-if foretells a drain; drain and maintenance can be ended", async () => {
+test("a simulated removal predicts a drain; drain and maintenance can be ended", async () => {
   const vendor = await fullest();
   const plan = async () => (await vendors()).find((it) => it.vendor === vendor.vendor)?.plan;
   await visit(cluster, `#/map?${OBJECT}`, async (page) => {
@@ -245,7 +246,7 @@ test("a what-if foretells a drain; drain and maintenance can be ended", async ()
     await submit(page, "Start maintenance");
     await page.getByText("Maintenance lasts until").waitFor();
     assert.equal(await plan(), "maintenance");
-    await checkLooks(page, "vendor");
+    await checkAppearance(page, "vendor");
     await submit(page, "End maintenance");
     assert.equal(await plan(), "stay");
 
@@ -257,15 +258,15 @@ test("a what-if foretells a drain; drain and maintenance can be ended", async ()
       .getByText(/Copied from .*\(drain\)/)
       .first()
       .waitFor();
-    await eventually(async () => assert.equal(held(await chunks(), vendor), 0));
-    await checkLit(page);
+    await eventually(async () => assert.equal(copiesOn(await chunks(), vendor), 0));
+    await checkHighlights(page);
     await go(page, `#/vendors/${vendor.vendor}`);
     await submit(page, "End drain");
     assert.equal(await plan(), "stay");
   });
 });
 
-test("a vendor dies while one watches; once it is removed, its copies are seen to be made again", () =>
+test("open pages show a vendor's failure, and the repair of its chunks after its removal", () =>
   visit(cluster, "#/overview", async (page) => {
     await heading(page, "Healthy").waitFor();
     const map = await page.context().newPage();
@@ -293,15 +294,15 @@ test("a vendor dies while one watches; once it is removed, its copies are seen t
       .first()
       .waitFor();
     await map.locator(".map-arrows > path").first().waitFor({ state: "attached" });
-    await checkLit(map);
+    await checkHighlights(map);
     await heading(page, "Healthy").waitFor();
   }));
 
-test("the overview names an offline metadata node, reports a lost quorum, and keeps no old verdict when the gateway is gone", () =>
+test("the overview names an offline metadata node, reports a lost quorum, and drops its verdict when the gateway stops", () =>
   visit(cluster, "#/overview", async (page) => {
     await stopLoad();
     const { members } = await eventually(() => admin(cluster, "GET", "metad"));
-    const { address } = members.find((it) => !it.leads) ?? assert.fail("no node follows");
+    const { address } = members.find((it) => !it.leads) ?? assert.fail("the cluster has no follower");
     await cluster.kill(address);
     await page.locator("[data-code=metadata_node_offline]", { hasText: address }).waitFor();
     await heading(page, "At risk").waitFor();
@@ -328,8 +329,8 @@ test("the overview names an offline metadata node, reports a lost quorum, and ke
     await heading(page, "No response").waitFor();
   }));
 
-test("a standalone store invites nobody, and offers to force a removal only after refusing it", async (t) => {
-  // Its one vendor has the only copy, so the removal is refused in whatever state that is.
+test("a standalone store offers no invitations, and offers a forced removal only after a rejection", async (t) => {
+  // The single vendor has the only copy, so its removal is rejected regardless of its state.
   const store = await startStore({ ULLAGE_VENDORS: "1", ULLAGE_COPIES: "1" });
   t.after(store.stop);
   await eventually(() => s3(store, "PUT", "/cellar"));
@@ -351,42 +352,42 @@ test("a standalone store invites nobody, and offers to force a removal only afte
   });
 });
 
-/** Waits until each tile says what the FAT says of its vendor. */
-function checkLit(page: Page): Promise<void> {
+/** Waits until each vendor's tile shows the number of chunks that the FAT records for it. */
+function checkHighlights(page: Page): Promise<void> {
   return eventually(async () => {
     const all = await chunks();
     assert.equal(all.length, CHUNKS);
     for (const vendor of await vendors()) {
-      const [words = ""] = await tile(page, vendor).and(page.locator(".highlighted")).allTextContents();
-      assert.equal(Number(/Stores (\d+) chunk/.exec(words)?.[1] ?? 0), held(all, vendor), vendor.name);
+      const [text = ""] = await tile(page, vendor).and(page.locator(".highlighted")).allTextContents();
+      assert.equal(Number(/Stores (\d+) chunk/.exec(text)?.[1] ?? 0), copiesOn(all, vendor), vendor.name);
     }
   });
 }
 
-/** By keyboard, once it is enabled: a live page may shift between a mouse button's way down and its way up. */
+/** Activates a control by keyboard once it is enabled. A live page may shift between mousedown and mouseup. */
 function activate(control: Locator): Promise<void> {
   return control.and(control.page().locator(":not(:disabled, [aria-disabled])")).press("Enter");
 }
 
-/** Presses a button until the store has done what it asks, and the button is gone. */
+/** Presses a button until its request succeeds, and waits for the button to disappear. */
 async function submit(page: Page, name: string): Promise<void> {
   await eventually(async () => {
-    const [answer] = await Promise.all([
+    const [response] = await Promise.all([
       page.waitForResponse((it) => it.request().method() === "POST"),
       activate(button(page, name)),
     ]);
-    assert.ok(answer.ok(), `${name}: ${answer.status()}`);
+    assert.ok(response.ok(), `${name}: ${response.status()}`);
   });
   await button(page, name).waitFor({ state: "detached" });
 }
 
-/** The vendor with most chunks of the object. */
+/** Returns the vendor that stores the most chunks of the object. */
 async function fullest(): Promise<Vendor> {
   const all = await chunks();
-  return (await vendors()).reduce((a, b) => (held(all, b) > held(all, a) ? b : a));
+  return (await vendors()).reduce((a, b) => (copiesOn(all, b) > copiesOn(all, a) ? b : a));
 }
 
-function held(all: FatChunk[], { vendor }: Vendor): number {
+function copiesOn(all: FatChunk[], { vendor }: Vendor): number {
   return all.flatMap((it) => it.copies).filter((it) => it.vendor === vendor && it.state !== "erasing").length;
 }
 
@@ -403,7 +404,7 @@ function fatObject(): Promise<FatObject> {
   return eventually(() => admin(cluster, "GET", "fat/object", { query: { bucket: "cellar", key: KEY } }));
 }
 
-function targets(links: Locator): Promise<string[]> {
+function hrefsOf(links: Locator): Promise<string[]> {
   return links.evaluateAll((all) => all.map((link) => link.getAttribute("href") ?? ""));
 }
 

@@ -1,4 +1,4 @@
-// One object: details, preview, download, link and versions.
+// Tests an object's page: details, preview, download, link and versions.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
@@ -8,17 +8,17 @@ import {
   attempt,
   complete,
   configure,
+  createBucket,
+  createColdClass,
   download,
+  expectListing,
+  expectPreview,
   keysOf,
-  lists,
   MIB,
-  makeBucket,
-  makeColdClass,
   openObject,
-  previews,
   texts,
 } from "./buckets/steps";
-import { checkLooks, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness";
+import { checkAppearance, eventually, s3, screenshot, startStore, tryS3, visit } from "./harness";
 import { follow, press, see } from "./harness/steps";
 
 const store = await startStore();
@@ -30,13 +30,13 @@ const WEBM = Buffer.from(
     "EB9DtnWh54EAo5yBAACAUAEAnQEqEAAQAALATCWkAAR0AADkQAAA",
   "base64",
 );
-/** A tenth of a second: the header of 800 samples of 8 bits at 8 kHz, and silence. */
+/** 0.1 s of silence: a WAV header, followed by 800 8-bit samples at 8 kHz. */
 const WAV = Buffer.concat([
   Buffer.from("UklGRkQDAABXQVZFZm10IBAAAAABAAEAQB8AAEAfAAABAAgAZGF0YSADAAA=", "base64"),
   Buffer.alloc(800, 128),
 ]);
 
-test("text is recognized in the encodings that people save it in", () => {
+test("common text encodings are detected", () => {
   const western = "Name;Ort\r\nMüller;Köln\r\nRenée;Orléans\r\n";
   const cases: [string | undefined, Buffer, string?][] = [
     [western, Buffer.from(western)],
@@ -69,14 +69,14 @@ test("text is recognized in the encodings that people save it in", () => {
   }
 });
 
-test("images, sound, video and text are previewed, and nothing in them runs", async () => {
-  await makeBucket(store, "media");
+test("images, sound, video and text are previewed, and embedded scripts do not run", async () => {
+  await createBucket(store, "media");
   await visit(store, "#/buckets/media", async (page) => {
     const show = async (key: string, body: string | Buffer, headers = {}) => {
       await s3(store, "PUT", `/media/${key}`, { body, headers });
       await openObject(page, "media", key);
     };
-    const has = (element: string, property: string, value: number) =>
+    const expectProperty = (element: string, property: string, value: number) =>
       eventually(async () =>
         assert.equal(
           await page.locator(`main ${element}`).evaluate((it, name) => Reflect.get(it, name), property),
@@ -88,24 +88,24 @@ test("images, sound, video and text are previewed, and nothing in them runs", as
       "logo.svg",
       `<svg xmlns="http://www.w3.org/2000/svg" width="300" height="200">${script}<circle cx="150" cy="100" r="80"/></svg>`,
     );
-    await has("img", "naturalWidth", 300);
+    await expectProperty("img", "naturalWidth", 300);
     await screenshot(page, "object-image");
     await show("page.html", script, { "content-type": "text/html" });
-    await previews(page, script);
+    await expectPreview(page, script);
     await show("false.png", script, { "content-type": "image/png" });
-    await previews(page, script);
+    await expectPreview(page, script);
     await show("sound.wav", WAV);
-    await has("audio", "duration", 0.1);
+    await expectProperty("audio", "duration", 0.1);
     await show("film", WEBM, { "content-type": "video/webm" });
-    await has("video", "videoWidth", 16);
+    await expectProperty("video", "videoWidth", 16);
     await show("data.bin", WEBM);
     await see(page, "No preview");
     await show("latin.txt", Buffer.from("café", "latin1"));
-    await previews(page, "café");
+    await expectPreview(page, "café");
     await page.getByLabel("Encoding").selectOption("windows-1251");
-    await previews(page, "cafй");
+    await expectPreview(page, "cafй");
 
-    // The end of the excerpt falls into a character.
+    // The preview ends in the middle of a multi-byte character.
     const long = `1234567${"€uros\n".repeat(20_000)}`;
     const packed = gzipSync(long);
     for (const [key, body, headers] of [
@@ -114,7 +114,7 @@ test("images, sound, video and text are previewed, and nothing in them runs", as
     ] as const) {
       await show(key, body, headers);
       await see(page, "Only the first 128 KiB");
-      await previews(page, `1234567${"€uros\n".repeat(16_383)}`);
+      await expectPreview(page, `1234567${"€uros\n".repeat(16_383)}`);
     }
     assert.deepEqual(await download(page), { name: "packed", bytes: packed });
     assert.equal(await page.evaluate("localStorage.ran"), undefined);
@@ -122,7 +122,7 @@ test("images, sound, video and text are previewed, and nothing in them runs", as
 });
 
 test("a version is shown, downloaded, shared, deleted, and restored after its object was deleted", async () => {
-  await makeBucket(store, "drafts", ["2026/plan.txt.bak"], { versioned: true });
+  await createBucket(store, "drafts", ["2026/plan.txt.bak"], { versioned: true });
   const path = "/drafts/2026/plan.txt";
   const headers = {
     "content-type": "text/plain",
@@ -136,10 +136,10 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     await follow(page, "plan.txt");
     const versions = page.getByRole("table", { name: "Versions" }).locator("tbody tr");
     await versions.last().getByRole("link").first().click();
-    await previews(page, "first");
+    await expectPreview(page, "first");
     await see(page, "author: Zoë");
     await see(page, "team: blue");
-    await checkLooks(page, "object");
+    await checkAppearance(page, "object");
     assert.equal(
       await page.getByText("Show on the map").getAttribute("href"),
       `#/map?bucket=drafts&key=2026%2Fplan.txt&version=${first}`,
@@ -152,16 +152,16 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
     const link = new URL(await page.locator("dialog code").innerText());
     assert.deepEqual([link.origin, link.searchParams.get("X-Amz-Expires")], [store.s3Url, "3600"]);
     assert.equal(await (await fetch(link)).text(), "first");
-    await checkLooks(page, "share");
+    await checkAppearance(page, "share");
     await complete(page, "Close");
 
     await press(versions.first(), "Delete this version");
     await complete(page, "Delete permanently");
-    await previews(page, "second");
+    await expectPreview(page, "second");
     await press(page, "Delete");
     await see(page, "you can restore deleted objects");
     await complete(page, "Delete");
-    await lists(page, ["plan.txt.bak"]);
+    await expectListing(page, ["plan.txt.bak"]);
     await page.getByLabel("Show deleted").click();
     await follow(page, "plan.txt");
     await see(page, "Object not found");
@@ -182,8 +182,8 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
 });
 
 test("a version above 5 GiB is restored in its class", async () => {
-  await makeColdClass(store);
-  await makeBucket(store, "huge", ["disk"]);
+  await createColdClass(store);
+  await createBucket(store, "huge", ["disk"]);
   await configure(
     store,
     "/huge?versioning",
@@ -191,7 +191,7 @@ test("a version above 5 GiB is restored in its class", async () => {
   );
   const headers = { "x-amz-storage-class": "COLD" };
   await s3(store, "PUT", "/huge/disk", { body: Buffer.alloc(6 * MIB), headers });
-  // Ten copies of itself by reference, three times over.
+  // Each round replaces the object with ten copies of itself, copied by reference.
   for (let round = 0; round < 3; round++) {
     const upload = `/huge/disk?uploadId=${texts(await s3(store, "POST", "/huge/disk?uploads", { headers }), "UploadId")}`;
     let parts = "";

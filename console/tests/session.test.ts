@@ -1,10 +1,10 @@
-// Signing in and out, the end of a session, and what keeps other pages out of it.
+// Tests signing in and out, session expiry, and the session's protection against other origins.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import {
   admin,
-  checkLooks,
+  checkAppearance,
   createUser,
   eventually,
   go,
@@ -16,12 +16,12 @@ import {
   visit,
 } from "./harness";
 import { LAN_HOST } from "./harness/browser";
-import { fill, follow, press, remains, see, submit } from "./harness/steps";
+import { browserState, fill, follow, press, see, submit } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
 
-test("pasted keys sign in, the secret is kept nowhere, and signing out lasts", () =>
+test("pasted keys sign in, the secret is not stored, and signing out clears the cookie", () =>
   visit(
     store,
     "#/classes",
@@ -31,11 +31,11 @@ test("pasted keys sign in, the secret is kept nowhere, and signing out lasts", (
       await page.getByLabel("Secret key").fill("not the secret");
       await press(page, "Sign in");
       await page.getByRole("alert").waitFor();
-      await checkLooks(page, "sign-in");
+      await checkAppearance(page, "sign-in");
 
       await signIn(page, { accessKey: ` ${store.accessKey} `, secretKey: `${store.secretKey}\t` });
       await press(page, "Switch to dark theme");
-      const kept = await remains(page);
+      const kept = await browserState(page);
       assert.match(kept, /ullage-session.*ullage-theme/);
       assert.ok(!kept.includes(store.secretKey));
       assert.equal(await page.evaluate(() => document.cookie), "");
@@ -50,7 +50,7 @@ test("pasted keys sign in, the secret is kept nowhere, and signing out lasts", (
     { signIn: false, lan: true },
   ));
 
-test("what was begun goes on when the same user signs in again, and never as another", () =>
+test("an interrupted request resumes when the same user signs in again, but not for another user", () =>
   visit(store, "#/access/groups", async (page) => {
     const createAsSessionEnds = async (name: string) => {
       await press(page, "Create group");
@@ -84,7 +84,7 @@ test("what was begun goes on when the same user signs in again, and never as ano
     assert.deepEqual((await iam(store, "ListGroups")).match(/(?<=<GroupName>)\w+/g), ["resumed"]);
   }));
 
-test("input renews a session, and a page that is left alone hides itself when that is over", () =>
+test("input renews a session, and an idle page is hidden when the session expires", () =>
   visit(
     store,
     "#/keys",
@@ -117,7 +117,7 @@ test("a sign-in in another tab does not break this one", () =>
     assert.match(await iam(store, "ListGroups"), /second-tab/);
   }));
 
-test("a plain user sees only its own sections, until its key is deleted", async () => {
+test("a non-root user sees only their own sections, and is signed out when their key is deleted", async () => {
   const user = await createUser(store, "plain", "readonly");
   await visit(user, "#/classes", async (page) => {
     await see(page, "Only the root user can view this page");
@@ -134,7 +134,7 @@ test("a plain user sees only its own sections, until its key is deleted", async 
     );
     await follow(page, "My keys");
     await see(page, "Access denied");
-    await checkLooks(page, "own-keys");
+    await checkAppearance(page, "own-keys");
 
     await follow(page, "Reservations");
     await admin(store, "DELETE", `keys/${user.accessKey}`);
@@ -142,7 +142,7 @@ test("a plain user sees only its own sections, until its key is deleted", async 
   });
 });
 
-// Browsers take all ports of a host for one site. Only to loopback and HTTPS do they tell which page asks.
+// Browsers treat all ports of a host as one site, and send `Sec-Fetch-Site` only to loopback and HTTPS origins.
 for (const lan of [false, true]) {
   test(`a page from the S3 port neither reads nor changes anything, ${lan ? "on a LAN" : "on loopback"}`, async () => {
     const site = lan ? store.s3Url.replace("127.0.0.1", LAN_HOST) : store.s3Url;
@@ -161,28 +161,28 @@ for (const lan of [false, true]) {
       "#/keys",
       async (page) => {
         const api = new URL("api/", page.url()).href;
-        const asked = { api, object: `${api}s3?bucket=${bucket}&key=private` };
-        assert.deepEqual(await page.evaluate(reads, asked), [true, true, true], "the console's own page");
+        const urls = { api, object: `${api}s3?bucket=${bucket}&key=private` };
+        assert.deepEqual(await page.evaluate(tryReads, urls), [true, true, true], "the console's own page");
 
         await page.goto(`${site}/${bucket}/page`);
         await see(page, "A user's page");
-        assert.deepEqual(await page.evaluate(reads, asked), [false, false, false]);
-        await page.evaluate(changes, asked);
+        assert.deepEqual(await page.evaluate(tryReads, urls), [false, false, false]);
+        await page.evaluate(tryChanges, urls);
         assert.doesNotMatch(await iam(store, "ListUsers"), /unwanted/);
         assert.equal((await tryS3(store, "HEAD", `/${bucket}/private`)).status, 200);
 
-        const refusal = await page.evaluate(wronglySigned, store.accessKey);
-        assert.match(refusal, /<Error>/);
+        const errorBody = await page.evaluate(fetchWithWrongSignature, store.accessKey);
+        assert.match(errorBody, /<Error>/);
         const [cookie] = await page.context().cookies();
-        assert.ok(cookie && !refusal.includes(cookie.value), "S3's error quotes the session's cookie");
+        assert.ok(cookie && !errorBody.includes(cookie.value), "S3's error quotes the session's cookie");
       },
       { lan, otherOrigins: [site] },
     );
   });
 }
 
-/** In a page: whether it gets the session, an object, and that as an image. */
-async function reads({ api, object }: { api: string; object: string }): Promise<boolean[]> {
+/** Runs in the page. Returns whether it can fetch the session, fetch an object, and load the object as an image. */
+async function tryReads({ api, object }: { api: string; object: string }): Promise<boolean[]> {
   const attempts = await Promise.allSettled([
     fetch(`${api}session`, { credentials: "include" }),
     fetch(object, { credentials: "include" }),
@@ -191,8 +191,8 @@ async function reads({ api, object }: { api: string; object: string }): Promise<
   return attempts.map(({ status }) => status === "fulfilled");
 }
 
-/** In a page: a change as a form would send it, and one that needs a preflight. */
-async function changes({ api, object }: { api: string; object: string }): Promise<void> {
+/** Runs in the page. Attempts one change as a form would send it, and one that needs a preflight. */
+async function tryChanges({ api, object }: { api: string; object: string }): Promise<void> {
   const body = new URLSearchParams({ Action: "CreateUser", Version: "2010-05-08", UserName: "unwanted" });
   await Promise.allSettled([
     fetch(`${api}iam`, { method: "POST", mode: "no-cors", credentials: "include", body }),
@@ -200,8 +200,8 @@ async function changes({ api, object }: { api: string; object: string }): Promis
   ]);
 }
 
-/** In a page: S3's error for a path that the cookie is sent to. Such errors may quote the signed headers. */
-async function wronglySigned(accessKey: string): Promise<string> {
+/** Runs in the page. Returns S3's error for a path that the cookie is sent to. Such errors may quote the signed headers. */
+async function fetchWithWrongSignature(accessKey: string): Promise<string> {
   const date = new Date().toISOString().replace(/[-:]|\.\d+/g, "");
   const query = new URLSearchParams({
     "X-Amz-Algorithm": "AWS4-HMAC-SHA256",

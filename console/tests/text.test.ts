@@ -1,4 +1,4 @@
-// Reading and writing text: answers, units and policies. These need no browser.
+// Tests the parsing and formatting of responses, units and policies. These tests need no browser.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -10,21 +10,21 @@ import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/form
 import { checkPolicy } from "../src/policy/check";
 import { templates } from "../src/policy/templates";
 
-test("large integers stay exact, and all other JSON as it is", () => {
+test("large integers stay exact, and all other JSON is parsed normally", () => {
   assert.deepEqual(
     parseJson('[9223372041149743105, 9007199254740991, 0.50000000000000000001, "\\" 9223372041149743105"]'),
     ["9223372041149743105", 9007199254740991, 0.5, '" 9223372041149743105'],
   );
 });
 
-test("any key survives XML", () => {
+test("any key survives a round trip through XML", () => {
   for (const key of [" a\r\n\tb ", "\u0001\uffff", "<?character 65?>&#x41;]]>'\"", "🍷"]) {
     assert.equal(textOf(parseXml(`<Key>${escapeXml(key)}</Key>`)), key);
   }
   assert.equal(textOf(parseXml("<Key>&#x1F;&amp;#x1;</Key>")), "\u001f&#x1;");
 });
 
-test("errors are read from each API, and a proxy's page is not shown", () => {
+test("errors of each API are parsed, and a proxy's error page is not shown", () => {
   const xml = "<Error><Code>C</Code><Message>m</Message></Error>";
   for (const body of ['{"code":"C","message":"m"}', xml, `<ErrorResponse>${xml}</ErrorResponse>`]) {
     const { code, message } = errorOf(400, body);
@@ -34,7 +34,7 @@ test("errors are read from each API, and a proxy's page is not shown", () => {
     assert.match(errorOf(502, body).message, /status 502/);
 });
 
-test("units are written for people, and read as on the command line", () => {
+test("units are formatted for display, and parsed as on the command line", () => {
   assert.deepEqual([0, 1023, 1536, 2 ** 20 - 1].map(formatBytes), ["0 B", "1023 B", "1.5 KiB", "1 MiB"]);
   assert.deepEqual([0.44, 59_999, 3_900_000].map(formatDuration), ["0.4 ms", "59 s", "1 h 5 min"]);
   assert.deepEqual(["7 B", " 1.5 kib ", "2K", "2KB"].map(parseBytes), [7, 1536, 2048, 2000]);
@@ -42,7 +42,7 @@ test("units are written for people, and read as on the command line", () => {
   for (const text of ["", "200", "1.5 ", "-1", "1,5 GiB", "9 PiB"]) assert.throws(() => parseBytes(text));
 });
 
-test("mistakes and risks in a policy are named", () => {
+test("mistakes and risks in a policy are reported", () => {
   const good = {
     Effect: "Allow",
     Principal: { AWS: "000000000001" },
@@ -79,7 +79,7 @@ test("no template has a mistake", () => {
   }
 });
 
-test("only text that is UTF-8 to its end is stored as such", async () => {
+test("only text that is entirely valid UTF-8 gets the UTF-8 charset", async () => {
   const long = "€".repeat(1_000_000);
   const typeOf = (type: string, ...parts: BlobPart[]) => contentTypeOf(new Blob(parts, { type }));
   assert.equal(await typeOf("text/csv", long), "text/csv; charset=utf-8");
@@ -88,7 +88,7 @@ test("only text that is UTF-8 to its end is stored as such", async () => {
   assert.equal(await typeOf("", "a"), "application/octet-stream");
 });
 
-test("a command names every endpoint but the default", () => {
+test("a command includes the endpoint unless it is the default", () => {
   assert.equal(withEndpoint("c", "http://127.0.0.1:9001"), "c");
   assert.equal(withEndpoint("c", "http://[::1]:9001"), "c --endpoint 'http://[::1]:9001'");
 });

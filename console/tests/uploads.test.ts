@@ -1,4 +1,4 @@
-// Uploads: by button and by dropping, and through whatever may happen on their way.
+// Tests uploads by button and by drag and drop, including conflicts and network failures.
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
@@ -6,11 +6,21 @@ import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import type { Page } from "playwright-core";
-import { type Line, visitOverLine } from "./buckets/line";
-import { choose, FILES, file, holds, keysOf, lists, MIB, makeBucket, numbered } from "./buckets/steps";
+import { type FaultProxy, visitThroughProxy } from "./buckets/fault-proxy";
+import {
+  choose,
+  createBucket,
+  expectContent,
+  expectListing,
+  FILES,
+  file,
+  keysOf,
+  MIB,
+  numbered,
+} from "./buckets/steps";
 import {
   admin,
-  checkLooks,
+  checkAppearance,
   createUser,
   eventually,
   s3,
@@ -25,26 +35,31 @@ import { follow, press, see } from "./harness/steps";
 const store = await startStore();
 after(store.stop);
 
-/** Of two parts. */
+/** Large enough to be uploaded in two parts. */
 const LARGE = randomBytes(8 * MIB + 4321);
 const large = file("large", LARGE);
 
-/** Begins to upload LARGE, and returns when its first part is stored and its second has met `fault`. */
-async function halfway(page: Page, line: Line, fault: "cut" | "hold", path = large): Promise<void> {
-  line.fault = ({ part }) => part === 2 && fault;
+/** Starts uploading LARGE, and returns when the first part is stored and `fault` has been injected into the second. */
+async function uploadFirstPart(
+  page: Page,
+  proxy: FaultProxy,
+  fault: "cut" | "hold",
+  path = large,
+): Promise<void> {
+  proxy.fault = ({ part }) => part === 2 && fault;
   const first = page.waitForEvent("requestfinished", (request) => request.url().endsWith("partNumber=1"));
   await Promise.all([first, choose(page, [path])]);
-  if (fault === "hold") await eventually(() => assert.equal(line.held.length, 1));
+  if (fault === "hold") await eventually(() => assert.equal(proxy.held.length, 1));
   else await see(page, "The upload will resume automatically");
 }
 
-test("files and folders are uploaded by button and by dropping, over plain HTTP", async () => {
-  await makeBucket(store, "ways");
+test("files and folders are uploaded by button and by drag and drop, over plain HTTP", async () => {
+  await createBucket(store, "ways");
   const steps = async (page: Page) => {
     await choose(page, [file("a+b %41#.txt", "hello"), file("empty", ""), large]);
     await see(page, "3 files uploaded");
-    await lists(page, ["a+b %41#.txt", "empty", "large"]);
-    await holds(store, "/ways/in/large", LARGE);
+    await expectListing(page, ["a+b %41#.txt", "empty", "large"]);
+    await expectContent(store, "/ways/in/large", LARGE);
     const { headers } = await tryS3(store, "HEAD", "/ways/in/a%2Bb%20%2541%23.txt", {
       headers: { "x-amz-checksum-mode": "ENABLED" },
     });
@@ -57,7 +72,7 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
     await choose(page, [join(FILES, "chosen")], "Upload folder");
     await see(page, "1 file uploaded");
 
-    // More than the 100 that Chromium reads of a folder at a time.
+    // Chromium reads at most 100 directory entries at a time.
     const many = numbered("dropped/many/", 101);
     for (const name of many) file(name, name);
     mkdirSync(join(FILES, "dropped/nothing"));
@@ -81,8 +96,8 @@ test("files and folders are uploaded by button and by dropping, over plain HTTP"
   await visit(store, "#/buckets/ways?prefix=in/", steps, { lan: true });
 });
 
-test("nothing is replaced without asking, though the user may not read", async () => {
-  await makeBucket(store, "taken", ["one", "two", "three"]);
+test("no object is replaced without confirmation, even if the user has no read permission", async () => {
+  await createBucket(store, "taken", ["one", "two", "three"]);
   const Statement = [{ Effect: "Allow", Action: "s3:PutObject", Resource: "arn:aws:s3:::taken/*" }];
   await visit(
     await createUser(store, "writer", { Version: "2012-10-17", Statement }),
@@ -94,7 +109,7 @@ test("nothing is replaced without asking, though the user may not read", async (
         names.map((name) => file(name, "new")),
       );
       await see(page, "Replace 3 files?");
-      await checkLooks(page, "upload-conflict");
+      await checkAppearance(page, "upload-conflict");
       await press(page, "Replace two");
       await see(page, "Replace 2 files?");
       await press(page, "Skip all");
@@ -109,61 +124,61 @@ test("nothing is replaced without asking, though the user may not read", async (
   );
 });
 
-test("a key that is taken before or during an upload is asked about, and no part is wasted", async () => {
-  await makeBucket(store, "race");
-  await visitOverLine(store, "#/buckets/race", async (page, line) => {
-    await halfway(page, line, "hold");
+test("a key created before or during an upload needs confirmation, and no part is sent twice", async () => {
+  await createBucket(store, "race");
+  await visitThroughProxy(store, "#/buckets/race", async (page, proxy) => {
+    await uploadFirstPart(page, proxy, "hold");
     await s3(store, "PUT", "/race/large", { body: "theirs" });
-    line.release();
+    proxy.release();
     await see(page, "Replace 1 file?");
     assert.equal(await s3(store, "GET", "/race/large"), "theirs");
     await press(page, "Replace large");
     await see(page, "1 file uploaded");
-    await holds(store, "/race/large", LARGE);
+    await expectContent(store, "/race/large", LARGE);
     await choose(page, [large]);
     await see(page, "Replace 1 file?");
-    assert.deepEqual(line.parts, [1, 2]);
+    assert.deepEqual(proxy.parts, [1, 2]);
   });
 });
 
-test("an upload resumes after a lost connection, on another page too", async () => {
-  await makeBucket(store, "lost");
-  await visitOverLine(store, "#/buckets/lost", async (page, line) => {
-    await halfway(page, line, "cut");
-    line.fault = () => "cut";
+test("an upload resumes after a lost connection, even while another page is open", async () => {
+  await createBucket(store, "lost");
+  await visitThroughProxy(store, "#/buckets/lost", async (page, proxy) => {
+    await uploadFirstPart(page, proxy, "cut");
+    proxy.fault = () => "cut";
     await follow(page, "Settings");
     await see(page.locator("main"), "Cannot connect to the gateway");
     await screenshot(page, "upload-lost");
-    line.release();
+    proxy.release();
     await see(page, "1 file uploaded");
-    assert.deepEqual(line.parts, [1, 2]);
-    await holds(store, "/lost/large", LARGE);
+    assert.deepEqual(proxy.parts, [1, 2]);
+    await expectContent(store, "/lost/large", LARGE);
   });
 });
 
 test("an upload resumes after a new sign-in", async () => {
-  await makeBucket(store, "again");
-  await visitOverLine(store, "#/buckets/again", async (page, line) => {
-    await halfway(page, line, "cut");
-    // A renewal that is on its way may bring the cookie back.
+  await createBucket(store, "again");
+  await visitThroughProxy(store, "#/buckets/again", async (page, proxy) => {
+    await uploadFirstPart(page, proxy, "cut");
+    // A session renewal that is in flight may set the cookie again.
     await eventually(async () => {
       await page.context().clearCookies();
       assert.ok(await page.locator(".sign-in").isVisible());
     });
-    line.release();
+    proxy.release();
     await signIn(page, store);
     await see(page, "1 file uploaded");
-    assert.deepEqual(line.parts, [1, 2]);
-    await holds(store, "/again/large", LARGE);
+    assert.deepEqual(proxy.parts, [1, 2]);
+    await expectContent(store, "/again/large", LARGE);
   });
 });
 
-test("a lost answer makes neither a conflict nor a second version", async () => {
-  await makeBucket(store, "unheard", [], { versioned: true });
-  await visitOverLine(store, "#/buckets/unheard", async (page, line) => {
+test("a lost response causes neither a conflict nor a second version", async () => {
+  await createBucket(store, "unheard", [], { versioned: true });
+  await visitThroughProxy(store, "#/buckets/unheard", async (page, proxy) => {
     const once = new Set(["PUT small false", "POST large true"]);
-    line.fault = ({ method, query }) =>
-      once.delete(`${method} ${query.get("key")} ${query.has("uploadId")}`) && "lose the answer";
+    proxy.fault = ({ method, query }) =>
+      once.delete(`${method} ${query.get("key")} ${query.has("uploadId")}`) && "drop response";
     await choose(page, [file("small", "small"), large]);
     await see(page, "2 files uploaded");
     assert.equal(once.size, 0);
@@ -171,8 +186,8 @@ test("a lost answer makes neither a conflict nor a second version", async () => 
   });
 });
 
-test("an upload tells its rate and time left, and cancelling frees its parts", async () => {
-  await makeBucket(store, "cancel");
+test("an upload shows its rate and remaining time, and cancelling frees its parts", async () => {
+  await createBucket(store, "cancel");
   await visit(store, "#/buckets/cancel", async (page) => {
     const network = await page.context().newCDPSession(page);
     await network.send("Network.enable");
@@ -192,29 +207,29 @@ test("an upload tells its rate and time left, and cancelling frees its parts", a
   });
 });
 
-test("cancelling after a completion without an answer tells whether the object was made", async () => {
-  await makeBucket(store, "late");
-  await visitOverLine(store, "#/buckets/late", async (page, line) => {
-    for (const [fault, told, keys] of [
+test("cancelling after a completion request without a response reports whether the object was created", async () => {
+  await createBucket(store, "late");
+  await visitThroughProxy(store, "#/buckets/late", async (page, proxy) => {
+    for (const [fault, summary, keys] of [
       ["cut", /^0 of 1 file uploaded/, []],
-      ["lose the answer", /^1 file uploaded/, ["large"]],
+      ["drop response", /^1 file uploaded/, ["large"]],
     ] as const) {
-      line.fault = ({ method, query }) => {
+      proxy.fault = ({ method, query }) => {
         if (method !== "DELETE") return method === "POST" && query.has("uploadId") && fault;
-        line.release();
-        return "lose the answer";
+        proxy.release();
+        return "drop response";
       };
       await choose(page, [large]);
       await see(page, "The upload will resume automatically");
       await press(page, "Cancel large");
-      await see(page, told);
+      await see(page, summary);
       assert.deepEqual(await keysOf(store, "late"), keys);
     }
   });
 });
 
-test("a refusal is told, and the upload can be tried again", async () => {
-  await makeBucket(store, "full");
+test("a rejected upload shows the error and can be retried", async () => {
+  await createBucket(store, "full");
   await admin(store, "PUT", "buckets/full/quota", { body: { bytes: MIB } });
   await visit(store, "#/buckets/full", async (page) => {
     await choose(page, [large]);
@@ -223,15 +238,15 @@ test("a refusal is told, and the upload can be tried again", async () => {
     await admin(store, "PUT", "buckets/full/quota", { body: {} });
     await press(page, "Retry large");
     await see(page, "1 file uploaded");
-    await holds(store, "/full/large", LARGE);
+    await expectContent(store, "/full/large", LARGE);
   });
 });
 
-test("a file that disappears is not taken for a lost connection", async () => {
-  await makeBucket(store, "gone");
-  await visitOverLine(store, "#/buckets/gone", async (page, line) => {
+test("a file that disappears is not mistaken for a lost connection", async () => {
+  await createBucket(store, "gone");
+  await visitThroughProxy(store, "#/buckets/gone", async (page, proxy) => {
     const path = file("fleeting", LARGE);
-    await halfway(page, line, "cut", path);
+    await uploadFirstPart(page, proxy, "cut", path);
     rmSync(path);
     await see(page, "The file cannot be read");
     await press(page, "Skip fleeting");

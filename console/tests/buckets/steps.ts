@@ -1,4 +1,4 @@
-// What the tests of buckets do again and again, in the page and past it.
+// Steps that the bucket tests share, both in the page and directly against the store.
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -13,7 +13,7 @@ import { follow, press } from "../harness/steps";
 
 export const MIB = 1024 * 1024;
 
-/** For the files that are uploaded. */
+/** The directory for the files that tests upload. */
 export const FILES = mkdtempSync(join(tmpdir(), "ullage-files-"));
 after(() => rmSync(FILES, { recursive: true }));
 
@@ -44,8 +44,8 @@ export async function attempt(
   await press(dialog, action);
 }
 
-/** Waits until the folder shows just these names. */
-export function lists(page: Page, names: string[]): Promise<void> {
+/** Waits until the folder shows exactly these names. */
+export function expectListing(page: Page, names: string[]): Promise<void> {
   return eventually(async () =>
     assert.deepEqual(await page.locator("tbody .bucket-name").allTextContents(), names),
   );
@@ -59,7 +59,7 @@ export async function openObject(page: Page, bucket: string, key: string): Promi
     .waitFor();
 }
 
-export function previews(page: Page, text: string): Promise<void> {
+export function expectPreview(page: Page, text: string): Promise<void> {
   return eventually(async () =>
     assert.equal(await page.getByLabel("Content", { exact: true }).inputValue(), text),
   );
@@ -75,8 +75,8 @@ export async function download(page: Page, link = "Download"): Promise<{ name: s
   return { name: saved.suggestedFilename(), bytes: await buffer(await saved.createReadStream()) };
 }
 
-/** Makes a bucket with objects whose content is their key. */
-export async function makeBucket(
+/** Creates a bucket with objects whose content is their key. */
+export async function createBucket(
   store: Target,
   bucket: string,
   keys: string[] = [],
@@ -96,8 +96,8 @@ export async function makeBucket(
   }
 }
 
-/** Makes the storage class COLD. */
-export function makeColdClass(store: Target): Promise<unknown> {
+/** Creates the storage class COLD. */
+export function createColdClass(store: Target): Promise<unknown> {
   return admin(store, "PUT", "classes/COLD", {
     body: { copies: 1, zones: 1, pieces: 1, chunk_bytes: 4 * MIB },
   });
@@ -110,7 +110,7 @@ export function configure(store: Target, path: string, body: string, headers = {
   });
 }
 
-/** The keys on the first page of a listing. */
+/** Returns the keys on the first page of a listing. */
 export async function keysOf(
   store: Target,
   bucket: string,
@@ -128,12 +128,12 @@ export function texts(xml: string, element: string): string[] {
   );
 }
 
-export async function holds(store: Target, path: string, bytes: Buffer): Promise<void> {
+export async function expectContent(store: Target, path: string, bytes: Buffer): Promise<void> {
   const stored = Buffer.from(await (await tryS3(store, "GET", path)).arrayBuffer());
-  assert.ok(stored.equals(bytes), `${path} has ${stored.length} other bytes`);
+  assert.ok(stored.equals(bytes), `${path} has unexpected content (${stored.length} bytes)`);
 }
 
-/** `prefix` with the numbers from `first` on, in the order of their keys. */
+/** Returns `count` keys that consist of `prefix` and a number from `first` upwards, in sort order. */
 export function numbered(prefix: string, count: number, first = 0): string[] {
   return Array.from({ length: count }, (_, index) => prefix + String(first + index).padStart(6, "0"));
 }

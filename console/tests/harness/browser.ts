@@ -1,4 +1,4 @@
-// The console in a real Chromium: one browser for a file of tests, a fresh profile for each visit.
+// Runs the console in Chromium, with one browser per test file and a fresh profile per visit.
 
 import assert from "node:assert/strict";
 import { execSync } from "node:child_process";
@@ -6,28 +6,28 @@ import { after } from "node:test";
 import { type Browser, type BrowserContext, chromium, type Page } from "playwright-core";
 import { bundle } from "../../scripts/bundle";
 import { startProxy } from "../../scripts/proxy";
+import { screenshot } from "./appearance";
 import type { Keys, Target } from "./client";
-import { screenshot } from "./looks";
-import { PATIENCE_MS } from "./wait";
+import { TIMEOUT_MS } from "./wait";
 
-/** A name that this browser takes for 127.0.0.1, but not for a secure context: like a store on a LAN. */
+/** Resolves to 127.0.0.1 in the test browser but is not a secure context, like a store on a LAN. */
 export const LAN_HOST = "ullage.test";
 
 let browser: Promise<Browser> | undefined;
-let fresh: ReturnType<typeof bundle> | undefined;
+let devBundle: ReturnType<typeof bundle> | undefined;
 after(async () => (await browser)?.close());
 
 interface Options {
-  /** False stays on the sign-in page. */
+  /** If false, the browser stays on the sign-in page. */
   signIn?: boolean;
-  /** Origins beside the console's that the test itself opens. */
+  /** Origins other than the console's that the test may open. */
   otherOrigins?: string[];
-  /** Reaches the store as LAN_HOST. */
+  /** Connects to the store through LAN_HOST. */
   lan?: boolean;
 }
 
 /**
- * Opens `route` (like "#/buckets"), signs in as `target` and runs `steps`. Fails on any uncaught error of the page,
+ * Opens `route` (such as "#/buckets"), signs in as `target` and runs `steps`. Fails on any uncaught error in the page,
  * violation of its content security policy, or request to another host.
  */
 export async function visit(
@@ -38,11 +38,11 @@ export async function visit(
 ): Promise<void> {
   const context = await newContext();
   const proxy = process.env.ULLAGE_CONSOLE_DEV
-    ? await startProxy(target.adminUrl, 0, () => (fresh ??= bundle({ minify: false })))
+    ? await startProxy(target.adminUrl, 0, () => (devBundle ??= bundle({ minify: false })))
     : undefined;
   const url = new URL(`/console/${route}`, proxy?.url ?? target.adminUrl);
   if (options.lan) url.hostname = LAN_HOST;
-  const problems = await watch(context, [url.origin, ...(options.otherOrigins ?? [])]);
+  const problems = await collectProblems(context, [url.origin, ...(options.otherOrigins ?? [])]);
   const page = await context.newPage();
   try {
     await page.goto(url.href);
@@ -50,8 +50,14 @@ export async function visit(
     await steps(page);
     assert.deepEqual(problems, []);
   } catch (error) {
-    const [shown] = await Promise.allSettled([page.locator("body").innerText(), screenshot(page, "failure")]);
-    console.error(problems, shown.status === "fulfilled" ? shown.value.slice(0, 3000) : "The page is gone.");
+    const [pageText] = await Promise.allSettled([
+      page.locator("body").innerText(),
+      screenshot(page, "failure"),
+    ]);
+    console.error(
+      problems,
+      pageText.status === "fulfilled" ? pageText.value.slice(0, 3000) : "The page was closed.",
+    );
     throw error;
   } finally {
     await context.close();
@@ -68,7 +74,7 @@ export async function signIn(page: Page, keys: Keys): Promise<void> {
   await page.locator("main.page").waitFor();
 }
 
-/** Goes to a route without loading the page again. */
+/** Navigates to a route without reloading the page. */
 export async function go(page: Page, route: string): Promise<void> {
   await page.evaluate((hash) => location.assign(hash), route);
 }
@@ -76,7 +82,7 @@ export async function go(page: Page, route: string): Promise<void> {
 async function newContext(): Promise<BrowserContext> {
   browser ??= chromium.launch({
     executablePath: process.env.ULLAGE_CHROMIUM ?? execSync("command -v chromium").toString().trim(),
-    // In an ASCII locale it gives up the names of downloads that have other characters.
+    // In an ASCII locale, Chromium discards download file names that contain non-ASCII characters.
     env: { ...process.env, LC_ALL: "C.UTF-8" },
     args: [
       "--disable-gpu",
@@ -90,26 +96,26 @@ async function newContext(): Promise<BrowserContext> {
     timezoneId: "UTC",
     reducedMotion: "reduce",
   });
-  context.setDefaultTimeout(PATIENCE_MS);
-  // tsx wraps named functions in this helper, also in those that tests send to the page.
+  context.setDefaultTimeout(TIMEOUT_MS);
+  // tsx wraps named functions in this helper, including those that tests evaluate in the page.
   await context.addInitScript("globalThis.__name = (named) => named");
   await context.addInitScript(keepClicks);
   return context;
 }
 
-/** In a page. One that is still loading may shift between a mouse button's way down and its way up, which loses the click. */
+/** Runs in the page. Repeats a click that was lost because the layout shifted between mousedown and mouseup. */
 function keepClicks(): void {
   let pressed: HTMLElement | null = null;
   addEventListener("mousedown", ({ target }) => {
     pressed = (target as Element).closest<HTMLElement>("a, button, input");
   });
   addEventListener("click", (event) => {
-    // Clicks by keyboard or script have no count.
+    // `detail` is 0 for clicks by keyboard or script.
     if (event.detail && pressed && !event.composedPath().includes(pressed)) pressed.click();
   });
 }
 
-async function watch(context: BrowserContext, origins: string[]): Promise<string[]> {
+async function collectProblems(context: BrowserContext, origins: string[]): Promise<string[]> {
   const problems: string[] = [];
   context.on("weberror", (failure) => problems.push(failure.error().stack || failure.error().message));
   context.on("request", (request) => {

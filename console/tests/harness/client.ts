@@ -1,4 +1,4 @@
-// Signed requests that go past the console, to set a store up and to see what the console did to it.
+// Signed requests that bypass the console, to set up a store and to verify the console's changes.
 
 import assert from "node:assert/strict";
 import { createHash, randomBytes } from "node:crypto";
@@ -6,14 +6,14 @@ import { setTimeout as sleep } from "node:timers/promises";
 import aws4 from "aws4";
 import { type Query, queryString } from "../../src/api/http";
 import type { KnownPath, OptionsOf, ResponseOf } from "../../src/api/routes";
-import { PATIENCE_MS } from "./wait";
+import { TIMEOUT_MS } from "./wait";
 
 export interface Keys {
   accessKey: string;
   secretKey: string;
 }
 
-/** A store, and who uses it. The URLs have no path. */
+/** A store's endpoints and a user's credentials. The URLs have no path. */
 export interface Target extends Keys {
   adminUrl: string;
   s3Url: string;
@@ -24,28 +24,28 @@ interface Content {
   headers?: Record<string, string>;
 }
 
-/** S3's answer, whatever its status; a 503 is tried again, as SDKs do. `path` is percent-encoded, and may have a query. */
+/** Returns the S3 response for any status, and retries a 503 as SDKs do. `path` is percent-encoded, with any query. */
 export async function tryS3(
   target: Target,
   method: string,
   path: string,
   content: Content = {},
 ): Promise<Response> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   for (;;) {
-    const response = await signed(target, "s3", method, new URL(target.s3Url + path), content);
+    const response = await sendSigned(target, "s3", method, new URL(target.s3Url + path), content);
     if (response.status !== 503 || performance.now() > deadline) return response;
     await response.arrayBuffer();
     await sleep(100);
   }
 }
 
-/** The body of S3's answer, which must be a success. */
+/** Returns the body of the S3 response, which must be successful. */
 export async function s3(target: Target, method: string, path: string, content?: Content): Promise<string> {
-  return succeeded(await tryS3(target, method, path, content));
+  return expectSuccess(await tryS3(target, method, path, content));
 }
 
-/** The admin API's answer, which must be a success. `path` follows /v1/. */
+/** Returns the admin API's response, which must be successful. `path` is relative to /v1/. */
 export function admin<M extends string, P extends string>(
   target: Target,
   method: M,
@@ -60,11 +60,11 @@ export async function admin(
 ): Promise<unknown> {
   const url = new URL(`${target.adminUrl}/v1/${path}${queryString(query)}`);
   return JSON.parse(
-    await succeeded(await signed(target, "ullage", method, url, { body: JSON.stringify(body) })),
+    await expectSuccess(await sendSigned(target, "ullage", method, url, { body: JSON.stringify(body) })),
   );
 }
 
-/** The XML of IAM's answer, which must be a success. */
+/** Returns the XML of the IAM response, which must be successful. */
 export async function iam(
   target: Target,
   action: string,
@@ -72,10 +72,10 @@ export async function iam(
 ): Promise<string> {
   const body = String(new URLSearchParams({ Action: action, Version: "2010-05-08", ...parameters }));
   const headers = { "content-type": "application/x-www-form-urlencoded" };
-  return succeeded(await signed(target, "iam", "POST", new URL(target.s3Url), { body, headers }));
+  return expectSuccess(await sendSigned(target, "iam", "POST", new URL(target.s3Url), { body, headers }));
 }
 
-/** Makes a user. `policy` is "readwrite", "readonly", "none" or a document. */
+/** Creates a user. `policy` is "readwrite", "readonly", "none" or a document. */
 export async function createUser(root: Target, name: string, policy: string | object): Promise<Target> {
   const [accessKey, secretKey] = [randomBytes(10).toString("hex"), randomBytes(20).toString("hex")];
   await admin(root, "POST", "users", {
@@ -84,7 +84,7 @@ export async function createUser(root: Target, name: string, policy: string | ob
   return { adminUrl: root.adminUrl, s3Url: root.s3Url, accessKey, secretKey };
 }
 
-function signed(keys: Keys, service: string, method: string, url: URL, { body = "", headers }: Content) {
+function sendSigned(keys: Keys, service: string, method: string, url: URL, { body = "", headers }: Content) {
   const digest = createHash("sha256").update(body).digest("hex");
   const request = aws4.sign(
     {
@@ -105,7 +105,7 @@ function signed(keys: Keys, service: string, method: string, url: URL, { body = 
   });
 }
 
-async function succeeded(response: Response): Promise<string> {
+async function expectSuccess(response: Response): Promise<string> {
   const body = await response.text();
   assert.ok(response.ok, `${response.url}: ${response.status} ${body}`);
   return body;

@@ -13,13 +13,13 @@ import { admin, s3, type Target } from "./client";
 import { BINARY } from "./store";
 import { eventually } from "./wait";
 
-// Metadata nodes must know each other's ports before they start. So each cluster takes a network 127.20.N.0/24 for
-// itself, by holding the guard port there, and uses fixed ports below those that the system hands out.
+// Metadata nodes must know each other's ports before they start. Each cluster therefore reserves a network
+// 127.20.N.0/24 by binding the guard port in it, and uses fixed ports below the ephemeral range.
 const PORTS = { guard: 19309, service: 19310, admin: 19311 };
 const LOAD_PAUSE_MS = 250;
 
 /** Flags of `ullage vendor-agent`, and the size of its one device. */
-export type VendorPlan = { name: string; region: string; zone: string; capacity?: string };
+export type VendorOptions = { name: string; region: string; zone: string; capacity?: string };
 
 type Host = { listen: string; "admin-listen": string };
 
@@ -39,12 +39,12 @@ export class Cluster implements Target {
   private metad = "";
   private hosts = 0;
 
-  /** Ready when every vendor is. The metadata nodes are named by their addresses. */
-  static async start(vendors: VendorPlan[]): Promise<Cluster> {
-    const cluster = new Cluster(await eventually(takeNetwork));
+  /** Resolves when every vendor is ready. A metadata node's service name is its address. */
+  static async start(vendors: VendorOptions[]): Promise<Cluster> {
+    const cluster = new Cluster(await eventually(reserveNetwork));
     try {
       await cluster.startCore();
-      await Promise.all(vendors.map((plan) => cluster.startVendor(plan)));
+      await Promise.all(vendors.map((vendor) => cluster.startVendor(vendor)));
       await eventually(async () => {
         const status = await admin(cluster, "GET", "status");
         assert.ok(status.healthy && status.chunks, JSON.stringify(status));
@@ -62,13 +62,13 @@ export class Cluster implements Target {
     });
   }
 
-  /** Addresses for one more service, by the names of their flags. */
+  /** Allocates the addresses for another service, keyed by flag name. */
   newHost(): Host {
     const host = `${this.network.prefix}.${++this.hosts}`;
     return { listen: `${host}:${PORTS.service}`, "admin-listen": `${host}:${PORTS.admin}` };
   }
 
-  /** Runs shell commands, the last of which is `ullage` as a service. */
+  /** Runs shell commands. The last one must start an `ullage` service. */
   paste(name: string, commands: string, adminAddress: string): Promise<void> {
     const script = `ullage() { exec "$0" "$@"; }\n${commands}`;
     const env = { PATH: process.env.PATH, ULLAGE_ADMIN_LISTEN: adminAddress };
@@ -81,7 +81,7 @@ export class Cluster implements Target {
     await service.closed;
   }
 
-  /** Ends everything and removes the data. Fails if a service has logged an ERROR. */
+  /** Stops all services and deletes their data. Fails if a service has logged an ERROR. */
   async stop(): Promise<void> {
     const errors = [...this.services.values()].flatMap(({ log }) => log.match(/^.*\bERROR\b.*$/gm) ?? []);
     await Promise.all([...this.services.keys()].map((name) => this.kill(name)));
@@ -100,7 +100,7 @@ export class Cluster implements Target {
       "cluster-secret-file": "secret",
       "join-key-file": "join-key",
       "vendors-heartbeat-ms": "300",
-      // A busy machine is not to look like a dead leader.
+      // Long timeouts prevent elections when the machine is busy.
       "raft-heartbeat-ms": "500",
       "raft-election-min-ms": "5000",
       "raft-election-max-ms": "8000",
@@ -119,14 +119,14 @@ export class Cluster implements Target {
     });
   }
 
-  private async startVendor({ capacity = "1GiB", ...plan }: VendorPlan): Promise<void> {
+  private async startVendor({ capacity = "1GiB", ...vendor }: VendorOptions): Promise<void> {
     const host = this.newHost();
     const disk = join(this.folder, `disk-${this.hosts}`);
     mkdirSync(disk);
     const device = `${disk},capacity=${capacity}`;
-    await this.run(plan.name, "vendor-agent", {
+    await this.run(vendor.name, "vendor-agent", {
       ...host,
-      ...plan,
+      ...vendor,
       device,
       metad: this.metad,
       "join-key-file": "join-key",
@@ -144,10 +144,10 @@ export class Cluster implements Target {
     const service = this.track(name, child);
     await eventually(async () => {
       if (service.child.exitCode !== null) return;
-      const answer = await fetch(`http://${adminAddress}/health/ready`);
-      assert.ok(answer.ok, `${name} is not ready: ${await answer.text()}\n${service.log}`);
+      const response = await fetch(`http://${adminAddress}/health/ready`);
+      assert.ok(response.ok, `${name} is not ready: ${await response.text()}\n${service.log}`);
     });
-    assert.equal(service.child.exitCode, null, `${name} ended:\n${service.log}`);
+    assert.equal(service.child.exitCode, null, `${name} exited:\n${service.log}`);
   }
 
   private track(name: string, child: ChildProcess): Service {
@@ -163,8 +163,8 @@ export class Cluster implements Target {
 }
 
 /**
- * Writes objects into `bucket` and reads them back, a few a second, trying again as S3's clients do. The function that it
- * gives ends that, and fails if a request never succeeded or an object came back changed.
+ * Writes objects into `bucket` and reads them back, a few per second, with retries as in S3 clients. The returned
+ * function stops the load, and fails if a request never succeeded or an object was corrupted.
  */
 export function startLoad(target: Target, bucket: string): () => Promise<void> {
   let isRunning = true;
@@ -172,7 +172,7 @@ export function startLoad(target: Target, bucket: string): () => Promise<void> {
     for (let round = 0; isRunning; round++) {
       const [path, body] = [`/${bucket}/load/${round % 8}`, randomBytes(16_384).toString("hex")];
       await eventually(() => s3(target, "PUT", path, { body }));
-      assert.ok((await eventually(() => s3(target, "GET", path))) === body, `${path} came back changed`);
+      assert.ok((await eventually(() => s3(target, "GET", path))) === body, `${path} was corrupted`);
       await sleep(LOAD_PAUSE_MS);
     }
   };
@@ -183,7 +183,7 @@ export function startLoad(target: Target, bucket: string): () => Promise<void> {
   };
 }
 
-async function takeNetwork(): Promise<{ prefix: string; guard: Server }> {
+async function reserveNetwork(): Promise<{ prefix: string; guard: Server }> {
   const prefix = `127.20.${randomInt(256)}`;
   const guard = createServer().listen(PORTS.guard, `${prefix}.254`);
   await once(guard, "listening");

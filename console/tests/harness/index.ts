@@ -1,7 +1,7 @@
-// What tests of the console are written with.
+// The harness for the console's tests.
 
+export { checkAccessibility, checkAppearance, screenshot } from "./appearance";
 export { go, signIn, visit } from "./browser";
 export { admin, createUser, iam, type Keys, s3, type Target, tryS3 } from "./client";
-export { checkAccessibility, checkLooks, screenshot } from "./looks";
 export { BINARY, type Store, startStore } from "./store";
-export { eventually, PATIENCE_MS } from "./wait";
+export { eventually, TIMEOUT_MS } from "./wait";

@@ -1,4 +1,4 @@
-// What a user does, by the words that the page shows.
+// User actions that locate elements by their visible text.
 
 import type { Locator, Page } from "playwright-core";
 
@@ -10,12 +10,12 @@ export function follow(within: Page | Locator, name: string): Promise<void> {
   return within.getByRole("link", { name, exact: true }).click();
 }
 
-/** Waits until the text is to be seen. */
+/** Waits until the text is visible. */
 export function see(within: Page | Locator, text: string | RegExp): Promise<void> {
   return within.getByText(text).filter({ visible: true }).first().waitFor();
 }
 
-/** Types into or chooses from the open dialog's fields, by their labels. */
+/** Fills in the open dialog's text fields and selects, by label. */
 export async function fill(page: Page, fields: Record<string, string | { label: string }>): Promise<void> {
   for (const [label, value] of Object.entries(fields)) {
     const field = page.getByRole("dialog").getByLabel(label, { exact: true });
@@ -23,7 +23,7 @@ export async function fill(page: Page, fields: Record<string, string | { label: 
   }
 }
 
-/** Presses a button of the open dialog, and waits until that has done its work and is gone. */
+/** Presses a button of the open dialog, and waits until the action has finished and the button is hidden. */
 export async function submit(page: Page, name: string): Promise<void> {
   const button = page.getByRole("dialog").getByRole("button", { name, exact: true });
   await button.click();
@@ -31,13 +31,13 @@ export async function submit(page: Page, name: string): Promise<void> {
 }
 
 /** Presses a button of the open dialog, and waits for the error. */
-export async function refused(page: Page, name: string, error: string | RegExp): Promise<void> {
+export async function expectError(page: Page, name: string, error: string | RegExp): Promise<void> {
   await press(page.getByRole("dialog"), name);
   await see(page.getByRole("dialog").getByRole("alert"), error);
 }
 
-/** All that the browser keeps of the page: storage, cookies, address, markup and fields. */
-export async function remains(page: Page): Promise<string> {
+/** Returns everything that the browser holds for the page: storage, cookies, URL, markup and field values. */
+export async function browserState(page: Page): Promise<string> {
   return JSON.stringify([
     await page.context().storageState({ indexedDB: true }),
     await page.content(),

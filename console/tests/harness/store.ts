@@ -1,4 +1,4 @@
-// A real standalone store for a file of tests.
+// Starts a real standalone store for a test file.
 
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
@@ -12,13 +12,13 @@ import { eventually } from "./wait";
 
 export const BINARY = resolve(process.env.ULLAGE_BIN ?? join(ROOT, "../target/release/ullage"));
 
-/** With the root's keys. */
+/** A running store, with the root keys. */
 export interface Store extends Target {
-  /** Ends it and removes its data. Fails if it has logged an ERROR. */
+  /** Stops the store and deletes its data. Fails if it has logged an ERROR. */
   stop: () => Promise<void>;
 }
 
-/** Starts a store on ports that the system chooses. `settings` are environment variables, like ULLAGE_VENDORS. */
+/** Starts a store on ports that the system chooses. `settings` are environment variables, such as ULLAGE_VENDORS. */
 export async function startStore(settings: Record<string, string> = {}): Promise<Store> {
   const data = mkdtempSync(join(tmpdir(), "ullage-console-"));
   const server = spawn(
@@ -45,8 +45,8 @@ export async function startStore(settings: Record<string, string> = {}): Promise
   };
   try {
     await once(server, "spawn");
-    const target = await eventually(() => (server.exitCode === null ? announced(output) : undefined));
-    assert.ok(target, `the store ended:\n${output}`);
+    const target = await eventually(() => (server.exitCode === null ? parseBanner(output) : undefined));
+    assert.ok(target, `the store exited:\n${output}`);
     await eventually(async () => assert.ok((await fetch(`${target.adminUrl}/health/ready`)).ok));
     return { ...target, stop };
   } catch (error) {
@@ -55,7 +55,7 @@ export async function startStore(settings: Record<string, string> = {}): Promise
   }
 }
 
-function announced(output: string): Target {
+function parseBanner(output: string): Target {
   const line = (label: string) =>
     new RegExp(`^${label} +(\\S+)\\s`, "m").exec(output)?.[1] ?? assert.fail(`no "${label}" in:\n${output}`);
   return {

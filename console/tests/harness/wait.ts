@@ -1,13 +1,13 @@
-// Waiting for conditions.
+// Polls until a condition holds.
 
 import { setTimeout as sleep } from "node:timers/promises";
 
-/** How long anything may take, in milliseconds, on a very busy machine. */
-export const PATIENCE_MS = Number(process.env.ULLAGE_CONSOLE_PATIENCE_MS ?? 120_000);
+/** The timeout of each step. It is long enough for a very busy machine. */
+export const TIMEOUT_MS = Number(process.env.ULLAGE_CONSOLE_TIMEOUT_MS ?? 120_000);
 
-/** Repeats `check` until it no longer throws; at the deadline its last error is the test's. */
+/** Repeats `check` until it no longer throws. After the timeout, rethrows its last error. */
 export async function eventually<T>(check: () => T | Promise<T>): Promise<T> {
-  const deadline = performance.now() + PATIENCE_MS;
+  const deadline = performance.now() + TIMEOUT_MS;
   for (;;) {
     try {
       return await check();

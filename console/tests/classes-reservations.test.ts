@@ -1,9 +1,9 @@
-// Classes and reservations.
+// Tests the pages for storage classes and reservations.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
-import { admin, checkLooks, createUser, s3, startStore, visit } from "./harness";
-import { fill, press, refused, see, submit } from "./harness/steps";
+import { admin, checkAppearance, createUser, s3, startStore, visit } from "./harness";
+import { expectError, fill, press, see, submit } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
@@ -13,7 +13,7 @@ const storedClass = async (name: string) => ({
   settings_version: 0,
 });
 
-test("a class is saved after a forecast, and an edit keeps what it does not touch", () =>
+test("a class is saved after a forecast, and an edit preserves the other settings", () =>
   visit(store, "#/classes", async (page) => {
     await press(page, "Create class");
     await fill(page, {
@@ -26,13 +26,13 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
       "Minimum availability (%)": "99.9",
       "Chunk size": "1.5 mib",
     });
-    await refused(page, "Review", "The class STANDARD already exists");
-    await checkLooks(page, "class-form");
+    await expectError(page, "Review", "The class STANDARD already exists");
+    await checkAppearance(page, "class-form");
     await fill(page, { Name: "GLACIER" });
     await submit(page, "Review");
     await see(page, "Too few vendors meet this rule");
     await submit(page, "Save");
-    const made = {
+    const created = {
       name: "GLACIER",
       copies: 3,
       least: 1,
@@ -47,16 +47,16 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
       max_copies_per_owner: null,
       settings_version: 0,
     };
-    assert.deepEqual(await storedClass("GLACIER"), made);
+    assert.deepEqual(await storedClass("GLACIER"), created);
     await see(page, "99.9% available");
-    await checkLooks(page, "classes");
+    await checkAppearance(page, "classes");
 
     const row = page.getByRole("row", { name: "GLACIER" });
     await press(page, "Edit GLACIER");
     await fill(page, { "Maximum copies per owner": "1" });
     await submit(page, "Review");
     await submit(page, "Save");
-    const limited = { ...made, max_copies_per_owner: 1 };
+    const limited = { ...created, max_copies_per_owner: 1 };
     assert.deepEqual(await storedClass("GLACIER"), limited);
     await see(row, "at most 1 per owner");
 
@@ -74,23 +74,23 @@ test("a class is saved after a forecast, and an edit keeps what it does not touc
     await submit(page, "Review");
     await see(page, "still includes the constraints that you removed");
     await submit(page, "Save");
-    assert.deepEqual(await storedClass("GLACIER"), { ...made, copies: 2 });
+    assert.deepEqual(await storedClass("GLACIER"), { ...created, copies: 2 });
   }));
 
-test("root reserves room for a user, who sees it used, extends it, returns it and reserves more", async () => {
+test("root reserves space for a user, who sees its usage, extends it, returns it and reserves more", async () => {
   const anna = await createUser(store, "anna", "readwrite");
-  const hers = () => admin(anna, "GET", "reservations");
+  const reservations = () => admin(anna, "GET", "reservations");
   await admin(store, "POST", "reservations", { body: { bytes: "8MiB", seconds: "1d" } });
   await visit(store, "#/reservations", async (page) => {
     await press(page, "Reserve space");
     await fill(page, { Size: "1 PiB", Owner: { label: "anna" } });
-    await refused(page, "Reserve", /have space for/);
+    await expectError(page, "Reserve", /have space for/);
     await fill(page, { Size: "64 MiB" });
     await submit(page, "Reserve");
     await see(page, "0 B of 64 MiB");
-    await checkLooks(page, "reservations");
+    await checkAppearance(page, "reservations");
   });
-  const id = (await hers())[0]?.reservation ?? assert.fail("she has none");
+  const id = (await reservations())[0]?.reservation ?? assert.fail("the user has no reservation");
   await s3(anna, "PUT", "/backups");
   await s3(anna, "PUT", "/backups/monday", {
     body: Buffer.alloc(4 << 20),
@@ -103,8 +103,11 @@ test("root reserves room for a user, who sees it used, extends it, returns it an
     await page.locator("tbody a").click();
     await press(page, "Extend");
     await submit(page, "Extend");
-    assert.equal(Math.round((Date.parse((await hers())[0]?.until ?? "") - Date.now()) / 86_400_000), 30);
-    await checkLooks(page, "reservation");
+    assert.equal(
+      Math.round((Date.parse((await reservations())[0]?.until ?? "") - Date.now()) / 86_400_000),
+      30,
+    );
+    await checkAppearance(page, "reservation");
     await press(page, "Return");
     await submit(page, "Return");
     await see(page, "Returned");
@@ -113,7 +116,7 @@ test("root reserves room for a user, who sees it used, extends it, returns it an
     await press(page, "Reserve space");
     await fill(page, { Size: "16M", Duration: " 12 h " });
     await submit(page, "Reserve");
-    assert.deepEqual((await hers()).map(({ state, bytes }) => `${state} ${bytes >> 20}`).sort(), [
+    assert.deepEqual((await reservations()).map(({ state, bytes }) => `${state} ${bytes >> 20}`).sort(), [
       "active 16",
       "returned 64",
     ]);

@@ -1,16 +1,16 @@
-// What a page has loaded gets old: it must neither undo what others did, nor pass for the present.
+// The data that a page has loaded becomes stale. The page must not overwrite newer changes with it or show it as current.
 
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { admin, createUser, eventually, go, iam, s3, signIn, startStore, visit } from "./harness";
-import { fill, press, refused, see, submit } from "./harness/steps";
+import { expectError, fill, press, see, submit } from "./harness/steps";
 
 const store = await startStore();
 after(store.stop);
 
 const CHANGED = "Another user has changed";
 
-test("an old form takes neither copies from a class nor a limit from a bucket", async () => {
+test("a stale form does not reduce a class's copies or remove a bucket's quota", async () => {
   const setCopies = (copies: number) =>
     admin(store, "PUT", "classes/COLD", { body: { copies, zones: 0, pieces: 1, chunk_bytes: "4MiB" } });
   await setCopies(2);
@@ -19,19 +19,19 @@ test("an old form takes neither copies from a class nor a limit from a bucket", 
     await press(page, "Edit COLD");
     await setCopies(3);
     await submit(page, "Review");
-    await refused(page, "Save", CHANGED);
+    await expectError(page, "Save", CHANGED);
     await see(page.locator("tr", { hasText: "COLD" }), /^3$/);
 
     await go(page, "#/buckets/cellar/settings");
     await press(page, "Edit quota");
     await fill(page, { "Object limit": "7" });
     await admin(store, "PUT", "buckets/cellar/quota", { body: { bytes: 8192 } });
-    await refused(page, "Save", CHANGED);
+    await expectError(page, "Save", CHANGED);
     await see(page, "of 8 KiB");
   });
 });
 
-test("an old form gives back no rights that were taken away", async () => {
+test("a stale form does not restore revoked permissions", async () => {
   const policy = (Effect: string) =>
     JSON.stringify({ Version: "2012-10-17", Statement: [{ Effect, Action: "s3:*", Resource: "*" }] });
   const setInline = (effect: string) =>
@@ -41,27 +41,27 @@ test("an old form gives back no rights that were taken away", async () => {
   await setInline("Allow");
   await iam(store, "CreatePolicy", { PolicyName: "common", PolicyDocument: policy("Allow") });
   await visit(store, "#/access/user?name=ann", async (page) => {
-    const overtake = async (button: string, change: () => Promise<unknown>) => {
+    const expectConflict = async (button: string, change: () => Promise<unknown>) => {
       await press(page, button);
       await page.getByRole("dialog").waitFor();
       await change();
-      await refused(page, "Save", CHANGED);
+      await expectError(page, "Save", CHANGED);
       await submit(page, "Cancel");
     };
-    await overtake("Change access", () =>
+    await expectConflict("Change access", () =>
       admin(store, "PUT", "users/policy", { body: { user: "ann", policy: "readonly" } }),
     );
     await see(page, "Read all buckets");
-    await overtake("Edit own", () => setInline("Deny"));
+    await expectConflict("Edit own", () => setInline("Deny"));
     await go(page, `#/access/policy?arn=${PolicyArn}`);
-    await overtake("Edit policy", () =>
+    await expectConflict("Edit policy", () =>
       iam(store, "CreatePolicyVersion", { PolicyArn, PolicyDocument: policy("Deny"), SetAsDefault: "true" }),
     );
     await see(page, '"Deny"');
   });
 });
 
-test("the overview keeps no verdict while the gateway neither answers nor refuses", () =>
+test("the overview drops its verdict while a request to the gateway hangs", () =>
   visit(
     store,
     "#/overview",
@@ -82,15 +82,15 @@ test("the overview keeps no verdict while the gateway neither answers nor refuse
     { signIn: false },
   ));
 
-test("a read that is answered 503 is repeated, but not for ever", () =>
+test("a read that returns 503 is retried a limited number of times", () =>
   visit(store, "#/buckets", async (page) => {
-    let refusals = 5;
+    let failuresLeft = 5;
     await page.route("**/v1/classes", (route) =>
-      refusals-- > 0 ? route.fulfill({ status: 503 }) : route.continue(),
+      failuresLeft-- > 0 ? route.fulfill({ status: 503 }) : route.continue(),
     );
     await go(page, "#/classes");
     await see(page, "status 503");
-    assert.equal(refusals, 1);
+    assert.equal(failuresLeft, 1);
     await press(page, "Try again");
     await see(page.getByRole("table"), "STANDARD");
   }));

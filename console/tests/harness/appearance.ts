@@ -1,4 +1,4 @@
-// How a page looks: to assistive technology, at three widths, in both themes.
+// Checks a page's accessibility and layout, at three widths and in both themes.
 
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -6,16 +6,16 @@ import axe from "axe-core";
 import type { Page } from "playwright-core";
 import { eventually } from "./wait";
 
-/** Phone, tablet, desktop; the last is the one that tests go on with. */
+/** Phone, tablet and desktop. A test continues at the last width. */
 const WIDTHS = [390, 820, 1440];
 const SCREENSHOTS = process.env.ULLAGE_CONSOLE_SCREENSHOTS;
 
-/** Checks the page as it is now: axe finds nothing in either theme, and nothing sticks out at any width. */
-export async function checkLooks(page: Page, name: string): Promise<void> {
+/** Checks that axe finds no violation in either theme, and that nothing overflows at any width. */
+export async function checkAppearance(page: Page, name: string): Promise<void> {
   for (const theme of ["dark", "light"] as const) {
     await page.emulateMedia({ colorScheme: theme });
     await page.locator(`html[data-theme=${theme}]`).waitFor({ state: "attached" });
-    // The themes differ in colours alone.
+    // The themes differ only in colours.
     for (const width of theme === "light" || SCREENSHOTS ? WIDTHS : []) {
       await page.setViewportSize({ width, height: 900 });
       await eventually(async () =>
@@ -27,11 +27,11 @@ export async function checkLooks(page: Page, name: string): Promise<void> {
   }
 }
 
-/** Fails on whatever axe finds, by all of its rules or by those named. */
+/** Fails if axe finds a violation of `rules`, or of any rule if `rules` is omitted. */
 export async function checkAccessibility(page: Page, rules?: string[]): Promise<void> {
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
   const options: axe.RunOptions = { runOnly: rules, resultTypes: ["violations"], preload: false };
-  // Axe takes many steps, and misjudges elements that a refresh removes in between.
+  // Axe runs asynchronously, and reports false violations for elements that a refresh removes meanwhile.
   await eventually(async () => {
     const violations = await page.evaluate<axe.Result[]>(
       `axe.run(${JSON.stringify(options)}).then((all) => all.violations)`,
@@ -45,7 +45,7 @@ export async function checkAccessibility(page: Page, rules?: string[]): Promise<
   });
 }
 
-/** Saves a picture if ULLAGE_CONSOLE_SCREENSHOTS names a folder. */
+/** Saves a screenshot if ULLAGE_CONSOLE_SCREENSHOTS names a directory. */
 export async function screenshot(page: Page, name: string): Promise<void> {
   if (SCREENSHOTS)
     await page.screenshot({ path: join(SCREENSHOTS, `${name}.png`), fullPage: true, caret: "initial" });
