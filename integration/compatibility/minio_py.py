@@ -1,4 +1,4 @@
-"""Runs minio-py's functional tests, whose file is the argument, and goes on where they would stop at a failure."""
+"""Runs minio-py's functional tests without stopping at the first failure. The argument is the path of their file."""
 
 import contextlib
 import inspect
@@ -12,18 +12,18 @@ suite = main.__globals__
 call = suite["_call_test"]
 
 
-def go_on(case: Callable[..., None], **arguments: object) -> None:
+def run_case(case: Callable[..., None], **arguments: object) -> None:
     if "snowball" in case.__name__:
-        reason = "MinIO's own extension"
+        reason = "uses a MinIO extension"
     elif "if not _is_aws:" in inspect.getsource(case):
-        reason = "does nothing but at Amazon's host"
+        reason = "runs only against an Amazon host"
     else:
-        # It has printed the failure by then.
+        # The suite prints the failure before it raises this exception.
         with contextlib.suppress(suite["TestFailed"]):
             call(case, **arguments)
         return
-    print(json.dumps({"name": case.__name__, "status": "LEFT OUT", "message": reason}))
+    print(json.dumps({"name": case.__name__, "status": "SKIPPED", "message": reason}))
 
 
-suite["_call_test"] = go_on
+suite["_call_test"] = run_case
 main()

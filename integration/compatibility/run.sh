@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs other projects' S3 test suites against a standalone store: run.sh DIRECTORY BINARY [SUITE...]. They are fetched into the
-# directory, once. Several would call public hosts by default, so all runs in a network namespace that has only loopback.
+# Runs other projects' S3 test suites against a standalone store: run.sh DIRECTORY BINARY [SUITE...]. The suites are downloaded
+# once into DIRECTORY. Several contact public hosts by default, so everything runs in a network namespace that has only loopback.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 # shellcheck source=../scripts/common.sh
@@ -17,9 +17,9 @@ if ! command -v ip >/dev/null || ! command -v go >/dev/null || ! [ -d /usr/share
     need "Running the suites" iproute2 golang-go golang-github-minio-minio-go-v7-dev
 fi
 
-wanted=$(cat "$here/requirements.txt" "$here/sources.txt" | sha256sum)
-if [ "$(cat "$work/fetched" 2>/dev/null || true)" != "$wanted" ]; then
-    echo "getting the suites"
+checksum=$(cat "$here/requirements.txt" "$here/sources.txt" | sha256sum)
+if [ "$(cat "$work/fetched" 2>/dev/null || true)" != "$checksum" ]; then
+    echo "downloading the suites"
     rm -rf "$work/sources"
     python3 -m venv --clear "$work/venv"
     pip=("$work/venv/bin/pip" --quiet --disable-pip-version-check)
@@ -29,7 +29,7 @@ if [ "$(cat "$work/fetched" 2>/dev/null || true)" != "$wanted" ]; then
         mkdir "${archive%-*}"
         tar --extract --gzip --no-same-owner --strip-components 1 --file "$archive" --directory "${archive%-*}"
     done
-    echo "$wanted" >"$work/fetched"
+    echo "$checksum" >"$work/fetched"
 fi
 
 exec unshare --map-root-user --net "$work/venv/bin/python" -B "$here/measure.py" "$work" "$binary" "$@"

@@ -1,4 +1,4 @@
-"""A new standalone store under TLS, with what every account has at Amazon."""
+"""Runs a new standalone store with TLS and the three accounts that the suites need."""
 
 import os
 import secrets
@@ -11,10 +11,10 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
-# The default ports: the network namespace is ours alone.
+# The default ports are free, because the network namespace is private.
 ADDRESS = "127.0.0.1:9000"
 READY = "http://127.0.0.1:9001/health/ready"
-START_S = 120
+START_TIMEOUT_S = 120
 
 
 @dataclass(frozen=True)
@@ -39,7 +39,7 @@ class Store:
         return str(self.directory / "certificate.pem")
 
     def environment(self) -> dict[str, str]:
-        """All that a suite is told. The caller's own keys, profiles and proxies stay out."""
+        """Returns a suite's entire environment, which excludes the caller's credentials, profiles and proxies."""
         return {
             "PATH": os.environ["PATH"],
             "HOME": str(self.directory),
@@ -93,10 +93,10 @@ def running(binary: Path, region: str, log: Path) -> Iterator[Store]:
 
 def wait_until_ready(process: subprocess.Popen[bytes], log: Path) -> None:
     direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-    deadline = time.monotonic() + START_S
+    deadline = time.monotonic() + START_TIMEOUT_S
     while process.poll() is None and time.monotonic() < deadline:
         try:
-            direct.open(READY, timeout=START_S).close()
+            direct.open(READY, timeout=START_TIMEOUT_S).close()
         except OSError:
             time.sleep(0.2)
         else:

@@ -1,4 +1,4 @@
-"""How each suite is started, and how its results are read. No suite's code is changed."""
+"""Runs each suite, without modifying its code, and parses its results."""
 
 import json
 import re
@@ -15,9 +15,9 @@ from store import ADDRESS, Store
 
 HERE = Path(__file__).parent
 GO_LIBRARIES = Path("/usr/share/gocode")
-CASE_S = 300
+CASE_TIMEOUT_S = 300
 
-Outcome = Literal["passed", "failed", "left out"]
+Outcome = Literal["passed", "failed", "skipped"]
 
 
 @dataclass(frozen=True)
@@ -36,13 +36,23 @@ class Run:
 
 def pytest(run: Run, *arguments: str) -> Iterator[Case]:
     report = run.log.with_suffix(".xml")
-    shutil.copy(HERE / "leave_out.py", run.source)
-    options = ["-p", "leave_out", "-o", "addopts=", "-v", "--runxfail", "--tb=short", f"--timeout={CASE_S}", f"--junitxml={report}"]
+    shutil.copy(HERE / "skip_rules.py", run.source)
+    options = [
+        "-p",
+        "skip_rules",
+        "-o",
+        "addopts=",
+        "-v",
+        "--runxfail",
+        "--tb=short",
+        f"--timeout={CASE_TIMEOUT_S}",
+        f"--junitxml={report}",
+    ]
     with run.log.open("w") as log:
         command = [sys.executable, "-m", "pytest", *options, *arguments]
-        ended = subprocess.run(command, cwd=run.source, env=run.store.environment(), stdout=log, stderr=log, check=False)
-    if ended.returncode not in (0, 1):
-        raise SystemExit(f"pytest did not get through the suite: see {run.log}")
+        result = subprocess.run(command, cwd=run.source, env=run.store.environment(), stdout=log, stderr=log, check=False)
+    if result.returncode not in (0, 1):
+        raise SystemExit(f"pytest did not finish the suite: see {run.log}")
     # A case that fails, and then fails to clean up, is reported twice.
     cases: dict[str, Case] = {}
     for element in ElementTree.parse(report).iter("testcase"):
@@ -50,7 +60,7 @@ def pytest(run: Run, *arguments: str) -> Iterator[Case]:
         if failures := element.findall("failure") + element.findall("error"):
             case = Case(name, "failed", failures[0].get("message", ""))
         elif skips := element.findall("skipped"):
-            case = Case(name, "left out", skips[0].get("message", ""))
+            case = Case(name, "skipped", skips[0].get("message", ""))
         else:
             case = Case(name, "passed")
         cases.setdefault(element.attrib["classname"] + name, case)
@@ -75,24 +85,24 @@ def minio_py(run: Run) -> Iterator[Case]:
     with run.log.open("w") as log:
         command = [sys.executable, "-u", str(HERE / "minio_py.py"), str(run.source / "tests/functional/tests.py")]
         subprocess.run(command, cwd=run.store.directory, env=run.store.environment(), stdout=log, check=True)
-    # Its "NA", for a 501, counts as a failure.
-    outcomes: dict[str, Outcome] = {"PASS": "passed", "LEFT OUT": "left out"}
+    # The status "NA", which the suite reports for a 501 response, counts as a failure.
+    outcomes: dict[str, Outcome] = {"PASS": "passed", "SKIPPED": "skipped"}
     for line in run.log.read_text().splitlines():
         entry = json.loads(line)
         yield Case(entry["name"].removeprefix("minio-py:"), outcomes.get(entry["status"], "failed"), entry.get("message", ""))
 
 
-# What a case's source has, and why it is left out then.
-MINIO_GO_LEFT_OUT = {
-    "datafile-129-MB": "with its like, it moves gigabytes",
-    "x-minio-extract": "MinIO's own extension",
-    '!= "s3.amazonaws.com"': "expects MinIO's answers but at Amazon's host",
-    "NOTIFY_BUCKET": "needs another service of Amazon's",
+# Maps a string in a case's source code to the reason for skipping the case.
+MINIO_GO_SKIPPED = {
+    "datafile-129-MB": "these cases transfer gigabytes in total",
+    "x-minio-extract": "uses a MinIO extension",
+    '!= "s3.amazonaws.com"': "expects MinIO's responses unless the host is Amazon's",
+    "NOTIFY_BUCKET": "needs another AWS service",
 }
 
 
 def minio_go(run: Run) -> Iterator[Case]:
-    """The suite cannot select cases, so a second file is compiled with it that runs the one named."""
+    """The suite cannot select cases, so it is compiled with a second file that runs the case named in its argument."""
     source = (GO_LIBRARIES / "src/github.com/minio/minio-go/v7/functional_tests.go").read_text()
     functions = dict(re.findall(r"(?ms)^func (\w+)\(\) \{(.*?)^\}", source))
     names = list(dict.fromkeys(re.findall(r"(test\w+)\(\)", functions["main"])))
@@ -112,21 +122,27 @@ def minio_go(run: Run) -> Iterator[Case]:
     subprocess.run(["go", "build", "-o", "suite", *files], cwd=run.source, env=environment, check=True)
     with run.log.open("w", buffering=1) as log:
         for name in names:
-            if reasons := [reason for mark, reason in MINIO_GO_LEFT_OUT.items() if mark in functions[name]]:
-                yield Case(name, "left out", reasons[0])
+            if reasons := [reason for mark, reason in MINIO_GO_SKIPPED.items() if mark in functions[name]]:
+                yield Case(name, "skipped", reasons[0])
                 continue
             command = [str(run.source / "suite"), name]
-            ended = subprocess.run(
-                command, cwd=run.store.directory, env=environment, capture_output=True, text=True, timeout=CASE_S, check=False
+            result = subprocess.run(
+                command,
+                cwd=run.store.directory,
+                env=environment,
+                capture_output=True,
+                text=True,
+                timeout=CASE_TIMEOUT_S,
+                check=False,
             )
-            log.write(ended.stderr)
-            if ended.returncode == 0 and set(re.findall(r"status=(\w+)", ended.stderr)) <= {"PASS"}:
+            log.write(result.stderr)
+            if result.returncode == 0 and set(re.findall(r"status=(\w+)", result.stderr)) <= {"PASS"}:
                 yield Case(name, "passed")
             else:
-                yield Case(name, "failed", " ".join(re.findall(r'(?:alert|error|message)="(.*?)" ', ended.stderr)))
+                yield Case(name, "failed", " ".join(re.findall(r'(?:alert|error|message)="(.*?)" ', result.stderr)))
 
 
-# By name: the region that a suite's code asks for, and what runs it.
+# Maps each suite's name to the region that it expects and the function that runs it.
 SUITES: dict[str, tuple[str, Callable[[Run], Iterator[Case]]]] = {
     "swift": ("us-east-1", swift),
     "moto": ("us-east-1", moto),

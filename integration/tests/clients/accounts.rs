@@ -17,6 +17,6 @@ async fn two_accounts_share_a_bucket() -> anyhow::Result<()> {
         .run(&[&create[..], &["--access-key", key, "--secret-key", secret]].concat())?;
     let python = python.with_env("GUEST_KEY", key).with_env("GUEST_SECRET", secret);
     let printed = WorkDir::new()?.run(&python, &[&script("features/accounts.py").to_string_lossy()])?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }

@@ -29,7 +29,10 @@ async fn encrypted_objects_survive_kek_rotation() -> anyhow::Result<()> {
     let program = script("features/encryption.py").to_string_lossy().into_owned();
     settle::until(ready_deadline(), async || admin.run(&["kms", "list"])).await?;
     admin.run(&["kms", "create", "payroll"])?;
-    assert_eq!(work.run(&python, &[&program, "write"])?.trim(), "all well");
+    assert_eq!(
+        work.run(&python, &[&program, "write"])?.trim(),
+        "all checks passed"
+    );
     admin.run(&["kms", "rotate", "payroll"])?;
 
     let file = layout::kek(store.data());
@@ -54,6 +57,9 @@ async fn encrypted_objects_survive_kek_rotation() -> anyhow::Result<()> {
     );
     std::fs::write(&file, new)?;
     store.restart().await?;
-    assert_eq!(work.run(&python, &[&program, "read"])?.trim(), "all well");
+    assert_eq!(
+        work.run(&python, &[&program, "read"])?.trim(),
+        "all checks passed"
+    );
     Ok(())
 }

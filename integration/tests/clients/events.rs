@@ -153,7 +153,7 @@ async fn run(test: &str, program: &str, arguments: &[&str]) -> anyhow::Result<()
         ]
         .concat(),
     )?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }
 

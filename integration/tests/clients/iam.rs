@@ -38,7 +38,7 @@ async fn account_manages_its_users_roles_and_sessions() -> anyhow::Result<()> {
         &admin.run(&["--json", "account", "replace-key", "winery"])?,
     )?;
     let printed = work.run(&python, &[&script("features/iam.py").to_string_lossy()])?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
 
     let aws = with_keys(
         aws,

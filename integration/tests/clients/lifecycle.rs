@@ -72,7 +72,7 @@ async fn lifecycle_expiry_and_transitions_survive_crash() -> anyhow::Result<()> 
     })
     .await?;
     let printed = work.run(&python, &[&script.to_string_lossy(), "check"])?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
 
     let (status, page) = (admin.run(&["--json", "status"])?, store.metrics().await?);
     let status: serde_json::Value = serde_json::from_str(&status)?;

@@ -19,7 +19,7 @@ async fn run_sdk(test: &str, program: &str, name: &str) -> anyhow::Result<()> {
         return Ok(());
     };
     let printed = WorkDir::new()?.run(&program, &[&script(name).to_string_lossy()])?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }
 

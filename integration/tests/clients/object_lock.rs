@@ -28,7 +28,7 @@ async fn locked_restic_repository_survives_deletion_by_root() -> anyhow::Result<
         )
         .with_env("RESTIC_PASSWORD", "cellar");
     let (work, steps) = (WorkDir::new()?, script("features/locked_repository.py"));
-    work.run(&python, &[&steps.to_string_lossy(), "make"])?;
+    work.run(&python, &[&steps.to_string_lossy(), "create"])?;
     work.run(&restic, &["--no-cache", "init"])?;
     work.run(&restic, &["--no-cache", "backup", "tree"])?;
     work.run(&python, &[&steps.to_string_lossy(), "delete-and-recover"])?;

@@ -1,5 +1,5 @@
-"""pyarrow's own S3 client: Parquet files and a partitioned dataset, listings, random access, streams, copies and moves,
-against the endpoint in AWS_ENDPOINT_URL. Prints `all well` at the end."""
+"""Tests pyarrow's S3 client against AWS_ENDPOINT_URL: Parquet files, a partitioned dataset, listings, random access, streams,
+copies and moves. Prints `all checks passed` on success."""
 
 import os
 
@@ -34,7 +34,7 @@ table = pa.table(
     }
 )
 
-# One file, then a part of it: the footer, one row group, one column.
+# Read a whole file, then only its footer, and one column of one row group.
 pq.write_table(table, f"{BUCKET}/one file.parquet", filesystem=s3, row_group_size=20_000)
 assert pq.read_table(f"{BUCKET}/one file.parquet", filesystem=s3).equals(table)
 with s3.open_input_file(f"{BUCKET}/one file.parquet") as file:
@@ -45,7 +45,7 @@ with s3.open_input_file(f"{BUCKET}/one file.parquet") as file:
     assert file.read(4) == b"PAR1"
     assert file.read_at(4, file.size() - 4) == b"PAR1"
 
-# A dataset in folders, read back as a whole and by its filters.
+# Write a partitioned dataset, and read it back in full and with a filter.
 ds.write_dataset(
     table, f"{BUCKET}/dataset", filesystem=s3, format="parquet", partitioning=["year"], partitioning_flavor="hive"
 )
@@ -72,7 +72,7 @@ assert sorted(info.path for info in deep if info.type == FileType.Directory) == 
     f"{BUCKET}/dataset/year={year}" for year in range(1990, 1994)
 ]
 
-# Streams: what is larger than a part goes up in parts.
+# A stream that is larger than one part is sent as a multipart upload.
 large = os.urandom(1 << 20) * 23 + b"end"
 with s3.open_output_stream(f"{BUCKET}/streams/ünï +%20", metadata={"Content-Type": "application/x-wine"}) as stream:
     for at in range(0, len(large), 1_000_001):
@@ -89,13 +89,13 @@ with s3.open_input_file(f"{BUCKET}/streams/moved") as file:
     assert file.read_at(10, 20_000_000) == large[20_000_000:20_000_010]
 assert s3.get_file_info(f"{BUCKET}/streams/copy").type == FileType.NotFound
 
-# Directories, made and taken away with what is in them.
-s3.create_dir(f"{BUCKET}/made/deep")
-assert s3.get_file_info(f"{BUCKET}/made/deep").type == FileType.Directory
-s3.delete_dir(f"{BUCKET}/made")
+# Create directories, and delete them with their contents.
+s3.create_dir(f"{BUCKET}/created/deep")
+assert s3.get_file_info(f"{BUCKET}/created/deep").type == FileType.Directory
+s3.delete_dir(f"{BUCKET}/created")
 s3.delete_file(f"{BUCKET}/streams/moved")
 s3.delete_dir_contents(BUCKET)
 assert s3.get_file_info(FileSelector(BUCKET, recursive=True)) == []
 s3.delete_dir(BUCKET)
 assert s3.get_file_info(BUCKET).type == FileType.NotFound
-print("all well")
+print("all checks passed")

@@ -20,7 +20,7 @@ fn run(test: &str, store: &Standalone, work: &WorkDir, program: &str, argument: 
         .with_env("ULLAGE_BIN", &daemon::binary()?.to_string_lossy())
         .with_env("ULLAGE_ADMIN_ENDPOINT", &store.admin_address().to_string());
     let printed = work.run(&python, &[&script(program).to_string_lossy(), argument])?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }
 

@@ -22,7 +22,7 @@ pub async fn run_with_settings(
     };
     let (work, program) = (tempfile::tempdir()?, script(program));
     let printed = python.run(work.path(), &[&[&*program.to_string_lossy()], arguments].concat())?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }
 

@@ -1,6 +1,6 @@
-// Amazon's SDK for JavaScript v3 with its defaults (checksums on every upload, checked on every download): streams, the
-// upload helper, presigned addresses, paginators, waiters. Prints `all well` at the end.
-// The SDK resolves from the working directory.
+// Tests the AWS SDK for JavaScript v3: streams, the upload helper, presigned URLs, paginators and waiters. By default, the
+// SDK sends a checksum with every upload and verifies it on every download. Prints `all checks passed` on success.
+// The SDK is resolved from the working directory.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -21,7 +21,7 @@ const client = (options) => new sdk.S3Client({
 });
 const s3 = client({});
 const send = (name, input = {}) => s3.send(new sdk[`${name}Command`]({ Bucket, ...input }));
-const bytesOf = async (answer) => Buffer.from(await answer.Body.transformToByteArray());
+const bytesOf = async (response) => Buffer.from(await response.Body.transformToByteArray());
 const md5 = (bytes) => `"${createHash('md5').update(bytes).digest('hex')}"`;
 
 async function fails(call, name, status) {
@@ -32,11 +32,11 @@ async function fails(call, name, status) {
   });
 }
 
-// The helper gives up first and cleans up in the background.
+// Polls a condition. The upload helper reports an abort immediately, and cleans up in the background.
 async function until(state, reached) {
   const deadline = Date.now() + 20_000;
   while (!(await reached())) {
-    assert(Date.now() < deadline, `not reached: ${state}`);
+    assert(Date.now() < deadline, `timed out waiting until ${state}`);
     await setTimeout(50);
   }
 }
@@ -56,7 +56,7 @@ async function objects() {
     Key, Body: body, ContentType: 'application/x-wine', CacheControl: 'no-cache', Metadata: { vintage: '1961' },
   });
   assert.equal(put.ETag, md5(body));
-  assert(put.ChecksumCRC32, 'the SDK sends a CRC32 by itself, and is told it back');
+  assert(put.ChecksumCRC32, 'the response must echo the CRC32 that the SDK sends by default');
   await sdk.waitUntilObjectExists({ client: s3, maxWaitTime: 10 }, { Bucket, Key });
   const head = await send('HeadObject', { Key, ChecksumMode: 'ENABLED' });
   assert.equal(head.ChecksumCRC32, put.ChecksumCRC32);
@@ -64,7 +64,7 @@ async function objects() {
   assert.deepEqual(head.Metadata, { vintage: '1961' });
   assert.deepEqual([head.ContentType, head.CacheControl], ['application/x-wine', 'no-cache']);
   assert(Math.abs(Date.now() - head.LastModified) < 120_000);
-  assert((await bytesOf(await send('GetObject', { Key }))).equals(body), 'and checks it while it reads');
+  assert((await bytesOf(await send('GetObject', { Key }))).equals(body), 'the body must match when the SDK verifies the checksum');
 
   const range = await send('GetObject', { Key, Range: 'bytes=-10' });
   assert.equal(range.ContentRange, 'bytes 99990-99999/100000');
@@ -86,7 +86,7 @@ async function objects() {
   assert((await bytesOf(await send('GetObject', { Key: 'copy' }))).equals(body));
 }
 
-// A stream of unknown length goes up in parts; one of known length in one request, with the checksum in its trailer.
+// A stream of unknown length is uploaded in parts. One of known length is sent in one request, with a trailing checksum.
 async function streams() {
   const body = randomBytes(12_000_000);
   const chunks = function* () {
@@ -113,7 +113,7 @@ async function streams() {
   });
   aborted.on('httpUploadProgress', () => aborted.abort());
   await assert.rejects(aborted.done(), { name: 'AbortError' });
-  await until('an aborted upload leaves nothing', async () => !(await send('ListMultipartUploads')).Uploads);
+  await until('the aborted upload is removed', async () => !(await send('ListMultipartUploads')).Uploads);
   await fails(send('HeadObject', { Key: 'aborted' }), 'NotFound', 404);
 }
 
@@ -135,7 +135,7 @@ async function listings() {
   const parts = [];
   for await (const page of sdk.paginateListParts({ client: s3, pageSize: 2 }, { Bucket, ...part })) {
     parts.push(...page.Parts.map(({ PartNumber, Size }) => [PartNumber, Size]));
-    // The helper itself looks only at the marker, which S3 sets on the last page too, and would begin again.
+    // The paginator checks only the marker, which S3 also sets on the last page, so it would start over.
     if (!page.IsTruncated) break;
   }
   assert.deepEqual(parts, [[1, 1], [2, 2], [5, 5]]);
@@ -144,19 +144,19 @@ async function listings() {
 }
 
 async function presigned() {
-  // By default the SDK signs the checksum of no body at all into the address of a PUT: another body does not match it.
+  // By default, the SDK signs the checksum of an empty body into a presigned PUT URL, so any other body is rejected.
   const Key = 'presigned';
   const strict = await getSignedUrl(s3, new sdk.PutObjectCommand({ Bucket, Key }), { expiresIn: 60 });
-  const refused = await fetch(strict, { method: 'PUT', body: 'by its address' });
-  assert.match(await refused.text(), /<Code>(BadDigest|XAmzContentChecksumMismatch)</);
+  const rejected = await fetch(strict, { method: 'PUT', body: 'presigned body' });
+  assert.match(await rejected.text(), /<Code>(BadDigest|XAmzContentChecksumMismatch)</);
   const presigner = client({ requestChecksumCalculation: 'WHEN_REQUIRED' });
   const put = await getSignedUrl(presigner, new sdk.PutObjectCommand({ Bucket, Key }), { expiresIn: 60 });
-  assert.equal((await fetch(put, { method: 'PUT', body: 'by its address' })).status, 200);
+  assert.equal((await fetch(put, { method: 'PUT', body: 'presigned body' })).status, 200);
   const get = await getSignedUrl(s3, new sdk.GetObjectCommand({
     Bucket, Key: 'presigned', ResponseContentDisposition: 'attachment; filename="a b.txt"',
   }), { expiresIn: 60 });
   const got = await fetch(get);
-  assert.equal(await got.text(), 'by its address');
+  assert.equal(await got.text(), 'presigned body');
   assert.equal(got.headers.get('content-disposition'), 'attachment; filename="a b.txt"');
   assert.equal((await fetch(get.replace('/presigned', '/stream'))).status, 403);
   assert.equal((await fetch(get, { method: 'DELETE' })).status, 403);
@@ -177,7 +177,7 @@ async function deletes() {
 
 async function main() {
   for (const step of [buckets, objects, streams, listings, presigned, deletes]) await step();
-  console.log('all well');
+  console.log('all checks passed');
 }
 
 main().catch((error) => {

@@ -1,5 +1,5 @@
-// Amazon's SDK for Go, version 2: whole objects, ranges, parts, pages, copies, presigned addresses and deletes, against the
-// endpoint in AWS_ENDPOINT_URL. Prints `all well` at the end.
+// Tests the AWS SDK for Go v2 against AWS_ENDPOINT_URL: objects, ranges, multipart uploads, pagination, copies, presigned
+// URLs and deletes. Prints `all checks passed` on success.
 package main
 
 import (
@@ -36,17 +36,17 @@ var (
 	})
 )
 
-func check(what string, well bool) {
-	if !well {
-		log.Fatalln("wrong:", what)
+func check(description string, ok bool) {
+	if !ok {
+		log.Fatalln("check failed:", description)
 	}
 }
 
-func must[T any](answer T, err error) T {
+func must[T any](value T, err error) T {
 	if err != nil {
 		log.Fatalln(err)
 	}
-	return answer
+	return value
 }
 
 func random(length int) []byte {
@@ -73,7 +73,7 @@ func objects() {
 	check("body", bytes.Equal(get(odd, nil), body))
 	check("range", bytes.Equal(get(odd, aws.String("bytes=99990-99994")), body[99_990:99_995]))
 	head := must(client.HeadObject(ctx, &s3.HeadObjectInput{Bucket: bucket, Key: aws.String(odd)}))
-	check("metadata comes back as an encoded word", head.Metadata["grower"] == "=?UTF-8?B?TcO8bGxlcg==?=")
+	check("metadata is returned as an encoded word", head.Metadata["grower"] == "=?UTF-8?B?TcO8bGxlcg==?=")
 
 	large := random(10<<20 + 1)
 	uploader := manager.NewUploader(client)
@@ -82,7 +82,7 @@ func objects() {
 	must(manager.NewDownloader(client).Download(ctx, back, &s3.GetObjectInput{Bucket: bucket, Key: aws.String("parts")}))
 	check("parts", bytes.Equal(back.Bytes(), large))
 
-	// PathEscape leaves a plus sign, which S3 reads as a space here.
+	// PathEscape does not escape a plus sign, which S3 reads as a space in the source of a copy.
 	source := aws.String(*bucket + "/" + strings.ReplaceAll(url.PathEscape(odd), "+", "%2B"))
 	must(client.CopyObject(ctx, &s3.CopyObjectInput{Bucket: bucket, Key: aws.String("copy"), CopySource: source}))
 	check("copy", bytes.Equal(get("copy", nil), body))
@@ -90,11 +90,11 @@ func objects() {
 
 func presigned() {
 	presigner, key := s3.NewPresignClient(client), aws.String("presigned")
-	writing := must(presigner.PresignPutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: key}))
-	request := must(http.NewRequest(writing.Method, writing.URL, strings.NewReader("by its address")))
+	putRequest := must(presigner.PresignPutObject(ctx, &s3.PutObjectInput{Bucket: bucket, Key: key}))
+	request := must(http.NewRequest(putRequest.Method, putRequest.URL, strings.NewReader("presigned body")))
 	check("presigned PUT", must(http.DefaultClient.Do(request)).StatusCode == http.StatusOK)
-	reading := must(presigner.PresignGetObject(ctx, &s3.GetObjectInput{Bucket: bucket, Key: key}))
-	check("presigned GET", string(must(io.ReadAll(must(http.Get(reading.URL)).Body))) == "by its address")
+	getRequest := must(presigner.PresignGetObject(ctx, &s3.GetObjectInput{Bucket: bucket, Key: key}))
+	check("presigned GET", string(must(io.ReadAll(must(http.Get(getRequest.URL)).Body))) == "presigned body")
 }
 
 func pagesAndDeletes() {
@@ -109,12 +109,12 @@ func pagesAndDeletes() {
 			all = append(all, types.ObjectIdentifier{Key: object.Key})
 		}
 	}
-	check("all keys, once", len(all) == 25+4)
+	check("every key is listed once", len(all) == 25+4)
 	_, err := client.DeleteBucket(ctx, &s3.DeleteBucketInput{Bucket: bucket})
-	why := "BucketNotEmpty: The bucket that you tried to delete is not empty."
-	check("a full bucket stays, and the error says why", err != nil && strings.HasSuffix(err.Error(), why))
-	gone := must(client.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: bucket, Delete: &types.Delete{Objects: all}}))
-	check("deleted", len(gone.Deleted) == len(all) && len(gone.Errors) == 0)
+	message := "BucketNotEmpty: The bucket that you tried to delete is not empty."
+	check("deleting a non-empty bucket fails with a message", err != nil && strings.HasSuffix(err.Error(), message))
+	result := must(client.DeleteObjects(ctx, &s3.DeleteObjectsInput{Bucket: bucket, Delete: &types.Delete{Objects: all}}))
+	check("deleted", len(result.Deleted) == len(all) && len(result.Errors) == 0)
 	must(client.DeleteBucket(ctx, &s3.DeleteBucketInput{Bucket: bucket}))
 }
 
@@ -124,7 +124,7 @@ func main() {
 	presigned()
 	_, err := client.GetObject(ctx, &s3.GetObjectInput{Bucket: bucket, Key: aws.String("nothing")})
 	var missing *types.NoSuchKey
-	check("a missing key is told by its type", errors.As(err, &missing))
+	check("a missing key returns a typed NoSuchKey error", errors.As(err, &missing))
 	pagesAndDeletes()
-	fmt.Println("all well")
+	fmt.Println("all checks passed")
 }

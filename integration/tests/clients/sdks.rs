@@ -1,4 +1,4 @@
-//! SDKs, driven by programs in this directory. Each program prints `all well` as its last line on success.
+//! SDKs, driven by programs in this directory. Each program prints `all checks passed` as its last line on success.
 
 use ullage_integration::clients::Client;
 
@@ -16,7 +16,7 @@ pub async fn run_program(test: &str, program: &str, scripts: &[&str]) -> anyhow:
         .collect();
     let work = WorkDir::new()?;
     let printed = work.run(&program, &scripts.iter().map(String::as_str).collect::<Vec<_>>())?;
-    assert_eq!(printed.lines().last(), Some("all well"), "{printed}");
+    assert_eq!(printed.lines().last(), Some("all checks passed"), "{printed}");
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-"""The lock that Terraform's S3 backend takes (`use_lockfile`), in the requests that it sends: a conditional put of
-`KEY.tflock`, a look at who holds it, a delete. Prints `all well` at the end."""
+"""Sends the requests that Terraform's S3 backend uses for locking (`use_lockfile`): a conditional PUT of `KEY.tflock`, a GET to
+find the lock's holder, and a DELETE. Prints `all checks passed` on success."""
 
 import json
 import os
@@ -14,7 +14,7 @@ s3 = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
 
 
 def lock(owner):
-    """The owner if it has the lock now, None if another has it."""
+    """Returns `owner` if it acquired the lock, or None if another client holds it."""
     info = json.dumps({"ID": owner, "Operation": "OperationTypeApply", "Who": "jörg@cellar"}).encode()
     try:
         s3.put_object(**LOCK, Body=info, ContentType="application/json", IfNoneMatch="*", ChecksumAlgorithm="SHA256")
@@ -25,7 +25,7 @@ def lock(owner):
 
 
 def holder():
-    """Terraform names it to whoever comes too late, and looks at it before it unlocks."""
+    """Returns the lock's holder. Terraform reports it when locking fails, and checks it before unlocking."""
     return json.load(s3.get_object(**LOCK)["Body"])["ID"]
 
 
@@ -33,8 +33,8 @@ s3.create_bucket(Bucket=BUCKET)
 for number in range(10):
     with ThreadPoolExecutor(8) as pool:
         winners = [owner for owner in pool.map(lock, [f"{number}-{owner}" for owner in range(8)]) if owner]
-    assert winners == [holder()], f"{winners} have the lock, and it names {holder()}"
+    assert winners == [holder()], f"{winners} acquired the lock, but the lock file names {holder()}"
     assert lock("late") is None
     s3.delete_object(**LOCK)
 s3.delete_bucket(Bucket=BUCKET)
-print("all well")
+print("all checks passed")

@@ -1,5 +1,8 @@
-"""boto3 under TLS, at a name that only this process resolves, to the address given. Runs in a directory with the authority `root.pem`, the server's
-`tls.crt` and `tls.key`, and `next.crt` and `next.key` to put in their place. Prints `all well` at the end."""
+"""Tests boto3 over TLS. The argument is the IP address to which this process resolves the endpoint's host name.
+
+The working directory contains the CA certificate `root.pem`, the server's `tls.crt` and `tls.key`, and their replacements
+`next.crt` and `next.key`. Prints `all checks passed` on success.
+"""
 
 import http.client
 import json
@@ -17,16 +20,16 @@ from botocore.config import Config
 
 ENDPOINT = urllib.parse.urlsplit(os.environ["AWS_ENDPOINT_URL"])
 BUCKET, KEY, BODY = "cellar", "a wine/1+1", os.urandom(3_000_000)
-look_up = socket.getaddrinfo
+system_getaddrinfo = socket.getaddrinfo
 
 
-def here(host, *arguments, **named):
-    """Finds s3.test and all below it at the address given."""
+def resolve(host, *arguments, **keywords):
+    """Resolves s3.test and its subdomains to the address in the script's argument."""
     name = host.decode() if isinstance(host, bytes) else host
-    return look_up(sys.argv[1] if name.endswith("s3.test") else host, *arguments, **named)
+    return system_getaddrinfo(sys.argv[1] if name.endswith("s3.test") else host, *arguments, **keywords)
 
 
-socket.getaddrinfo = here
+socket.getaddrinfo = resolve
 trusted = ssl.create_default_context(cafile="root.pem")
 
 for style in ("path", "virtual"):
@@ -40,10 +43,10 @@ for style in ("path", "virtual"):
         url = s3.generate_presigned_url("get_object", Params={"Bucket": BUCKET, "Key": KEY})
         host = f"{BUCKET}.{ENDPOINT.netloc}" if style == "virtual" else ENDPOINT.netloc
         assert url.startswith(f"https://{host}/"), url
-        with urllib.request.urlopen(url, context=trusted) as answer:
-            assert answer.read() == BODY
+        with urllib.request.urlopen(url, context=trusted) as response:
+            assert response.read() == BODY
 
-# Where an upload went is said with the scheme that it came by.
+# The Location of a completed upload uses the scheme of the request.
 upload = s3.create_multipart_upload(Bucket=BUCKET, Key="parts")["UploadId"]
 part = s3.upload_part(Bucket=BUCKET, Key="parts", UploadId=upload, PartNumber=1, Body=b"part")
 parts = {"Parts": [{"PartNumber": 1, "ETag": part["ETag"]}]}
@@ -51,8 +54,8 @@ done = s3.complete_multipart_upload(Bucket=BUCKET, Key="parts", UploadId=upload,
 assert done["Location"] == f"https://{BUCKET}.{ENDPOINT.netloc}/parts", done
 
 
-def readable(condition):
-    """Lets everybody read under a condition."""
+def allow_reads_if(condition):
+    """Sets a bucket policy that allows anonymous reads if `condition` holds."""
     statement = {
         "Effect": "Allow",
         "Principal": "*",
@@ -71,30 +74,30 @@ def connect():
 
 def read(connection):
     connection.request("GET", f"/{BUCKET}/parts")
-    answer = connection.getresponse()
-    return answer.status, answer.read()
+    response = connection.getresponse()
+    return response.status, response.read()
 
 
-readable({"NumericGreaterThan": {"s3:TlsVersion": 1.2}})
+allow_reads_if({"NumericGreaterThan": {"s3:TlsVersion": 1.2}})
 for version, status in [(ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)]:
     trusted.maximum_version = version
     assert read(connect())[0] == status
-readable({"Bool": {"aws:SecureTransport": "false"}})
+allow_reads_if({"Bool": {"aws:SecureTransport": "false"}})
 assert read(connect())[0] == 403
-readable({"Bool": {"aws:SecureTransport": "true"}})
+allow_reads_if({"Bool": {"aws:SecureTransport": "true"}})
 old = connect()
 assert read(old) == (200, b"part")
 
-# A new certificate, as certbot and cert-manager put it there, while a connection is open.
+# Replace the certificate as certbot and cert-manager do, while a connection is open.
 first = old.sock.getpeercert(True)
 for name in ("crt", "key"):
     os.replace(f"next.{name}", f"tls.{name}")
-until = time.monotonic() + 60
+deadline = time.monotonic() + 60
 while connect().sock.getpeercert(True) == first:
-    assert time.monotonic() < until, "the new certificate is not used"
+    assert time.monotonic() < deadline, "the server did not load the new certificate"
     assert read(old) == (200, b"part")
     time.sleep(0.2)
 assert old.sock is not None and read(old) == (200, b"part"), "the open connection was dropped"
 assert old.sock.getpeercert(True) == first
 assert read(connect()) == (200, b"part")
-print("all well")
+print("all checks passed")

@@ -173,7 +173,7 @@ async fn boto3_works_under_tls_while_the_certificate_is_replaced() -> anyhow::Re
     let path = script("tls.py");
     let path = path.to_str().context("the path is not valid UTF-8")?;
     let output = work.run(&python, &[path, &address.ip().to_string()])?;
-    ensure!(output.contains("all well"), "{output}");
+    ensure!(output.contains("all checks passed"), "{output}");
 
     std::fs::write(work.path("tls.crt"), "no certificate\n")?;
     settle::until(RELOAD_TIMEOUT, async || {

@@ -1,6 +1,6 @@
-"""Who may do what, as S3 users try it: users made with `ullage admin`, bucket policies, canned lists, presigned
-URLs and plain HTTP without credentials, against the endpoint in AWS_ENDPOINT_URL. Arguments: the binary and the
-address of the admin API. Prints `all well` at the end."""
+"""Tests access control against AWS_ENDPOINT_URL: users created with `ullage admin`, bucket policies, canned ACLs, presigned
+URLs and anonymous HTTP requests. The arguments are the path of the binary and the address of the admin API. Prints `all well`
+on success."""
 
 import json
 import os
@@ -42,10 +42,10 @@ def denied(call, code="AccessDenied", **arguments):
 
 
 def plain_http(path):
-    """(status, body) of a GET without credentials."""
+    """Returns the status and body of an anonymous GET."""
     try:
-        with urllib.request.urlopen(os.environ["AWS_ENDPOINT_URL"] + path) as answer:
-            return answer.status, answer.read()
+        with urllib.request.urlopen(os.environ["AWS_ENDPOINT_URL"] + path) as response:
+            return response.status, response.read()
     except urllib.error.HTTPError as error:
         return error.code, b""
 
@@ -60,20 +60,20 @@ with open("team.json", "w") as file:
         % (BUCKET, BUCKET)
     )
 for name, policy in [("ann", "team.json"), ("bea", "readwrite"), ("cid", "none")]:
-    code, said = admin(
+    code, output = admin(
         "user", "create", name, "--access-key", name, "--secret-key", "long enough", "--policy", policy
     )
-    assert code == 0, said
+    assert code == 0, output
 assert admin("user", "create", "dan", "--access-key", "dan", "--secret-key", "long enough", "--policy", "x")[0] != 0
 with open("bad.json", "w") as file:
     file.write('{"Statement": {"Effect": "Allow", "Action": "s3:Everything", "Resource": "*"}}')
-code, said = admin("user", "policy", "cid", "bad.json")
-assert code != 0 and "s3:Everything" in said, said
-code, said = admin("user", "policy", "ann")
-assert code == 0 and json.loads(said)["policy"]["Version"] == "2012-10-17", said
-code, said = admin("user", "create", "eve")
-made = json.loads(said)
-eve = {"aws_access_key_id": made["access_key"], "aws_secret_access_key": made["secret_key"]}
+code, output = admin("user", "policy", "cid", "bad.json")
+assert code != 0 and "s3:Everything" in output, output
+code, output = admin("user", "policy", "ann")
+assert code == 0 and json.loads(output)["policy"]["Version"] == "2012-10-17", output
+code, output = admin("user", "create", "eve")
+created = json.loads(output)
+eve = {"aws_access_key_id": created["access_key"], "aws_secret_access_key": created["secret_key"]}
 boto3.client("s3", **eve).list_buckets()
 
 ann, bea, cid = client("ann"), client("bea"), client("cid")
@@ -82,7 +82,7 @@ for key in ("plain", "open", "public/a", "secret/a", "team/ann/a"):
     acl = {"ACL": "public-read"} if key == "open" else {}
     root.put_object(Bucket=BUCKET, Key=key, Body=key.encode(), **acl)
 
-# Users' policies, by prefix and by name.
+# User policies: a document that allows one prefix, and the built-in policies.
 ann.put_object(Bucket=BUCKET, Key="team/ann/b", Body=b"mine")
 assert ann.list_objects_v2(Bucket=BUCKET, Prefix="team/ann/")["KeyCount"] == 2
 denied(ann.list_objects_v2, Bucket=BUCKET)
@@ -92,7 +92,7 @@ denied(ann.copy_object, Bucket=BUCKET, Key="team/ann/c", CopySource={"Bucket": B
 denied(cid.get_object, Bucket=BUCKET, Key="plain")
 assert bea.get_object(Bucket=BUCKET, Key="plain")["Body"].read() == b"plain"
 
-# Without credentials: public objects by plain HTTP, nothing else.
+# An anonymous client can read public objects and nothing else.
 assert plain_http(f"/{BUCKET}/open") == (200, b"open")
 assert anonymous.get_object(Bucket=BUCKET, Key="open")["Body"].read() == b"open"
 for path in ("plain", "absent", "", "public/a"):
@@ -104,8 +104,8 @@ assert [grant["Permission"] for grant in grants] == ["FULL_CONTROL", "READ"], gr
 root.put_object_acl(Bucket=BUCKET, Key="open", ACL="private")
 assert plain_http(f"/{BUCKET}/open")[0] == 403
 url = root.generate_presigned_url("get_object", Params={"Bucket": BUCKET, "Key": "plain"})
-with urllib.request.urlopen(url) as answer:
-    assert answer.read() == b"plain"
+with urllib.request.urlopen(url) as response:
+    assert response.read() == b"plain"
 
 # A bucket policy.
 policy = {
@@ -164,9 +164,9 @@ denied(root.put_bucket_policy, "MalformedPolicy", Bucket=BUCKET, Policy=json.dum
 root.delete_bucket_policy(Bucket=BUCKET)
 assert plain_http(f"/{BUCKET}/public/a")[0] == 403
 
-# A right that is taken away is gone.
-code, said = admin("user", "policy", "bea", "readonly")
-assert code == 0, said
+# Revoking a permission takes effect immediately.
+code, output = admin("user", "policy", "bea", "readonly")
+assert code == 0, output
 denied(bea.put_object, Bucket=BUCKET, Key="new", Body=b"x")
 assert bea.get_object(Bucket=BUCKET, Key="plain")["Body"].read() == b"plain"
 assert [bucket["Name"] for bucket in cid.list_buckets()["Buckets"]] == []
@@ -175,14 +175,14 @@ assert BUCKET in [bucket["Name"] for bucket in bea.list_buckets()["Buckets"]]
 # Public buckets.
 root.put_bucket_acl(Bucket=BUCKET, ACL="public-read")
 assert plain_http(f"/{BUCKET}?list-type=2&prefix=team/")[0] == 200
-shut = {
+block = {
     "BlockPublicAcls": True,
     "IgnorePublicAcls": True,
     "BlockPublicPolicy": False,
     "RestrictPublicBuckets": False,
 }
-root.put_public_access_block(Bucket=BUCKET, PublicAccessBlockConfiguration=shut)
-assert root.get_public_access_block(Bucket=BUCKET)["PublicAccessBlockConfiguration"] == shut
+root.put_public_access_block(Bucket=BUCKET, PublicAccessBlockConfiguration=block)
+assert root.get_public_access_block(Bucket=BUCKET)["PublicAccessBlockConfiguration"] == block
 assert plain_http(f"/{BUCKET}?list-type=2&prefix=team/")[0] == 403
 denied(root.put_bucket_acl, Bucket=BUCKET, ACL="public-read")
 root.delete_public_access_block(Bucket=BUCKET)

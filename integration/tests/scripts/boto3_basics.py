@@ -1,5 +1,5 @@
-"""boto3's basics against the endpoint in AWS_ENDPOINT_URL, with the defaults of today's SDK: checksums
-on every upload, checked on every download. Prints `all well` at the end."""
+"""Tests basic boto3 operations against AWS_ENDPOINT_URL. By default, the SDK sends a checksum with every upload and verifies it
+on every download. Prints `all well` on success."""
 
 import hashlib
 import io
@@ -15,7 +15,7 @@ BUCKET = "boto3-basics"
 
 
 def code_of(call, **arguments):
-    """The S3 error code that a call ends with."""
+    """Returns the S3 error code of a call that must fail."""
     try:
         call(**arguments)
     except ClientError as error:
@@ -28,7 +28,7 @@ assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == [BUCKET]
 s3.head_bucket(Bucket=BUCKET)
 assert s3.get_bucket_location(Bucket=BUCKET)["LocationConstraint"] is None
 
-# Small, inline and chunked; checksums are the SDK's default.
+# Empty, inline and chunked objects, with the SDK's default checksums.
 for length in (0, 10, 4096, 100_000, 9_000_000):
     body = os.urandom(length)
     put = s3.put_object(Bucket=BUCKET, Key=f"object-{length}", Body=body, Metadata={"length": str(length)})
@@ -43,7 +43,7 @@ for length in (0, 10, 4096, 100_000, 9_000_000):
 for algorithm in ("CRC32", "CRC32C", "CRC64NVME", "SHA1", "SHA256"):
     if algorithm in ("CRC32C", "CRC64NVME"):
         try:
-            import awscrt  # noqa: F401  boto3 computes these two only with it
+            import awscrt  # noqa: F401  boto3 needs it for these two algorithms
         except ImportError:
             continue
     name = f"Checksum{algorithm}"
@@ -56,7 +56,7 @@ assert code_of(s3.put_object, **wrong, ChecksumCRC32="AAAAAA==") in ("BadDigest"
 assert code_of(s3.put_object, **wrong, ContentMD5="1B2M2Y8AsgTpgAmY7PhCfg==") == "BadDigest"
 assert code_of(s3.head_object, Bucket=BUCKET, Key="wrong") == "404"
 
-# The transfer manager: parts side by side.
+# The transfer manager transfers parts concurrently.
 large = os.urandom(24 * 1024 * 1024 + 5)
 config = TransferConfig(multipart_threshold=8 << 20, multipart_chunksize=8 << 20, max_concurrency=4)
 s3.upload_fileobj(io.BytesIO(large), BUCKET, "large", Config=config)
@@ -64,7 +64,7 @@ back = io.BytesIO()
 s3.download_fileobj(BUCKET, "large", back, Config=config)
 assert back.getvalue() == large
 
-# Conditions.
+# Conditional writes.
 s3.put_object(Bucket=BUCKET, Key="once", Body=b"1", IfNoneMatch="*")
 assert code_of(s3.put_object, Bucket=BUCKET, Key="once", Body=b"2", IfNoneMatch="*") == "PreconditionFailed"
 
@@ -78,35 +78,35 @@ for operation in ("list_objects_v2", "list_objects"):
 folders = s3.list_objects_v2(Bucket=BUCKET, Delimiter="/")
 assert [entry["Prefix"] for entry in folders["CommonPrefixes"]] == ["many/"]
 
-# A presigned address works without credentials, and only for what it was made for.
+# A presigned URL works without credentials, but only for the request that was signed.
 import urllib.error
 import urllib.request
 
 
 def status_of(url, method="GET", body=None, **headers):
-    """The status of a plain HTTP request, and what it answers."""
+    """Sends a plain HTTP request and returns the response's status and body."""
     headers = {name.replace("_", "-"): value for name, value in headers.items()}
-    # Without it urllib names a type of its own.
+    # Otherwise urllib adds a default Content-Type.
     headers.setdefault("Content-Type", "")
     try:
-        with urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method)) as answer:
-            return answer.status, answer.read()
+        with urllib.request.urlopen(urllib.request.Request(url, body, headers, method=method)) as response:
+            return response.status, response.read()
     except urllib.error.HTTPError as error:
         return error.code, error.read()
 
 
-# boto3 presigns with version 2 of the signature unless told otherwise.
-wanted = {"Bucket": BUCKET, "Key": "once"}
+# boto3 presigns with Signature Version 2 by default.
+parameters = {"Bucket": BUCKET, "Key": "once"}
 version_2 = boto3.client("s3", config=Config(signature_version="s3"))
 version_4 = boto3.client("s3", config=Config(signature_version="s3v4"))
 for presigner, mark in [(s3, "AWSAccessKeyId="), (version_2, "AWSAccessKeyId="), (version_4, "X-Amz-Signature=")]:
-    url = presigner.generate_presigned_url("get_object", Params=wanted, ExpiresIn=60)
+    url = presigner.generate_presigned_url("get_object", Params=parameters, ExpiresIn=60)
     assert mark in url, url
     assert status_of(url) == (200, b"1")
     assert status_of(url.replace("/once", "/large"))[0] == 403
     assert status_of(url, "DELETE")[0] == 403
     put = presigner.generate_presigned_url(
-        "put_object", Params=wanted | {"Key": "a b+c", "ContentType": "text/odd", "Metadata": {"vat": "7"}}
+        "put_object", Params=parameters | {"Key": "a b+c", "ContentType": "text/odd", "Metadata": {"vat": "7"}}
     )
     sent = {"Content_Type": "text/odd"} | ({"x_amz_meta_vat": "7"} if presigner is version_4 else {})
     assert status_of(put, "PUT", b"signed beforehand", **sent)[0] == 200
@@ -114,7 +114,7 @@ for presigner, mark in [(s3, "AWSAccessKeyId="), (version_2, "AWSAccessKeyId="),
     assert (stored["ContentType"], stored["Metadata"]) == ("text/odd", {"vat": "7"}), stored
     s3.delete_object(Bucket=BUCKET, Key="a b+c")
 
-# A whole client that knows version 2 only.
+# A client that signs every request with Signature Version 2.
 version_2.put_object(Bucket=BUCKET, Key="ü/old +", Body=b"old", Metadata={"a": "b"}, ContentType="text/plain")
 assert version_2.get_object(Bucket=BUCKET, Key="ü/old +", ResponseContentType="a/b")["ContentType"] == "a/b"
 assert version_2.list_objects_v2(Bucket=BUCKET, Prefix="ü/")["KeyCount"] == 1
@@ -126,7 +126,7 @@ version_2.copy_object(Bucket=BUCKET, Key="ü/copy", CopySource={"Bucket": BUCKET
 names = [{"Key": key} for key in ("ü/old +", "ü/large", "ü/copy")]
 assert len(version_2.delete_objects(Bucket=BUCKET, Delete={"Objects": names})["Deleted"]) == 3
 
-# Deleting: one, many, everything.
+# Deleting the objects and the bucket.
 assert code_of(s3.delete_bucket, Bucket=BUCKET) == "BucketNotEmpty"
 keys = [entry["Key"] for page in s3.get_paginator("list_objects_v2").paginate(Bucket=BUCKET) for entry in page["Contents"]]
 deleted = s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": key} for key in keys]})

@@ -1,5 +1,5 @@
-"""What boto3 does with a bucket's settings and with forms, against the endpoint in AWS_ENDPOINT_URL: tags, CORS rules,
-presigned POSTs. Prints `all well` at the end."""
+"""Tests bucket settings and forms with boto3 against AWS_ENDPOINT_URL: tags, CORS rules and presigned POSTs.
+Prints `all well` on success."""
 
 import boto3
 import urllib3
@@ -13,7 +13,7 @@ OTHER = "boto3-others"
 
 
 def code_of(call, **arguments):
-    """The S3 error code that a call ends with."""
+    """Returns the S3 error code of a call that must fail."""
     try:
         call(Bucket=BUCKET, **arguments)
     except ClientError as error:
@@ -51,7 +51,7 @@ assert s3.get_bucket_cors(Bucket=BUCKET)["CORSRules"] == rules
 two_wildcards = [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*.*"]}]
 assert code_of(s3.put_bucket_cors, CORSConfiguration={"CORSRules": two_wildcards}) == "InvalidRequest"
 
-# What there is none of here, as tools ask of every bucket.
+# Settings that this bucket does not have, but that tools query for every bucket.
 s3.put_object(Bucket=BUCKET, Key="plain", Body=b"")
 assert s3.get_bucket_request_payment(Bucket=BUCKET)["Payer"] == "BucketOwner"
 assert "Status" not in s3.get_bucket_accelerate_configuration(Bucket=BUCKET)
@@ -86,10 +86,10 @@ def post(url, fields, body=b"picture"):
     return http.request("POST", url, fields=fields | {"file": ("a b.png", body, "image/png")}, headers=headers)
 
 
-answer = post(form["url"], sent)
-assert answer.status == 201, answer.data
-assert b"<Key>user/a b.png</Key>" in answer.data, answer.data
-assert answer.headers["Access-Control-Allow-Origin"] == "https://page.test"
+response = post(form["url"], sent)
+assert response.status == 201, response.data
+assert b"<Key>user/a b.png</Key>" in response.data, response.data
+assert response.headers["Access-Control-Allow-Origin"] == "https://page.test"
 stored = s3.get_object(Bucket=BUCKET, Key="user/a b.png")
 assert stored["Body"].read() == b"picture"
 assert (stored["ContentType"], stored["Metadata"]) == ("image/odd", {"cask": "12"})
@@ -111,13 +111,13 @@ for changed, status, code in [
     ({"key": "other"}, 403, b"AccessDenied"),
     ({"x-amz-signature": "0" * 64}, 403, b"SignatureDoesNotMatch"),
 ]:
-    refused = post(form["url"], sent | changed)
-    assert refused.status == status and code in refused.data, (changed, refused.data)
-refused = post(form["url"], sent, b"")
-assert refused.status == 400 and b"EntityTooSmall" in refused.data, refused.data
-# A form for one bucket is none for another.
-refused = post(form["url"].replace(BUCKET, OTHER), sent)
-assert refused.status == 403 and b"AccessDenied" in refused.data, refused.data
+    rejected = post(form["url"], sent | changed)
+    assert rejected.status == status and code in rejected.data, (changed, rejected.data)
+rejected = post(form["url"], sent, b"")
+assert rejected.status == 400 and b"EntityTooSmall" in rejected.data, rejected.data
+# A form that was signed for one bucket is invalid for another.
+rejected = post(form["url"].replace(BUCKET, OTHER), sent)
+assert rejected.status == 403 and b"AccessDenied" in rejected.data, rejected.data
 assert "Contents" not in s3.list_objects_v2(Bucket=OTHER)
 
 for key in ("user/a b.png", "user/old"):

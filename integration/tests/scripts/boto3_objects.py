@@ -1,5 +1,5 @@
-"""What boto3 does with an object beside its bytes, against the endpoint in AWS_ENDPOINT_URL: tags, parts, checksums,
-copies, conditions. Prints `all well` at the end."""
+"""Tests object features with boto3 against AWS_ENDPOINT_URL: tags, parts, attributes, checksums and copies.
+Prints `all well` on success."""
 
 import boto3
 from botocore.config import Config
@@ -10,7 +10,7 @@ BUCKET = "boto3-objects"
 
 
 def code_of(call, **arguments):
-    """The S3 error code that a call ends with."""
+    """Returns the S3 error code of a call that must fail."""
     try:
         call(Bucket=BUCKET, **arguments)
     except ClientError as error:
@@ -19,14 +19,14 @@ def code_of(call, **arguments):
 
 
 def tags_of(key):
-    """The tags of an object as a dictionary."""
+    """Returns an object's tags as a dictionary."""
     tags = {tag["Key"]: tag["Value"] for tag in s3.get_object_tagging(Bucket=BUCKET, Key=key)["TagSet"]}
     assert s3.head_object(Bucket=BUCKET, Key=key).get("TagCount", 0) == len(tags)
     return tags
 
 
 def tag_set(tags):
-    """Tags as the API wants them."""
+    """Converts a dictionary to the API's TagSet format."""
     return {"TagSet": [{"Key": key, "Value": value} for key, value in tags.items()]}
 
 
@@ -58,7 +58,7 @@ ends = [6 * MIB, 11 * MIB, len(body)]
 
 
 def multipart(key, **arguments):
-    """Stores `body` in three parts; answers what UploadPart answered."""
+    """Uploads `body` in three parts, and returns each part's number, ETag and checksum."""
     upload = s3.create_multipart_upload(Bucket=BUCKET, Key=key, **arguments)["UploadId"]
     parts, start = [], 0
     for number, end in enumerate(ends, 1):
@@ -93,7 +93,7 @@ assert listed["TotalPartsCount"] == 3 and listed["IsTruncated"] and listed["Next
 assert [part["ChecksumSHA256"] for part in listed["Parts"]] == [part["ChecksumSHA256"] for part in parts[:2]]
 assert [part["Size"] for part in listed["Parts"]] == [6 * MIB, 5 * MIB]
 
-# Copies by parts, as the transfer manager makes them; the source may go.
+# Copies, including the transfer manager's multipart copies, stay readable after the source is deleted.
 from boto3.s3.transfer import TransferConfig
 
 config = TransferConfig(multipart_threshold=8 * MIB, multipart_chunksize=8 * MIB)

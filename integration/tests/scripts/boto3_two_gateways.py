@@ -1,5 +1,5 @@
-"""Two gateways of one cluster, by boto3: what one has answered, the other shows at once. The endpoints are the
-arguments, the number of keys of the listing is the last one. Prints `all well` at the end."""
+"""Checks with boto3 that a write acknowledged by one gateway is immediately visible through another. The arguments are the two
+endpoints and the number of keys to list. Prints `all well` on success."""
 
 import io
 import os
@@ -16,11 +16,11 @@ KEYS = int(keys)
 config = Config(retries={"max_attempts": 1}, max_pool_connections=32)
 one, other = (boto3.client("s3", endpoint_url=endpoint, config=config) for endpoint in endpoints)
 BUCKET = "two-gateways"
-MANY = "many-keys"  # The caller has made it, with all keys but every 25th.
+MANY = "many-keys"  # The caller has created this bucket and stored every key except each 25th.
 
 
 def code_of(call, **arguments):
-    """The S3 error code that a call ends with."""
+    """Returns the S3 error code of a call that must fail."""
     try:
         call(**arguments)
     except ClientError as error:
@@ -35,7 +35,7 @@ def body_of(client, key):
 one.create_bucket(Bucket=BUCKET)
 other.head_bucket(Bucket=BUCKET)
 
-# Written by one, read by the other, in turns; small, of one chunk, of several.
+# The gateways take turns writing and reading objects that are inline, have one chunk, or have several.
 for length in (0, 100, 5_000, 300_000, 9_000_000):
     writer, reader = one, other
     for round in range(6):
@@ -50,32 +50,32 @@ one.delete_object(Bucket=BUCKET, Key="turns")
 assert code_of(other.get_object, Bucket=BUCKET, Key="turns") == "NoSuchKey"
 assert other.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 0
 
-# A condition holds whoever wrote.
+# A conditional write sees an object that was written through the other gateway.
 one.put_object(Bucket=BUCKET, Key="once", Body=b"1", IfNoneMatch="*")
 assert code_of(other.put_object, Bucket=BUCKET, Key="once", Body=b"2", IfNoneMatch="*") == "PreconditionFailed"
 assert body_of(other, "once") == b"1"
 
-# A multipart upload that both take part in.
+# A multipart upload that uses both gateways.
 parts = [os.urandom(6 << 20), os.urandom(5 << 20), os.urandom(1)]
 upload = one.create_multipart_upload(Bucket=BUCKET, Key="parts")["UploadId"]
 done = []
 for number, body in enumerate(parts, start=1):
     client = (one, other)[number % 2]
-    answer = client.upload_part(Bucket=BUCKET, Key="parts", UploadId=upload, PartNumber=number, Body=body)
-    done.append({"PartNumber": number, "ETag": answer["ETag"]})
+    response = client.upload_part(Bucket=BUCKET, Key="parts", UploadId=upload, PartNumber=number, Body=body)
+    done.append({"PartNumber": number, "ETag": response["ETag"]})
 listed = one.list_parts(Bucket=BUCKET, Key="parts", UploadId=upload)["Parts"]
 assert [part["Size"] for part in listed] == [len(body) for body in parts]
 other.complete_multipart_upload(Bucket=BUCKET, Key="parts", UploadId=upload, MultipartUpload={"Parts": done})
 assert body_of(one, "parts") == b"".join(parts)
 
-# One that is given up leaves nothing.
-upload = other.create_multipart_upload(Bucket=BUCKET, Key="given up")["UploadId"]
-one.upload_part(Bucket=BUCKET, Key="given up", UploadId=upload, PartNumber=1, Body=parts[0])
-one.abort_multipart_upload(Bucket=BUCKET, Key="given up", UploadId=upload)
-assert code_of(other.upload_part, Bucket=BUCKET, Key="given up", UploadId=upload, PartNumber=1, Body=b"1") == "NoSuchUpload"
-assert code_of(other.get_object, Bucket=BUCKET, Key="given up") == "NoSuchKey"
+# An aborted upload leaves nothing behind.
+upload = other.create_multipart_upload(Bucket=BUCKET, Key="aborted")["UploadId"]
+one.upload_part(Bucket=BUCKET, Key="aborted", UploadId=upload, PartNumber=1, Body=parts[0])
+one.abort_multipart_upload(Bucket=BUCKET, Key="aborted", UploadId=upload)
+assert code_of(other.upload_part, Bucket=BUCKET, Key="aborted", UploadId=upload, PartNumber=1, Body=b"1") == "NoSuchUpload"
+assert code_of(other.get_object, Bucket=BUCKET, Key="aborted") == "NoSuchKey"
 
-# The transfer manager, parts side by side.
+# The transfer manager transfers parts concurrently.
 large = os.urandom(40 * 1024 * 1024 + 7)
 transfer = TransferConfig(multipart_threshold=8 << 20, multipart_chunksize=8 << 20, max_concurrency=4)
 one.upload_fileobj(io.BytesIO(large), BUCKET, "large", Config=transfer)
@@ -83,7 +83,7 @@ back = io.BytesIO()
 other.download_fileobj(BUCKET, "large", back, Config=transfer)
 assert back.getvalue() == large
 
-# Many keys, half of them by each; the listing of both is whole and in order.
+# Each gateway stores half of many keys, and both must list all of them in order.
 names = [f"many/{number:05}" for number in range(KEYS)]
 with ThreadPoolExecutor(16) as pool:
     put = lambda number: (one, other)[number % 2].put_object(
@@ -98,7 +98,7 @@ for client in (one, other):
 for number in range(0, KEYS, 997):
     assert one.get_object(Bucket=MANY, Key=names[number])["Body"].read() == str(number).encode()
 
-# Deleted by one, gone at the other.
+# Deletes through one gateway are visible through the other.
 for start in range(0, KEYS, 1000):
     batch = [{"Key": key} for key in names[start : start + 1000]]
     deleted = other.delete_objects(Bucket=MANY, Delete={"Objects": batch})

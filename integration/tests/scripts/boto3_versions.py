@@ -1,4 +1,4 @@
-"""Versioning as boto3 sees it, against the endpoint in AWS_ENDPOINT_URL. Prints `all well` at the end."""
+"""Tests versioning with boto3 against AWS_ENDPOINT_URL. Prints `all well` on success."""
 
 import boto3
 from botocore.config import Config
@@ -9,34 +9,34 @@ BUCKET, KEY = "boto3-versions", "key"
 
 
 def set_versioning(status):
-    """Switches versioning and reads it back."""
+    """Sets the versioning status and reads it back."""
     s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": status})
     assert s3.get_bucket_versioning(Bucket=BUCKET)["Status"] == status
 
 
 def put(body, key=KEY):
-    """Stores a version and answers its id."""
+    """Stores a version and returns its ID."""
     return s3.put_object(Bucket=BUCKET, Key=key, Body=body).get("VersionId")
 
 
 def body_of(**version):
-    """What a version consists of."""
+    """Returns a version's content."""
     return s3.get_object(Bucket=BUCKET, Key=KEY, **version)["Body"].read()
 
 
 def error_of(call, **arguments):
-    """(status, code, is a delete marker) of the error a call ends with."""
+    """Returns (status, code, is a delete marker) for a call that must fail."""
     try:
         call(Bucket=BUCKET, **arguments)
     except ClientError as error:
-        answer = error.response["ResponseMetadata"]
-        marker = answer["HTTPHeaders"].get("x-amz-delete-marker") == "true"
-        return answer["HTTPStatusCode"], error.response["Error"]["Code"], marker
+        response = error.response["ResponseMetadata"]
+        marker = response["HTTPHeaders"].get("x-amz-delete-marker") == "true"
+        return response["HTTPStatusCode"], error.response["Error"]["Code"], marker
     raise AssertionError(f"{call.__name__} {arguments} should have failed")
 
 
 def all_versions(**arguments):
-    """(version, is latest, is a delete marker) of all keys, page by page, two at a time."""
+    """Returns (version ID, is latest, is a delete marker) for every version, listed in pages of two."""
     found = []
     pages = s3.get_paginator("list_object_versions").paginate(
         Bucket=BUCKET, PaginationConfig={"PageSize": 2}, **arguments
@@ -100,8 +100,8 @@ done = s3.complete_multipart_upload(
 assert s3.head_object(Bucket=BUCKET, Key="parts")["VersionId"] == done["VersionId"]
 put(b"1", "dir/a")
 put(b"1", "dir/b")
-folded = s3.list_object_versions(Bucket=BUCKET, Delimiter="/")
-assert [prefix["Prefix"] for prefix in folded["CommonPrefixes"]] == ["dir/"]
+grouped = s3.list_object_versions(Bucket=BUCKET, Delimiter="/")
+assert [prefix["Prefix"] for prefix in grouped["CommonPrefixes"]] == ["dir/"]
 
 deleted = s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": "dir/a"}, {"Key": KEY, "VersionId": two}]})
 assert [row.get("DeleteMarker", False) for row in deleted["Deleted"]] == [True, False]

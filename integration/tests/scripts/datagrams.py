@@ -1,14 +1,14 @@
-"""Datagrams between network namespaces. `serve ADDRESS` answers each with the time to live that it came with;
-`ask ADDRESS SECONDS` prints the answer, or `nothing` if none comes in that time."""
+"""Sends UDP datagrams between network namespaces. `serve ADDRESS` replies to each datagram with the TTL that it arrived with.
+`ask ADDRESS SECONDS` sends one and prints the reply, or `nothing` if it times out."""
 
 import socket
 import sys
 
-IP_RECVTTL = 12  # of <bits/in.h>; Python has no name for it
+IP_RECVTTL = 12  # From <bits/in.h>. Python does not define this constant.
 
-what, address = sys.argv[1:3]
+mode, address = sys.argv[1:3]
 udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-if what == "serve":
+if mode == "serve":
     udp.setsockopt(socket.IPPROTO_IP, IP_RECVTTL, 1)
     udp.bind((address, 5000))
     print("serving", flush=True)

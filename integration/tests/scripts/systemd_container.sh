@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Boots systemd in a container without a network, installs Ullage there as from the tarball, and runs the shell blocks of
-# packaging/README.md. The container has this machine's /usr, read-only, and nothing else of it. Needs root.
+# packaging/README.md. The only host directory that the container sees is /usr, read-only. Needs root.
 #   systemd_container.sh BINARY EMPTY_DIRECTORY
 set -euo pipefail
 binary=$(realpath "${1:?BINARY is missing}")

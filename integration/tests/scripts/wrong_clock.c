@@ -1,5 +1,5 @@
-/* A wall clock that is WRONG_CLOCK_SECONDS off, for one process: preloaded. Monotonic clocks stay right.
- * (libfaketime would do, but it looks for its functions while the allocator starts, which then waits for itself.) */
+/* A preloaded library that shifts one process's wall clock by WRONG_CLOCK_SECONDS. Monotonic clocks are not affected.
+ * libfaketime cannot be used, because it looks up symbols while the allocator starts, which deadlocks. */
 #define _GNU_SOURCE
 #include <pthread.h>
 #include <stdlib.h>
@@ -33,12 +33,13 @@ int gettimeofday(struct timeval *now, void *zone)
     return 0;
 }
 
-/* Who waits until a time means a wrong one: with a clock that is behind it would never wait, and ask for ever. */
+/* The caller computes its deadline from the shifted clock. If that clock is behind, an uncorrected deadline would always be
+ * in the past, and the caller would spin. */
 int pthread_cond_timedwait(pthread_cond_t *condition, pthread_mutex_t *mutex, const struct timespec *until)
 {
-    struct timespec right = *until;
-    right.tv_sec -= offset();
-    return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &right);
+    struct timespec corrected = *until;
+    corrected.tv_sec -= offset();
+    return pthread_cond_clockwait(condition, mutex, CLOCK_REALTIME, &corrected);
 }
 
 time_t time(time_t *now)

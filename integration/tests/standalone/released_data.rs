@@ -106,7 +106,7 @@ async fn exercise_features(store: &Standalone, format_level: u32, verb: &'static
     let work = tempfile::tempdir()?;
     let run = move || python.run(work.path(), &[&program.to_string_lossy(), verb]);
     let printed = tokio::task::spawn_blocking(run).await??;
-    ensure!(printed.trim() == "all well", "{printed}");
+    ensure!(printed.trim() == "all checks passed", "{printed}");
     Ok(())
 }
 

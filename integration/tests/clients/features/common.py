@@ -1,4 +1,4 @@
-"""What the programs in this folder share. Each uses one feature of S3 with boto3, and prints `all well` at its end."""
+"""Helpers for the scripts in this directory. Each tests one S3 feature with boto3 and prints `all checks passed` on success."""
 
 import os
 import time
@@ -11,25 +11,25 @@ from botocore.exceptions import ClientError
 
 
 def client(service: str = "s3", **settings: Any) -> Any:
-    """A client of the store under test; with the root keys unless `settings` name others."""
+    """Returns a client for the store under test. It uses the root keys unless `settings` overrides them."""
     return boto3.client(service, **{"endpoint_url": os.environ["AWS_ENDPOINT_URL"], **settings})
 
 
 @contextmanager
-def refused(code: str) -> Iterator[None]:
-    """What is done inside must be refused with this error code."""
+def rejected(code: str) -> Iterator[None]:
+    """Asserts that the body of the `with` statement fails with this error code."""
     try:
         yield
     except ClientError as error:
         if error.response["Error"]["Code"] != code:
             raise
     else:
-        raise AssertionError(f"succeeded, where {code} was expected")
+        raise AssertionError(f"expected {code}, but the request succeeded")
 
 
-def until(what: str, is_so: Callable[[], object], seconds: float = 120) -> None:
-    """Waits for what must become true."""
-    end = time.monotonic() + seconds
-    while not is_so():
-        assert time.monotonic() < end, f"not within {seconds} s: {what}"
+def until(description: str, condition: Callable[[], object], seconds: float = 120) -> None:
+    """Waits until `condition` returns a true value, and fails after `seconds`."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out after {seconds} s waiting until {description}"
         time.sleep(0.1)

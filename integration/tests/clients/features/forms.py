@@ -1,4 +1,4 @@
-"""POST forms: signed by boto3, signed by hand with Version 2, and anonymous."""
+"""Tests POST forms: signed by boto3, signed by hand with Version 2, and anonymous."""
 
 import base64
 import hashlib
@@ -28,15 +28,15 @@ def encoded(data: bytes) -> str:
 
 
 def post(status: int, fields: Fields, *more: tuple[str, str]) -> Any:
-    """Sends a file of three bytes. Every field has a file name, as the library `requests` sends them."""
+    """Sends a file of three bytes. Every field has a file name, as in forms sent by the `requests` library."""
     parts = [(name, (name, value)) for name, value in [*fields.items(), *more]]
-    answer = http.request("POST", URL, fields=[*parts, ("file", ("cask.txt", "oak"))])
-    assert answer.status == status, (fields, answer.status, answer.data)
-    return answer
+    response = http.request("POST", URL, fields=[*parts, ("file", ("cask.txt", "oak"))])
+    assert response.status == status, (fields, response.status, response.data)
+    return response
 
 
 def signed(document: str) -> Fields:
-    """The fields of Signature Version 2, with a policy whose base64 has line breaks."""
+    """Returns the fields for Signature Version 2, with a policy whose base64 has line breaks."""
     keys = boto3.Session().get_credentials()
     assert keys
     text = base64.encodebytes(document.encode())
@@ -45,8 +45,8 @@ def signed(document: str) -> Fields:
 
 
 def policy(*conditions: object) -> str:
-    every = [{"bucket": BUCKET}, ["starts-with", "$key", "cask"], *conditions]
-    return json.dumps({"expiration": FUTURE, "conditions": every})
+    all_conditions = [{"bucket": BUCKET}, ["starts-with", "$key", "cask"], *conditions]
+    return json.dumps({"expiration": FUTURE, "conditions": all_conditions})
 
 
 def presigned(fields: Fields, signer: Any = s3) -> Fields:
@@ -90,7 +90,7 @@ post(403, good | {"signature": good["signature"][::-1]})
 for needed in good:
     post(400, {name: value for name, value in good.items() if name != needed})
 
-# Answers.
+# Responses.
 assert b"<Key>cask.txt</Key>" in post(201, {"key": "${filename}", "success_action_status": "201"}).data
 post(204, {"key": "cask", "success_action_status": "404", "acl": "public-read"})
 moved = post(303, presigned({"success_action_redirect": URL}))
@@ -107,7 +107,7 @@ assert head()["Metadata"] == {"wood": "a,b"}
 for status, content in [(204, b"oak"), (400, b"elm")]:
     digest = encoded(hashlib.sha256(content).digest())
     post(status, good | {"x-amz-checksum-algorithm": "SHA256", "x-amz-checksum-sha256": digest})
-kept = {
+stored_headers = {
     "cache-control": "no-store",
     "content-disposition": "attachment",
     "content-type": "text/plain",
@@ -116,12 +116,12 @@ kept = {
     "x-amz-object-lock-mode": "GOVERNANCE",
     SSE: "aws:kms",
 }
-post(204, presigned(kept | {"x-amz-object-lock-retain-until-date": FUTURE}))
-assert kept.items() <= head()["ResponseMetadata"]["HTTPHeaders"].items()
+post(204, presigned(stored_headers | {"x-amz-object-lock-retain-until-date": FUTURE}))
+assert stored_headers.items() <= head()["ResponseMetadata"]["HTTPHeaders"].items()
 key = b"k" * 32
-mine = {"algorithm": "AES256", "key": encoded(key), "key-MD5": encoded(hashlib.md5(key).digest())}
-post(204, presigned({f"{SSE}-customer-{name}": value for name, value in mine.items()}))
-assert head(SSECustomerAlgorithm="AES256", SSECustomerKey=key.decode())["SSECustomerKeyMD5"] == mine["key-MD5"]
+customer = {"algorithm": "AES256", "key": encoded(key), "key-MD5": encoded(hashlib.md5(key).digest())}
+post(204, presigned({f"{SSE}-customer-{name}": value for name, value in customer.items()}))
+assert head(SSECustomerAlgorithm="AES256", SSECustomerKey=key.decode())["SSECustomerKeyMD5"] == customer["key-MD5"]
 
 # Temporary credentials.
 session = client("sts").get_session_token()["Credentials"]
@@ -132,4 +132,4 @@ temporary = client(
     config=VERSION_4,
 )
 post(204, presigned({}, temporary))
-print("all well")
+print("all checks passed")

@@ -1,10 +1,10 @@
-"""Lifecycle rules in a store whose days are short: `prepare` stores objects and sets rules, `check` sees them act."""
+"""Tests lifecycle rules in a store with shortened days. `prepare` stores objects and sets rules; `check` verifies the result."""
 
 import random
 import sys
 from typing import Any
 
-from common import client, refused, until
+from common import client, rejected, until
 
 s3 = client()
 BODY = random.Random(1).randbytes(200_000)
@@ -65,23 +65,26 @@ def check() -> None:
     for bucket, rules in RULES.items():
         assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == rules
     history = [("edited", 3, "STANDARD"), ("edited", 2, "STANDARD"), ("old", 5, "STANDARD"), ("old", 4, "GLACIER")]
-    until("old versions go", lambda: versions("history") == history)
-    left = [
+    until("old versions have expired or transitioned", lambda: versions("history") == history)
+    remaining = [
         ("fewer/copy", BODY, "GLACIER"),
         ("fewer/own", BODY, "GLACIER"),
         ("kept", BODY, "STANDARD"),
         ("more/parts", b"".join(PARTS), "STANDARD_IA"),
     ]
-    until("objects age", lambda: versions("aging") == [(key, len(body), name) for key, body, name in left])
-    for key, body, _ in left:
+    until(
+        "objects have expired or transitioned",
+        lambda: versions("aging") == [(key, len(body), name) for key, body, name in remaining],
+    )
+    for key, body, _ in remaining:
         assert s3.get_object(Bucket="aging", Key=key)["Body"].read() == body, key
     until("the upload is aborted", lambda: "Uploads" not in s3.list_multipart_uploads(Bucket="aging"))
     assert s3.head_object(Bucket="aging", Key="kept")["Expiration"].endswith('00:00:00 GMT", rule-id="kept"')
     restored = s3.restore_object(Bucket="aging", Key="fewer/own", RestoreRequest={"Days": 1})
     assert restored["ResponseMetadata"]["HTTPStatusCode"] == 200
-    with refused("InvalidObjectState"):
+    with rejected("InvalidObjectState"):
         s3.restore_object(Bucket="aging", Key="kept", RestoreRequest={"Days": 1})
 
 
 {"prepare": prepare, "check": check}[sys.argv[1]]()
-print("all well")
+print("all checks passed")

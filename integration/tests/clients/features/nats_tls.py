@@ -1,6 +1,6 @@
-"""Events go to a NATS server that requires TLS. Its certificate, nats.crt, names localhost and no address.
+"""Sends events to a NATS server that requires TLS. Its certificate, nats.crt, is valid for localhost but for no IP address.
 
-The argument is the server's program.
+The argument is the path of the server's executable.
 """
 
 import json
@@ -25,7 +25,7 @@ def nats_server(name: str, *options: str) -> Iterator[str]:
 
     with subprocess.Popen([sys.argv[1], "-a", "127.0.0.1", "-p", "-1", "--ports_file_dir", name, *options]) as server:
         try:
-            until("NATS listens", lambda: "}" in ports())
+            until("NATS is listening", lambda: "}" in ports())
             yield json.loads(ports())["nats"][0].rpartition(":")[2]
         finally:
             server.kill()
@@ -51,5 +51,5 @@ with nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.k
         return {target["name"] for target in admin("target", "list") if target["delivered"]}
 
     until("the events are delivered", lambda: delivered() == {"by-name", "explicit", "plain"}, 60)
-    until("the others fail", lambda: set(admin("status")["outbox"]["failing"]) == {"by-address", "downgraded"})
-print("all well")
+    until("the other targets fail", lambda: set(admin("status")["outbox"]["failing"]) == {"by-address", "downgraded"})
+print("all checks passed")

@@ -1,4 +1,4 @@
-"""Events go to a NATS server, whose program is the argument: plainly, and into a JetStream stream."""
+"""Sends events to a core NATS subject and to a JetStream stream. The argument is the path of the server's executable."""
 
 import base64
 import json
@@ -17,7 +17,7 @@ TOKEN = "sesame"
 
 
 class Nats:
-    """As much of a client of NATS as is needed to look."""
+    """A minimal NATS client for inspecting the delivered events."""
 
     def __init__(self, port: int, subject: str) -> None:
         self.stream = socket.create_connection(("127.0.0.1", port), timeout=120).makefile("rwb")
@@ -28,11 +28,11 @@ class Nats:
         self.stream.write(f"{lines}\r\n".encode())
         self.stream.flush()
 
-    def wait_for(self, word: bytes) -> None:
-        end = time.monotonic() + 120
-        while not (line := self.stream.readline()).startswith(word):
+    def wait_for(self, prefix: bytes) -> None:
+        deadline = time.monotonic() + 120
+        while not (line := self.stream.readline()).startswith(prefix):
             assert line, "NATS has closed the connection"
-            assert time.monotonic() < end, admin("target", "list")
+            assert time.monotonic() < deadline, admin("target", "list")
             if line.startswith(b"PING"):
                 self.send("PONG")
 
@@ -40,24 +40,24 @@ class Nats:
         self.wait_for(b"MSG")
         return json.loads(self.stream.readline())
 
-    def ask(self, api: str, question: object) -> Any:
-        text = json.dumps(question)
-        self.send(f"PUB $JS.API.{api} answers {len(text)}\r\n{text}")
-        answer = self.message()
-        assert "error" not in answer, answer
-        return answer
+    def request(self, api: str, payload: object) -> Any:
+        text = json.dumps(payload)
+        self.send(f"PUB $JS.API.{api} replies {len(text)}\r\n{text}")
+        response = self.message()
+        assert "error" not in response, response
+        return response
 
 
 def check(url: str) -> None:
     port = int(url.rpartition(":")[2])
-    subscriber, streams = Nats(port, "s3.plain"), Nats(port, "answers")
+    subscriber, streams = Nats(port, "s3.plain"), Nats(port, "replies")
     plain = add_target("nats", "plain", url, "--subject", "s3.plain", secret=TOKEN)
-    kept = add_target("nats", "kept", url, "--subject", "s3.kept", "--jetstream", secret=TOKEN)
+    durable = add_target("nats", "durable", url, "--subject", "s3.durable", "--jetstream", secret=TOKEN)
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
     rules = [
-        {"Id": "made", "QueueArn": plain, "Events": ["s3:ObjectCreated:*"]},
-        {"Id": "gone", "QueueArn": kept, "Events": ["s3:ObjectRemoved:*"]},
+        {"Id": "created", "QueueArn": plain, "Events": ["s3:ObjectCreated:*"]},
+        {"Id": "removed", "QueueArn": durable, "Events": ["s3:ObjectRemoved:*"]},
     ]
     s3.put_bucket_notification_configuration(
         Bucket=BUCKET, NotificationConfiguration={"QueueConfigurations": rules}, SkipDestinationValidation=True
@@ -67,23 +67,23 @@ def check(url: str) -> None:
     s3.delete_objects(Bucket=BUCKET, Delete={"Objects": [{"Key": "a key"}]})
     assert subscriber.message()["Records"][0]["s3"]["object"]["key"] == "a+key"
 
-    until("the event waits for a stream", lambda: admin("status")["outbox"]["failing"] == ["kept"])
-    streams.ask("STREAM.CREATE.events", {"name": "events", "subjects": ["s3.kept"], "storage": "memory"})
-    until("all is delivered", lambda: [target["delivered"] for target in admin("target", "list")] == [1, 1])
-    stored = streams.ask("STREAM.MSG.GET.events", {"seq": 1})["message"]["data"]
+    until("delivery fails because the stream is missing", lambda: admin("status")["outbox"]["failing"] == ["durable"])
+    streams.request("STREAM.CREATE.events", {"name": "events", "subjects": ["s3.durable"], "storage": "memory"})
+    until("all events are delivered", lambda: [target["delivered"] for target in admin("target", "list")] == [1, 1])
+    stored = streams.request("STREAM.MSG.GET.events", {"seq": 1})["message"]["data"]
     assert json.loads(base64.b64decode(stored))["Records"][0]["eventName"] == "ObjectRemoved:Delete"
 
 
 def ports() -> str:
-    """What the server has written of the port that it took."""
+    """Returns the contents of the server's ports file, which may still be incomplete."""
     return "".join(file.read_text() for file in Path().glob("*.ports"))
 
 
 options = ["-a", "127.0.0.1", "-p", "-1", "--ports_file_dir", ".", "--auth", TOKEN, "-js", "-sd", "nats"]
 with subprocess.Popen([sys.argv[1], *options]) as server:
     try:
-        until("NATS listens", lambda: "}" in ports())
+        until("NATS is listening", lambda: "}" in ports())
         check(json.loads(ports())["nats"][0])
     finally:
         server.kill()
-print("all well")
+print("all checks passed")

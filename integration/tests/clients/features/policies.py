@@ -3,7 +3,7 @@
 import json
 from typing import Any
 
-from common import client, refused
+from common import client, rejected
 
 BUCKET = {"Bucket": "guarded"}
 ARN = "arn:aws:s3:::guarded"
@@ -29,32 +29,32 @@ iam.put_user_policy(UserName="ann", PolicyName="own", PolicyDocument=own)
 keys = iam.create_access_key(UserName="ann")["AccessKey"]
 ann = client(aws_access_key_id=keys["AccessKeyId"], aws_secret_access_key=keys["SecretAccessKey"])
 
-with refused("NoSuchKey"):
+with rejected("NoSuchKey"):
     ann.get_object(**BUCKET, Key="ann/nothing")
 for source in ("bob/secret", "bob/nothing"):
-    with refused("AccessDenied"):
+    with rejected("AccessDenied"):
         ann.rename_object(**BUCKET, Key="ann/taken", RenameSource=source)
 
 deny_writes({"Null": {"s3:if-none-match": "true"}})
 ann.put_object(**BUCKET, Key="ann/once", IfNoneMatch="*")
-with refused("AccessDenied"):
+with rejected("AccessDenied"):
     ann.put_object(**BUCKET, Key="ann/once", IfNoneMatch='"0"')
 
 deny_writes({"StringEquals": {"s3:RequestObjectTag/env": "prod"}})
-with refused("AccessDenied"):
+with rejected("AccessDenied"):
     ann.put_object(**BUCKET, Key="ann/tagged", Tagging="Env=prod")
 
 kms_key = ann.put_object(**BUCKET, Key="ann/kms", ServerSideEncryption="aws:kms")["SSEKMSKeyId"]
 deny_writes({"ArnEquals": {"s3:x-amz-server-side-encryption-aws-kms-key-id": kms_key}})
-with refused("AccessDenied"):
+with rejected("AccessDenied"):
     ann.put_object(**BUCKET, Key="ann/kms", ServerSideEncryption="aws:kms", SSEKMSKeyId="alias/aws/s3")
 ann.put_object(**BUCKET, Key="ann/plain")
 
 deny_writes({"StringNotEquals": {"aws:ResourceOrgID": "o-example"}})
-with refused("AccessDenied"):
+with rejected("AccessDenied"):
     ann.put_object(**BUCKET, Key="ann/plain")
 
-with refused("MalformedPolicyDocument"):
+with rejected("MalformedPolicyDocument"):
     by_email = objects | {"Condition": {"StringEquals": {"id.example.com:email": "ann@example.com"}}}
     iam.put_user_policy(UserName="ann", PolicyName="never", PolicyDocument=policy(by_email))
-print("all well")
+print("all checks passed")

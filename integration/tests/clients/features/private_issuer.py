@@ -1,4 +1,4 @@
-"""Roles are assumed with tokens of two HTTPS issuers at the address in the argument, port 16443.
+"""Assumes roles with tokens from two HTTPS issuers, which listen on port 16443 of the address in the argument.
 
 `/cluster` requires the gateway's bearer token, as Kubernetes does, and publishes its modulus with a leading zero. `/other` must
 never see that token, and publishes its key in padded standard Base64.
@@ -76,4 +76,4 @@ for name in MODULI:
     assumed = sts.assume_role_with_web_identity(RoleArn=role, RoleSessionName="pod", WebIdentityToken=sign(name, "job"))
     assert assumed["SubjectFromWebIdentityToken"] == "job"
 assert requests == 2 * [("cluster", f"Bearer {TOKEN}")] + 2 * [("other", None)], requests
-print("all well")
+print("all checks passed")

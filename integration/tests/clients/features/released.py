@@ -1,6 +1,7 @@
-"""What came with format level 6, in the data of a release: `write` stores it and reads it, `read` changes nothing.
+"""Tests the features of format level 6 in a release's data. `write` stores the data and reads it back; `read` only reads it.
 
-Data that is kept was written by this program: `read` must go on finding it. All of it belongs to a second account.
+The data in integration/tests/released was written by this script, so `read` must stay compatible with it. All of that data
+belongs to a second account.
 """
 
 import json
@@ -9,22 +10,22 @@ import sys
 from datetime import UTC, datetime
 from typing import Any
 
-from common import client, refused, until
+from common import client, rejected, until
 from targets import add_target, admin
 
 ACCOUNT = "000000000001"
 ACCESS_KEY, SECRET_KEY = "GOLDENWINERY", "secret of the winery"
 KEYS = {"aws_access_key_id": ACCESS_KEY, "aws_secret_access_key": SECRET_KEY}
 BODY = bytes(range(251)) * 20
-FAR_OFF = datetime(2100, 1, 1, tzinfo=UTC)
+FAR_FUTURE = datetime(2100, 1, 1, tzinfo=UTC)
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
-RETENTION = {"Mode": "COMPLIANCE", "RetainUntilDate": FAR_OFF}
+RETENTION = {"Mode": "COMPLIANCE", "RetainUntilDate": FAR_FUTURE}
 AGEING = {
     "ID": "ageing",
     "Status": "Enabled",
     "Filter": {"And": {"Prefix": "aged", "ObjectSizeGreaterThan": 1}},
     "Transitions": [{"Date": datetime(2020, 1, 1, tzinfo=UTC), "StorageClass": "STANDARD_IA"}],
-    "Expiration": {"Date": FAR_OFF},
+    "Expiration": {"Date": FAR_FUTURE},
     "NoncurrentVersionExpiration": {"NoncurrentDays": 7, "NewerNoncurrentVersions": 3},
 }
 REPLICATION = {
@@ -35,7 +36,7 @@ REPLICATION = {
     "DeleteMarkerReplication": {"Status": "Enabled"},
     "Destination": {"Bucket": "arn:aws:s3:::mirror"},
 }
-# Nothing is removed there: no entry waits, so a store that opens the data connects to no target.
+# No object is deleted from that bucket, so no event is queued and a store that opens the data contacts no target.
 NOTIFICATION = {"Id": "gone", "QueueArn": f"arn:aws:sqs:us-east-1:{ACCOUNT}:hook", "Events": ["s3:ObjectRemoved:*"]}
 INVENTORY = {
     "Id": "stock",
@@ -46,7 +47,7 @@ INVENTORY = {
 }
 DEFAULT_KEY = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": "alias/payroll"}
 LOCK = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Years": 70}}}
-# Bucket, what boto3 calls the operations, their parameter, and its value.
+# The bucket, the boto3 operation without `put_` or `get_`, its parameter, and the parameter's value.
 SETTINGS: list[tuple[str, str, str, dict[str, Any]]] = [
     ("cellar", "bucket_lifecycle_configuration", "LifecycleConfiguration", {"Rules": [AGEING]}),
     ("cellar", "bucket_website", "WebsiteConfiguration", {"IndexDocument": {"Suffix": "index.html"}}),
@@ -77,9 +78,9 @@ def write_settings() -> None:
     admin("class", "set", "STANDARD_IA", "--copies", "2")
     for key in ["payroll", "retired"]:
         admin("kms", "create", key, "--account", "winery")
-    itself = [os.environ["AWS_ENDPOINT_URL"], "--account", "winery"]
-    add_target("s3", "mirror", *itself, "--bucket", "mirror", "--access-key", ACCESS_KEY, secret=SECRET_KEY)
-    add_target("webhook", "hook", *itself, secret="a token")
+    same_store = [os.environ["AWS_ENDPOINT_URL"], "--account", "winery"]
+    add_target("s3", "mirror", *same_store, "--bucket", "mirror", "--access-key", ACCESS_KEY, secret=SECRET_KEY)
+    add_target("webhook", "hook", *same_store, secret="a token")
     s3.create_bucket(Bucket="cellar", ObjectOwnership="ObjectWriter")
     for bucket in ["vault", "mirror"]:
         s3.create_bucket(Bucket=bucket, ObjectLockEnabledForBucket=True)
@@ -92,7 +93,7 @@ def write_settings() -> None:
 
 
 def write_identities() -> None:
-    """Eve reads the vault through her group, and lists it in a role. A third account has grants."""
+    """Eve can read the vault through her group, and list it by assuming a role. A third account has ACL grants."""
     eve = iam.create_user(UserName="eve", Path="/staff/", Tags=[{"Key": "team", "Value": "red"}])["User"]
     reading = allow(Action="s3:GetObject", Resource="arn:aws:s3:::vault/*")
     policy = iam.create_policy(PolicyName="reading", PolicyDocument=reading)["Policy"]
@@ -133,24 +134,24 @@ def write_objects() -> None:
     put("cellar", "log", WriteOffsetBytes=len(BODY))
     s3.rename_object(Bucket="cellar", Key="log.1", RenameSource="log")
     put("cellar", "aged")
-    put("vault", "retained", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=FAR_OFF)
+    put("vault", "retained", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=FAR_FUTURE)
     put("vault", "held", ObjectLockLegalHoldStatus="ON")
     put("vault", "sent")
-    until("the transition", lambda: "StorageClass" in s3.head_object(Bucket="cellar", Key="aged"))
-    until("the replica", lambda: s3.head_object(Bucket="vault", Key="sent")["ReplicationStatus"] == "COMPLETED")
+    until("the object has transitioned", lambda: "StorageClass" in s3.head_object(Bucket="cellar", Key="aged"))
+    until("the object is replicated", lambda: s3.head_object(Bucket="vault", Key="sent")["ReplicationStatus"] == "COMPLETED")
 
 
 def get(reader: Any, bucket: str, key: str, **more: object) -> Any:
-    """What is said of an object, whose bytes must be right."""
-    answer = reader.get_object(Bucket=bucket, Key=key, **more)
-    assert answer["Body"].read() == BODY, key
-    return answer
+    """Reads an object, checks its content, and returns the response."""
+    response = reader.get_object(Bucket=bucket, Key=key, **more)
+    assert response["Body"].read() == BODY, key
+    return response
 
 
 def read_settings() -> None:
     for bucket, operation, parameter, value in SETTINGS:
-        answer = getattr(s3, f"get_{operation}")(Bucket=bucket)
-        found = answer.get(parameter, answer)
+        response = getattr(s3, f"get_{operation}")(Bucket=bucket)
+        found = response.get(parameter, response)
         assert {name: found[name] for name in value} == value, found
     assert s3.get_bucket_inventory_configuration(Bucket="vault", Id="stock")["InventoryConfiguration"] == INVENTORY
     assert s3.get_bucket_notification_configuration(Bucket="vault")["QueueConfigurations"] == [NOTIFICATION]
@@ -163,7 +164,7 @@ def read_identities() -> None:
     keys = json.load(s3.get_object(Bucket="cellar", Key="keys-of-eve")["Body"])
     eve = client(**keys)
     get(eve, "vault", "held")
-    with refused("AccessDenied"):
+    with rejected("AccessDenied"):
         eve.list_objects_v2(Bucket="vault")
     role = f"arn:aws:iam::{ACCOUNT}:role/keeper"
     session = client("sts", **keys).assume_role(RoleArn=role, RoleSessionName="today")["Credentials"]
@@ -179,16 +180,16 @@ def read_identities() -> None:
     for key in ["granted", "of-the-guest"]:
         get(other, "cellar", key)
     for reader, key in [(other, "copy"), (s3, "of-the-guest")]:
-        with refused("AccessDenied"):
+        with rejected("AccessDenied"):
             get(reader, "cellar", key)
 
 
 def read_objects() -> None:
     get(s3, "cellar", "customer", **CUSTOMER)
-    with refused("InvalidRequest"):
+    with rejected("InvalidRequest"):
         get(s3, "cellar", "customer")
     assert get(s3, "cellar", "kms-1")["SSEKMSKeyId"] == get(s3, "cellar", "kms-2")["SSEKMSKeyId"]
-    with refused("KMS.DisabledException"):
+    with rejected("KMS.DisabledException"):
         get(s3, "cellar", "retired")
     assert get(s3, "cellar", "moved")["WebsiteRedirectLocation"] == "/index.html"
     get(s3, "cellar", "copy")
@@ -199,7 +200,7 @@ def read_objects() -> None:
     assert s3.get_object_retention(Bucket="vault", Key="retained")["Retention"] == RETENTION
     for key, bypass in [("retained", True), ("held", True), ("sent", False)]:
         version = get(s3, "vault", key)["VersionId"]
-        with refused("AccessDenied"):
+        with rejected("AccessDenied"):
             s3.delete_object(Bucket="vault", Key=key, VersionId=version, BypassGovernanceRetention=bypass)
 
 
@@ -210,4 +211,4 @@ if sys.argv[1] == "write":
 read_settings()
 read_identities()
 read_objects()
-print("all well")
+print("all checks passed")

@@ -1,4 +1,4 @@
-"""Access logs and inventories under the policies of Amazon's manual, and the settings that are only kept."""
+"""Tests access logs and inventories with the policies from Amazon's documentation, and bucket settings that are only stored."""
 
 import base64
 import gzip
@@ -12,7 +12,7 @@ from urllib.parse import unquote
 import pyarrow.csv
 import pyarrow.parquet
 
-from common import client, refused, until
+from common import client, rejected, until
 
 s3 = client()
 ODD_KEY = 'odd "é",\n+'
@@ -24,13 +24,13 @@ def read(key: str) -> bytes:
 
 
 def delivered(pattern: str) -> str:
-    """The first key of this pattern in the target, once there is one."""
+    """Waits for a key that matches `pattern` in the target bucket, and returns the first match."""
 
     def keys() -> list[str]:
         listed = s3.list_objects_v2(Bucket="target").get("Contents", [])
         return [entry["Key"] for entry in listed if re.fullmatch(pattern, entry["Key"])]
 
-    until(pattern, keys)
+    until(f"a key matches {pattern}", keys)
     return keys()[0]
 
 
@@ -38,11 +38,11 @@ def prepare() -> None:
     s3.create_bucket(Bucket="source", ObjectLockEnabledForBucket=True)
     s3.create_bucket(Bucket="target")
     allow = {"Effect": "Allow", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::target/*"}
-    of_source = {"ArnLike": {"aws:SourceArn": "arn:aws:s3:::source"}}
+    from_source = {"ArnLike": {"aws:SourceArn": "arn:aws:s3:::source"}}
     for_owner = {"StringEquals": {"s3:x-amz-acl": "bucket-owner-full-control"}}
     statements = [
-        {**allow, "Principal": {"Service": "logging.s3.amazonaws.com"}, "Condition": of_source},
-        {**allow, "Principal": {"Service": "s3.amazonaws.com"}, "Condition": of_source | for_owner},
+        {**allow, "Principal": {"Service": "logging.s3.amazonaws.com"}, "Condition": from_source},
+        {**allow, "Principal": {"Service": "s3.amazonaws.com"}, "Condition": from_source | for_owner},
     ]
     s3.put_bucket_policy(Bucket="target", Policy=json.dumps({"Version": "2012-10-17", "Statement": statements}))
     kms = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}}
@@ -56,7 +56,7 @@ def prepare() -> None:
 
 
 def inventory(file_format: str) -> tuple[str, bytes]:
-    """Schema and only file of a report with every field that the SDK knows."""
+    """Requests an inventory with every field that the SDK supports, and returns its schema and its only data file."""
     destination = {"Bucket": "arn:aws:s3:::target", "Format": file_format}
     configuration = {
         "Id": file_format,
@@ -66,9 +66,9 @@ def inventory(file_format: str) -> tuple[str, bytes]:
         "OptionalFields": s3.meta.service_model.shape_for("InventoryOptionalField").enum,
         "Destination": {"S3BucketDestination": destination},
     }
-    named = {"Bucket": "source", "Id": file_format}
-    s3.put_bucket_inventory_configuration(**named, InventoryConfiguration=configuration)
-    assert s3.get_bucket_inventory_configuration(**named)["InventoryConfiguration"] == configuration
+    location = {"Bucket": "source", "Id": file_format}
+    s3.put_bucket_inventory_configuration(**location, InventoryConfiguration=configuration)
+    assert s3.get_bucket_inventory_configuration(**location)["InventoryConfiguration"] == configuration
     checksum = delivered(rf"source/{file_format}/\d{{4}}-\d\d-\d\dT\d\d-\d\dZ/manifest\.checksum")
     text = read(checksum.replace(".checksum", ".json"))
     assert read(checksum).decode() == hashlib.md5(text).hexdigest()
@@ -101,8 +101,8 @@ def check_inventories() -> None:
     assert (odd["e_tag"], odd["checksum_algorithm"]) == (hashlib.md5(b"123").hexdigest(), "SHA256")
     assert timedelta(days=10) <= odd["lifecycle_expiration_date"] - odd["last_modified_date"] <= timedelta(days=11)
     assert odd["object_owner"] == s3.get_object_acl(Bucket="source", Key=ODD_KEY)["Owner"]["ID"]
-    everybody = {"type": "Group", "uri": "http://acs.amazonaws.com/groups/global/AllUsers", "permission": "READ"}
-    assert everybody in json.loads(base64.b64decode(odd["object_access_control_list"]))["grants"]
+    all_users = {"type": "Group", "uri": "http://acs.amazonaws.com/groups/global/AllUsers", "permission": "READ"}
+    assert all_users in json.loads(base64.b64decode(odd["object_access_control_list"]))["grants"]
 
     schema, data = inventory("CSV")
     options = pyarrow.csv.ReadOptions(column_names=schema.split(", "), use_threads=False)
@@ -135,7 +135,7 @@ def check_logs() -> None:
         assert abs(datetime.now(UTC) - datetime.strptime(record[1], "%d/%b/%Y:%H:%M:%S %z")) < timedelta(minutes=30)
 
 
-def check_kept_settings() -> None:
+def check_stored_settings() -> None:
     both = {"And": {"Prefix": "a/", "Tags": [{"Key": "k", "Value": "v"}]}}
     kinds: dict[str, dict[str, object]] = {
         "metrics": {},
@@ -144,13 +144,13 @@ def check_kept_settings() -> None:
     }
     for kind, more in kinds.items():
         name = kind.title().replace("_", "") + "Configuration"
-        named, configuration = {"Bucket": "source", "Id": "one"}, {"Id": "one", "Filter": both, **more}
-        getattr(s3, f"put_bucket_{kind}_configuration")(**named, **{name: configuration})
-        assert getattr(s3, f"get_bucket_{kind}_configuration")(**named)[name] == configuration
+        location, configuration = {"Bucket": "source", "Id": "one"}, {"Id": "one", "Filter": both, **more}
+        getattr(s3, f"put_bucket_{kind}_configuration")(**location, **{name: configuration})
+        assert getattr(s3, f"get_bucket_{kind}_configuration")(**location)[name] == configuration
         assert getattr(s3, f"list_bucket_{kind}_configurations")(Bucket="source")[f"{name}List"] == [configuration]
-        getattr(s3, f"delete_bucket_{kind}_configuration")(**named)
-        with refused("NoSuchConfiguration"):
-            getattr(s3, f"get_bucket_{kind}_configuration")(**named)
+        getattr(s3, f"delete_bucket_{kind}_configuration")(**location)
+        with rejected("NoSuchConfiguration"):
+            getattr(s3, f"get_bucket_{kind}_configuration")(**location)
     s3.put_bucket_accelerate_configuration(Bucket="source", AccelerateConfiguration={"Status": "Suspended"})
     assert s3.get_bucket_accelerate_configuration(Bucket="source")["Status"] == "Suspended"
     for payer in ["Requester", "BucketOwner"]:
@@ -161,5 +161,5 @@ def check_kept_settings() -> None:
 prepare()
 check_inventories()
 check_logs()
-check_kept_settings()
-print("all well")
+check_stored_settings()
+print("all checks passed")

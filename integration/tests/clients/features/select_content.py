@@ -1,4 +1,4 @@
-"""SelectObjectContent: what Python's csv and json and pyarrow write comes back as it was written."""
+"""Checks that SelectObjectContent returns the data that Python's csv and json modules and pyarrow wrote."""
 
 import bz2
 import csv
@@ -14,7 +14,7 @@ from typing import Any
 import pyarrow as pa
 import pyarrow.parquet as pq
 
-from common import client, refused
+from common import client, rejected
 
 s3 = client()
 OBJECT = {"Bucket": "selected", "Key": "table"}
@@ -24,7 +24,7 @@ PARQUET: dict[str, Any] = {"Parquet": {}}
 
 
 def select(sql: str, serialization: dict[str, Any], **more: Any) -> list[Any]:
-    answer = s3.select_object_content(
+    response = s3.select_object_content(
         **OBJECT,
         Expression=sql,
         ExpressionType="SQL",
@@ -32,7 +32,7 @@ def select(sql: str, serialization: dict[str, Any], **more: Any) -> list[Any]:
         OutputSerialization={"JSON": {}},
         **more,
     )
-    *events, stats, end = answer["Payload"]
+    *events, stats, end = response["Payload"]
     records = b"".join(event["Records"]["Payload"] for event in events if "Records" in event)
     assert "End" in end and stats["Stats"]["Details"]["BytesReturned"] == len(records)
     return [json.loads(line) for line in records.splitlines()]
@@ -55,9 +55,9 @@ def text_formats() -> None:
     s3.put_object(**OBJECT, Body=table)
     parts = [select(ALL, CSV, ScanRange={"Start": at, "End": at + 49_999}) for at in range(0, len(table), 50_000)]
     assert all(parts) and [row for part in parts for row in part] == rows
-    with refused("MissingHeaders"):
+    with rejected("MissingHeaders"):
         select("SELECT name FROM S3Object", CSV)
-    with refused("EvaluatorInvalidArguments"):  # In the stream, after records.
+    with rejected("EvaluatorInvalidArguments"):  # This error arrives in the event stream, after some records.
         select("SELECT note, 1 / (4999 - CAST(id AS INT)) FROM S3Object", CSV)
 
     s3.put_object(**OBJECT, Body=bz2.compress(json.dumps({"rows": rows}, indent=2).encode()))
@@ -65,10 +65,10 @@ def text_formats() -> None:
 
     key = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
     s3.put_object(**OBJECT, Body=gzip.compress(table), **key)
-    packed = {**CSV, "CompressionType": "GZIP"}
-    assert select(ALL, packed, RequestProgress={"Enabled": True}, **key) == rows
-    with refused("InvalidRequest"):
-        select(ALL, packed)
+    compressed = {**CSV, "CompressionType": "GZIP"}
+    assert select(ALL, compressed, RequestProgress={"Enabled": True}, **key) == rows
+    with rejected("InvalidRequest"):
+        select(ALL, compressed)
 
 
 def parquet_types() -> None:
@@ -102,22 +102,22 @@ def parquet_types() -> None:
         found = [list(row.values()) for row in select(f"SELECT {columns} FROM S3Object", PARQUET)]
         assert found == [[text for _, _, text in cases], [None] * len(cases)], found
     put_parquet(table, compression="brotli")
-    with refused("ParquetUnsupportedCompressionCodec"):
+    with rejected("ParquetUnsupportedCompressionCodec"):
         select(ALL, PARQUET)
 
 
 def parquet_layouts() -> None:
-    chance = random.Random(1)
+    generator = random.Random(1)
 
     def like(sample: Any) -> Any:
-        """A value of the sample's shape, with nulls and empty lists at every level."""
-        if chance.random() < 0.15:
+        """Returns a random value of the sample's shape, with nulls and empty lists at every level."""
+        if generator.random() < 0.15:
             return None
         if isinstance(sample, list):
-            return [like(sample[0]) for _ in range(chance.randrange(4))]
+            return [like(sample[0]) for _ in range(generator.randrange(4))]
         if isinstance(sample, dict):
             return {name: like(value) for name, value in sample.items()}
-        return type(sample)(chance.choice([0, 1, chance.randrange(-(2**62), 2**62)]))
+        return type(sample)(generator.choice([0, 1, generator.randrange(-(2**62), 2**62)]))
 
     shape = {"n": 0, "x": 0.0, "s": "", "t": "", "b": True, "grid": [[0]], "items": [{"tags": [""], "at": {"x": 0}}]}
     rows = [{name: like(sample) for name, sample in shape.items()} for _ in range(1500)]
@@ -146,4 +146,4 @@ if __name__ == "__main__":
     parquet_types()
     parquet_layouts()
     text_formats()
-    print("all well")
+    print("all checks passed")

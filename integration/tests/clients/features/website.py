@@ -1,4 +1,4 @@
-"""A website in Chromium, whose path is the argument. The browser resolves no name but those of this test."""
+"""Loads a website in Chromium, whose path is the argument. The browser can resolve only this test's host names."""
 
 import json
 import os
@@ -17,7 +17,7 @@ s3 = client()
 ENDPOINT = urlsplit(os.environ["AWS_ENDPOINT_URL"])
 SITE = f"http://site.web.test:{ENDPOINT.port}"
 
-# The page stores what it saw with a presigned PUT to another origin, for which the browser asks leave first.
+# The page uploads its results with a presigned PUT to another origin, which requires a CORS preflight request.
 SCRIPT = """
 const get = (url, options) => fetch(url, options).then(async it => `${it.status} ${await it.text()}`, () => "blocked");
 const other = bucket => `http://${bucket}.web.test:${location.port}`;
@@ -27,7 +27,7 @@ const seen = {
     missing: await get("/missing"),
     moved: await get("/moved"),
     range: await get("/index.html", {headers: {range: "bytes=0-1"}}),
-    shared: await get(other("shared"), {headers: {"x-asks-first": "1"}}),
+    shared: await get(other("shared"), {headers: {"x-needs-preflight": "1"}}),
     unshared: await get(other("unshared")),
     key: new DOMParser().parseFromString(errorPage, "text/html").querySelectorAll("li")[2].textContent,
 };
@@ -36,14 +36,14 @@ await fetch(UPLOAD, {method: "PUT", body: JSON.stringify(seen)});
 
 
 def publish(bucket: str, **configuration: object) -> None:
-    """Makes a public website whose index holds its name."""
+    """Creates a public website whose index document contains the bucket's name."""
     s3.create_bucket(Bucket=bucket)
     public = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket}/*"}
     s3.put_bucket_policy(Bucket=bucket, Policy=json.dumps({"Statement": [public]}))
     configuration["IndexDocument"] = {"Suffix": "index.html"}
     s3.put_bucket_website(Bucket=bucket, WebsiteConfiguration=configuration)
-    answered = s3.get_bucket_website(Bucket=bucket)
-    assert {name: answered[name] for name in configuration} == configuration
+    stored = s3.get_bucket_website(Bucket=bucket)
+    assert {name: stored[name] for name in configuration} == configuration
     s3.put_object(Bucket=bucket, Key="index.html", Body=bucket, ContentType="text/html")
 
 
@@ -67,7 +67,7 @@ def build_sites() -> None:
 
 
 def browse(url: str) -> object:
-    """What the page at `url` saw."""
+    """Loads the page at `url` and returns the results that it uploads."""
     flags = [
         "--headless",
         "--disable-gpu",
@@ -82,16 +82,16 @@ def browse(url: str) -> object:
         f"--host-resolver-rules=MAP *.test {ENDPOINT.hostname}, MAP * ~NOTFOUND",
     ]
     if os.geteuid() == 0:
-        flags.append("--no-sandbox")  # As root it does not start otherwise.
-    os.environ["HOME"] = str(Path.cwd())  # It writes there, whatever its profile is.
+        flags.append("--no-sandbox")  # Chromium does not start as root without this flag.
+    os.environ["HOME"] = str(Path.cwd())  # Chromium writes to HOME regardless of its profile directory.
     with subprocess.Popen([sys.argv[1], *flags, url], stdout=subprocess.DEVNULL, start_new_session=True) as browser:
 
         def has_reported() -> bool:
-            assert browser.poll() is None, "the browser has ended"
+            assert browser.poll() is None, "the browser has exited"
             return "Contents" in s3.list_objects_v2(Bucket="shared", Prefix="seen")
 
         try:
-            until("the page has stored what it saw", has_reported)
+            until("the page has uploaded its results", has_reported)
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(browser.pid, signal.SIGKILL)
@@ -109,4 +109,4 @@ assert seen == {
     "unshared": "blocked",
     "key": "Key: <b>bold</b>",
 }, seen
-print("all well")
+print("all checks passed")

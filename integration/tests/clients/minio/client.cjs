@@ -1,5 +1,5 @@
-// The `minio` package for Node.js: whole objects, ranges, parts, pages, copies, presigned addresses and deletes. Prints
-// `all well` at the end. The package resolves from the working directory.
+// Tests the `minio` package for Node.js: objects, ranges, multipart uploads, pagination, copies, presigned URLs and
+// deletes. Prints `all checks passed` on success. The package is resolved from the working directory.
 'use strict';
 
 const assert = require('node:assert/strict');
@@ -11,7 +11,7 @@ const { buffer } = require('node:stream/consumers');
 const { Client, CopyDestinationOptions, CopySourceOptions } = createRequire(process.cwd() + '/')('minio');
 
 const bucket = 'minio-js';
-// No plus sign: the package does not escape it in the source of a copy, where S3 reads it as a space.
+// The key has no plus sign: the package does not escape it in the source of a copy, where S3 reads it as a space.
 const key = 'odd key/%20 ünï/日本?&=#';
 const partSize = 5 << 20;
 const { hostname, port } = new URL(process.env.AWS_ENDPOINT_URL);
@@ -28,7 +28,7 @@ const names = async (...options) => (await client.listObjectsV2(bucket, ...optio
 
 async function objects() {
   const body = randomBytes(100_000);
-  // Node.js sends other bytes than the package signs unless a value is ASCII.
+  // For a non-ASCII value, the bytes that Node.js sends differ from those that the package signs.
   const grower = encodeURIComponent('Müller');
   await assert.rejects(client.putObject(bucket, key, body, { grower: 'Müller' }), { code: 'SignatureDoesNotMatch' });
   await client.putObject(bucket, key, body, { 'Content-Type': 'application/x-wine', grower });
@@ -44,7 +44,7 @@ async function objects() {
     for (let at = 0; at < large.length; at += 65_536) yield large.subarray(at, at + 65_536);
   };
   const { etag } = await client.putObject(bucket, 'parts', Readable.from(pieces()));
-  assert.match(etag, /-[23]$/, 'the package sends what is left with the last whole part, or after it');
+  assert.match(etag, /-[23]$/, 'expected the remainder in the last full part or in a part of its own');
   assert((await read('parts')).equals(large));
 
   const source = new CopySourceOptions({ Bucket: bucket, Object: key });
@@ -53,7 +53,7 @@ async function objects() {
   assert.equal((await client.statObject(bucket, 'copy')).metaData.grower, grower);
 }
 
-// The package asks for pages of 1000.
+// The package requests pages of 1000 keys.
 async function pages() {
   const many = Array.from({ length: 1001 }, (_, number) => `many/${String(number).padStart(4, '0')}`);
   const waiting = many.values();
@@ -68,9 +68,9 @@ async function pages() {
 
 async function presigned() {
   const put = await client.presignedPutObject(bucket, 'presigned', 60);
-  assert.equal((await fetch(put, { method: 'PUT', body: 'by its address' })).status, 200);
+  assert.equal((await fetch(put, { method: 'PUT', body: 'presigned body' })).status, 200);
   const get = await client.presignedGetObject(bucket, 'presigned', 60);
-  assert.equal(await (await fetch(get)).text(), 'by its address');
+  assert.equal(await (await fetch(get)).text(), 'presigned body');
 }
 
 async function errorsAndDeletes() {
@@ -92,7 +92,7 @@ async function main() {
   assert.equal(await client.bucketExists(bucket), false);
   await client.makeBucket(bucket);
   for (const step of [objects, pages, presigned, errorsAndDeletes]) await step();
-  console.log('all well');
+  console.log('all checks passed');
 }
 
 main().catch((error) => {

@@ -1,5 +1,5 @@
-"""The `minio` package: whole objects, ranges, parts, pages, copies, presigned addresses and deletes, against the endpoint in
-AWS_ENDPOINT_URL. Prints `all well` at the end."""
+"""Tests the `minio` package against AWS_ENDPOINT_URL: objects, ranges, multipart uploads, pagination, copies, presigned URLs
+and deletes. Prints `all checks passed` on success."""
 
 import io
 import os
@@ -39,31 +39,31 @@ def fails(code, call, *arguments):
     except S3Error as error:
         assert error.code == code and error.message and error.request_id, error
         return error
-    raise AssertionError(f"no {code}")
+    raise AssertionError(f"expected {code}, but the request succeeded")
 
 
 assert not client.bucket_exists(BUCKET)
-# The client that makes a bucket remembers the location that it asked for, us-east-1 by default. Any other discovers it.
+# The client that creates a bucket caches the region that it requested, us-east-1 by default. Any other client looks it up.
 Minio(address, **SETTINGS).make_bucket(BUCKET)
 assert BUCKET in [bucket.name for bucket in client.list_buckets()]
 
-# The package takes ASCII metadata only; an encoded word carries the rest.
+# The package accepts only ASCII metadata, so other text is sent as an RFC 2047 encoded word.
 body = os.urandom(100_000)
 try:
     client.put_object(BUCKET, KEY, io.BytesIO(body), len(body), metadata={"grower": "Müller"})
-    raise AssertionError("it takes umlauts by now: say so in docs/using-s3/clients.md")
+    raise AssertionError("the package now accepts non-ASCII metadata: update docs/using-s3/clients.md")
 except ValueError:
     pass
 grower = Header("Müller", "utf-8").encode()
 client.put_object(BUCKET, KEY, io.BytesIO(body), len(body), "application/x-wine", metadata={"grower": grower})
-seen = client.stat_object(BUCKET, KEY)
-assert (seen.size, seen.content_type) == (len(body), "application/x-wine")
-[(name, charset)] = decode_header(seen.metadata["x-amz-meta-grower"])
+stat = client.stat_object(BUCKET, KEY)
+assert (stat.size, stat.content_type) == (len(body), "application/x-wine")
+[(name, charset)] = decode_header(stat.metadata["x-amz-meta-grower"])
 assert name.decode(charset) == "Müller"
 assert read(KEY) == body
 assert read(KEY, offset=99_990, length=5) == body[99_990:99_995]
 
-# A stream of unknown length goes up in parts, side by side.
+# A stream of unknown length is uploaded in concurrent parts.
 large = os.urandom(2 * PART + 1)
 client.put_object(BUCKET, "parts", io.BytesIO(large), -1, part_size=PART)
 assert client.stat_object(BUCKET, "parts").etag.endswith("-3")
@@ -75,7 +75,7 @@ assert client.stat_object(BUCKET, "copy").metadata["x-amz-meta-grower"] == growe
 client.compose_object(BUCKET, "composed", [ComposeSource(BUCKET, "parts"), ComposeSource(BUCKET, KEY)])
 assert read("composed") == large + body
 
-# The package asks for pages of 1000.
+# The package requests pages of 1000 keys.
 names = [f"many/{number:04}" for number in range(1001)]
 with ThreadPoolExecutor(8) as pool:
     list(pool.map(lambda name: client.put_object(BUCKET, name, io.BytesIO(b"m"), 1), names))
@@ -83,9 +83,9 @@ assert [entry.object_name for entry in client.list_objects(BUCKET, "many/")] == 
 folders = [entry.object_name for entry in client.list_objects(BUCKET) if entry.is_dir]
 assert folders == ["many/", "odd key/"], folders
 
-writing = client.presigned_put_object(BUCKET, "presigned")
-assert urlopen(Request(writing, b"by its address", method="PUT")).status == 200
-assert urlopen(client.presigned_get_object(BUCKET, "presigned")).read() == b"by its address"
+put_url = client.presigned_put_object(BUCKET, "presigned")
+assert urlopen(Request(put_url, b"presigned body", method="PUT")).status == 200
+assert urlopen(client.presigned_get_object(BUCKET, "presigned")).read() == b"presigned body"
 
 assert fails("NoSuchKey", client.get_object, BUCKET, "nothing").object_name == "nothing"
 fails("NoSuchBucket", lambda: list(client.list_objects("minio-nowhere")))
@@ -96,4 +96,4 @@ assert len(everything) == len(names) + 5
 assert list(client.remove_objects(BUCKET, everything)) == []
 client.remove_bucket(BUCKET)
 assert not client.bucket_exists(BUCKET)
-print("all well")
+print("all checks passed")
