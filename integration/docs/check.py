@@ -8,8 +8,15 @@ from pathlib import Path
 import links
 import wording
 
-# Recordings of releases, generated files, and these checks with their planted mistakes.
-EXEMPT = re.compile(r"(integration|protocol)/tests/released/[0-9a-f]{7}|console/dist/|integration/docs/|.*package-lock\.json")
+EXEMPT = re.compile(
+    r"""(integration|protocol)/tests/released/[0-9a-f]{7}                     # recordings of releases
+    | protocol/tests/golden/ | .*/released_fields\.txt                       # released layouts and JSON fields
+    | model/src/rejection/legacy\.rs | model/src/namespace/tests/reasons\.rs  # texts that releases have stored
+    | console/dist/ | console/src/api-types\.ts | .*package-lock\.json        # generated files
+    | integration/docs/                                                      # these checks and their planted mistakes
+    """,
+    re.VERBOSE,
+)
 
 
 def text_of(path: Path) -> str:

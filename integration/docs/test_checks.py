@@ -34,4 +34,8 @@ class Wording(unittest.TestCase):
             self.assertEqual(list(wording.problems({"a.rs": line})), ['a.rs:1: instead of "patience", write timeout'])
 
     def test_accepts_released_names_and_longer_words(self) -> None:
-        self.assertEqual(list(wording.problems({"a.md": "The state `given up`, --shutdown-patience-s, headroom."})), [])
+        for line in ["The state `given up`, --shutdown-patience-s, headroom.", 'status["room"] == vendor.room']:
+            self.assertEqual(list(wording.problems({"a.md": line})), [])
+
+    def test_reports_terms_in_messages(self) -> None:
+        self.assertEqual(len(list(wording.problems({"a.rs": 'warn!(vendor = "v1", "no room is left")'}))), 1)

@@ -24,14 +24,22 @@ STANDARD_TERMS = {
 }
 TERM = re.compile(r"\b(" + "|".join(STANDARD_TERMS) + r")\b")
 
-# Released names and values cannot change. They are allowed where they are quoted as code, and in the forms below.
-QUOTED = re.compile(r"`[^`\n]*`")
-RELEASED_NAMES = re.compile(r"shutdown.patience.s|RoomLow", re.IGNORECASE)
+# Released names and values cannot change, so the forms in which they appear are allowed.
+RELEASED_NAMES = re.compile(
+    r"""`[^`\n]*`                        # quoted as code
+    | "(\S*|given\ up)"                  # a JSON name or value, a route or a layout name in a string
+    | \.(room|upkeep)\b                  # two fields of the admin API
+    | \b(room|upkeep)\??:
+    | ullage_\w+ | RoomLow               # metrics and an alert
+    | (?i:shutdown.patience.s)           # the alias of a setting
+    """,
+    re.VERBOSE,
+)
 
 
 def words(line: str) -> str:
     """Returns the line in lower case, with identifiers split into words."""
-    line = RELEASED_NAMES.sub("", QUOTED.sub("", line))
+    line = RELEASED_NAMES.sub("", line)
     return re.sub(r"(?<=[a-z])(?=[A-Z])|_", " ", line).lower()
 
 

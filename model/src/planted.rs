@@ -1,6 +1,5 @@
-//! Defects that tests inject, one at a time, to verify that another test detects each of them
-//! (docs/internals/testing.md lists which). They exist only with the `planted-defects` feature, which no binary
-//! enables.
+//! Defects that tests inject, one at a time, to verify that another test detects each of them. They exist
+//! only with the `planted-defects` feature, which no binary enables.
 
 /// A defect that can be injected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

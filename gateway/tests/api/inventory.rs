@@ -321,7 +321,7 @@ async fn reports_are_due_at_midnight_or_on_sunday_and_back_off_after_failures() 
     for (id, frequency, failure, pauses) in [
         ("daily", Frequency::Daily, None, [DAY_MS - 5, DAY_MS]),
         ("weekly", Frequency::Weekly, None, [2 * DAY_MS - 5, 7 * DAY_MS]),
-        ("failing", Frequency::Weekly, Some("no room"), [60_000, 120_000]),
+        ("failing", Frequency::Weekly, Some("no space"), [60_000, 120_000]),
     ] {
         let mut now = FRIDAY + 5;
         let inventory = one.set(id, frequency, now).await;

@@ -1,5 +1,5 @@
 //! Version 2 of the AWS CLI: directory trees, moves, streams, presigned URLs and s3api. Version 1 is tested
-//! in `main_job.rs`.
+//! in `standalone/common_clients.rs`.
 
 use std::process::Stdio;
 

@@ -42,22 +42,22 @@ async fn check_disks(cluster: &Cluster, stored: u64) -> anyhow::Result<()> {
         .map(|agent| cluster.devices(agent).len() as u64)
         .sum::<u64>();
     settle::until(settle::deadline(), async || {
-        let Status { room, .. } = cluster.admin(0).status()?;
+        let Status { room: space, .. } = cluster.admin(0).status()?;
         let disk = cluster.device_bytes();
-        let allowed = room.used + devices * (2 * SEGMENT_BYTES + GARBAGE_BYTES);
+        let allowed = space.used + devices * (2 * SEGMENT_BYTES + GARBAGE_BYTES);
         ensure!(
             disk <= allowed,
             "{disk} bytes on disk, {} used, {allowed} allowed",
-            room.used
+            space.used
         );
         ensure!(
             disk >= stored,
             "only {disk} bytes on disk, but {stored} are stored"
         );
         ensure!(
-            room.used >= stored,
+            space.used >= stored,
             "only {} bytes used, but {stored} are stored",
-            room.used
+            space.used
         );
         Ok(())
     })
@@ -131,11 +131,11 @@ async fn files_of_all_sizes_round_trip_across_gateways() -> anyhow::Result<()> {
     one.run(work.path(), &["s3", "rb", &format!("s3://{BUCKET}")])?;
     assert_eq!(other.run(work.path(), &["s3", "ls"])?, "");
     settle::until(settle::deadline(), async || {
-        let used = cluster.admin(1).status()?.room.used;
+        let used = cluster.admin(1).status()?.space.used;
         ensure!(
-            used == before.room.used,
+            used == before.space.used,
             "{used} bytes used, {} before",
-            before.room.used
+            before.space.used
         );
         Ok(())
     })
@@ -215,10 +215,10 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
         work.path(),
         &[&two.to_string_lossy(), &endpoints[0], &endpoints[1], &keys],
     )?;
-    assert!(printed.trim_end().ends_with("all well"), "{printed}");
+    assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
     let basics = script("boto3_basics.py");
     let printed = python.run(work.path(), &[&basics.to_string_lossy()])?;
-    assert!(printed.trim_end().ends_with("all well"), "{printed}");
+    assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
     cluster.settle(0).await
 }
 

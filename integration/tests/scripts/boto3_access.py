@@ -1,5 +1,5 @@
 """Tests access control against AWS_ENDPOINT_URL: users created with `ullage admin`, bucket policies, canned ACLs, presigned
-URLs and anonymous HTTP requests. The arguments are the path of the binary and the address of the admin API. Prints `all well`
+URLs and anonymous HTTP requests. The arguments are the path of the binary and the address of the admin API. Prints `all checks passed`
 on success."""
 
 import json
@@ -191,4 +191,4 @@ assert plain_http(f"/{BUCKET}/plain")[0] == 403
 root.put_bucket_acl(Bucket=BUCKET, ACL="private")
 assert plain_http(f"/{BUCKET}?list-type=2")[0] == 403
 
-print("all well")
+print("all checks passed")

@@ -1,5 +1,5 @@
 """Tests basic boto3 operations against AWS_ENDPOINT_URL. By default, the SDK sends a checksum with every upload and verifies it
-on every download. Prints `all well` on success."""
+on every download. Prints `all checks passed` on success."""
 
 import hashlib
 import io
@@ -135,4 +135,4 @@ assert s3.list_objects_v2(Bucket=BUCKET)["KeyCount"] == 0
 assert code_of(s3.get_object, Bucket=BUCKET, Key="once") == "NoSuchKey"
 s3.delete_bucket(Bucket=BUCKET)
 assert code_of(s3.list_objects_v2, Bucket=BUCKET) == "NoSuchBucket"
-print("all well")
+print("all checks passed")

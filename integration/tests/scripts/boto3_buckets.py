@@ -1,5 +1,5 @@
 """Tests bucket settings and forms with boto3 against AWS_ENDPOINT_URL: tags, CORS rules and presigned POSTs.
-Prints `all well` on success."""
+Prints `all checks passed` on success."""
 
 import boto3
 import urllib3
@@ -124,4 +124,4 @@ for key in ("user/a b.png", "user/old"):
     s3.delete_object(Bucket=BUCKET, Key=key)
 for bucket in [BUCKET, OTHER]:
     s3.delete_bucket(Bucket=bucket)
-print("all well")
+print("all checks passed")

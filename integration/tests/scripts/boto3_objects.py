@@ -1,5 +1,5 @@
 """Tests object features with boto3 against AWS_ENDPOINT_URL: tags, parts, attributes, checksums and copies.
-Prints `all well` on success."""
+Prints `all checks passed` on success."""
 
 import boto3
 from botocore.config import Config
@@ -112,4 +112,4 @@ for page in s3.get_paginator("list_objects_v2").paginate(Bucket=BUCKET):
     for entry in page["Contents"]:
         s3.delete_object(Bucket=BUCKET, Key=entry["Key"])
 s3.delete_bucket(Bucket=BUCKET)
-print("all well")
+print("all checks passed")

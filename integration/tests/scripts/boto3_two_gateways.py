@@ -1,5 +1,5 @@
 """Checks with boto3 that a write acknowledged by one gateway is immediately visible through another. The arguments are the two
-endpoints and the number of keys to list. Prints `all well` on success."""
+endpoints and the number of keys to list. Prints `all checks passed` on success."""
 
 import io
 import os
@@ -109,4 +109,4 @@ for key in ("once", "parts", "large"):
     one.delete_object(Bucket=BUCKET, Key=key)
 other.delete_bucket(Bucket=BUCKET)
 assert code_of(one.list_objects_v2, Bucket=BUCKET) == "NoSuchBucket"
-print("all well")
+print("all checks passed")

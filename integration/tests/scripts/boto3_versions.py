@@ -1,4 +1,4 @@
-"""Tests versioning with boto3 against AWS_ENDPOINT_URL. Prints `all well` on success."""
+"""Tests versioning with boto3 against AWS_ENDPOINT_URL. Prints `all checks passed` on success."""
 
 import boto3
 from botocore.config import Config
@@ -109,4 +109,4 @@ assert error_of(s3.delete_bucket) == (409, "BucketNotEmpty", False)
 boto3.resource("s3").Bucket(BUCKET).object_versions.delete()
 assert all_versions() == []
 s3.delete_bucket(Bucket=BUCKET)
-print("all well")
+print("all checks passed")

@@ -17,28 +17,7 @@ const ANN: &str = "--access-key ann-key --secret-key ann-secret";
 
 /// Each line has a command, a JSON pointer into its output, and the fields that programs rely on there.
 /// Fields may be added, but never removed.
-const FIELDS: &str = "\
-    ||state summary endpoint console status next
-    |/next/0|command why
-    status||summary healthy checking findings chunks surveying oldest_ms moves waiting vendors room s3 inventories
-    status||cluster epoch node leader term applied_index cluster_time_ms sessions leases erase_backlog release_queue
-    status|/chunks|full moving degraded last lost unreadable unreadable_is_lower_bound
-    status|/findings/0|code severity unhealthy subject cause next_step
-    status|/room|capacity free reserved leased used erasing
-    vendor list|/0|vendor name state plan version leaving address owner region zone rack price room rooms devices
-    vendor list|/0/devices/0|device class capacity free state path file_system_free keep_free
-    class list|/0|name copies least zones device_class max_price regions max_latency_ms min_availability pieces chunk_bytes
-    bucket list|/0|name region created_ms versioning objects versions delete_markers bytes uploads part_bytes
-    bucket show cellar||name objects bytes quota_bytes quota_objects
-    user list|/0|user name policy
-    key list|/0|access_key user
-    account list|/0|account name email canonical_id
-    fat list|/0|bucket key version length class place
-    fat show cellar/large||bucket key version etag length class stored inline chunks
-    fat show cellar/large|/chunks/0|chunk offset length copies
-    fat show cellar/large|/chunks/0/copies/0|vendor device_class lease pieces score state
-    metad list|/members/0|node address voter leads matched_index silent_ms
-    upgrade status||format_level known_by_all members";
+const FIELDS: &str = include_str!("released_fields.txt");
 
 fn admin(args: &str) -> anyhow::Result<Command> {
     let mut command = ullage(&[])?;

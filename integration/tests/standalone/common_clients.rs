@@ -201,7 +201,10 @@ async fn boto3_basics_work_with_default_settings() -> anyhow::Result<()> {
         let path = path.to_string_lossy();
         let command: Vec<&str> = std::iter::once(&*path).chain(arguments.iter().copied()).collect();
         let printed = python.run(work.path(), &command)?;
-        assert!(printed.trim_end().ends_with("all well"), "{script}: {printed}");
+        assert!(
+            printed.trim_end().ends_with("all checks passed"),
+            "{script}: {printed}"
+        );
     }
     Ok(())
 }
