@@ -24,3 +24,4 @@ pub mod reachability;
 pub mod repair;
 pub mod routes;
 pub mod scrub;
+mod untyped_rejections;

@@ -7,14 +7,13 @@ use crate::chunk::AccessToken;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::codec::{Versioned, encode, follows, versioned};
+use ullage_model::codec::{follows, versioned};
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ClassRow, ClassRow1, ClassRow2, ClassRow3, InlineRow, LeaseRow, VendorRow};
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::query::{Query, QueryResponse};
-use ullage_model::rejection::REASONS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
@@ -414,9 +413,7 @@ versioned!(
     AllocateReservedRequest,
     ProvisionalFat,
     SubmitRequest,
-    SubmitReply,
     SubmitManyRequest,
-    SubmitManyReply,
     QueryManyRequest,
     QueryManyReply,
     ResolveRequest,
@@ -429,20 +426,6 @@ versioned!(
 follows!(RenewSessionReply2 after RenewSessionReply1, level 3);
 follows!(RenewSessionReply3 after RenewSessionReply2, level 5);
 follows!(RenewSessionReply after RenewSessionReply3, level 7);
-
-/// The layout is the same at all levels, but a peer of an older release, such as a vendor that was not
-/// upgraded with the cluster, cannot decode a typed reason. It gets the message instead.
-impl Versioned for MetadError {
-    const LEVEL: u32 = REASONS_LEVEL;
-    const NAME: &'static str = "MetadError";
-
-    fn encode_older(&self, _level: u32) -> Bytes {
-        match self {
-            Self::Refused(rejection) => encode(&Self::Refused(rejection.clone().rendered())),
-            other => encode(other),
-        }
-    }
-}
 
 /// The reply to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

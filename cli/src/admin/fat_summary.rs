@@ -35,7 +35,11 @@ impl StoreState {
     async fn fetch(client: &Client, class: &str) -> anyhow::Result<Self> {
         let classes = client.call(&ListClasses {}).await?;
         let class = classes.iter().find(|it| it.name == class);
-        let vendors = client.call(&ListVendors::default()).await?;
+        let vendors = client
+            .call(&ListVendors {
+                device_paths: Some(false),
+            })
+            .await?;
         let offline = vendors.iter().filter(|vendor| vendor.state != "alive");
         Ok(Self {
             required_copies: class.map(|class| class.copies as usize),

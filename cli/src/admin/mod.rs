@@ -223,7 +223,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     {
         return result;
     }
-    if let Some(data) = &options.data {
+    if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
     }
     let aws_env_is_other_store = options.targets_other_store();

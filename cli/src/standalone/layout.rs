@@ -50,9 +50,13 @@ impl Layout {
     /// Checks the root keys and the directory, without writing anything.
     ///
     /// # Errors
-    /// The root key variables are invalid, or the directory contains unrelated files.
+    /// The root key variables are invalid, or the directory is in use or contains unrelated files.
     pub fn check(settings: &StoreSettings) -> anyhow::Result<()> {
         root_keys()?;
+        // A store that is already running also holds its ports, but the directory is the cause to report.
+        if settings.data.join("lock").exists() {
+            lock(&settings.data)?;
+        }
         reject_foreign_files(&settings.data)
     }
 

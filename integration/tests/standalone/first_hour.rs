@@ -113,6 +113,25 @@ fn port_in_use_is_reported_before_a_store_is_created() -> anyhow::Result<()> {
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn starting_a_running_store_again_reports_the_directory_and_not_its_ports() -> anyhow::Result<()> {
+    let store = Standalone::start(Options::single()).await?;
+    let (s3, admin) = (store.s3_address(), store.admin_address());
+    let mut start = standalone::command(&Options::single(), store.data(), s3, admin)?;
+    check(&mut start, 2, &["the directory is in use by another process"])?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn admin_needs_no_data_directory_if_endpoint_and_keys_are_given() -> anyhow::Result<()> {
+    let store = Standalone::start(Options::single()).await?;
+    let (address, keys) = (store.admin_address(), store.credentials()?);
+    let mut admin = command(&format!("admin --data missing --endpoint {address} class list"))?;
+    admin.args(["--access-key", &keys.access_key, "--secret-key", &keys.secret_key]);
+    check(admin.current_dir(store.data()), 0, &["STANDARD"])?;
+    Ok(())
+}
+
 /// Sends an unsigned GET, and returns the status and the body.
 async fn get(address: SocketAddr, host: &str, path: &str, accept: &str) -> anyhow::Result<(u16, String)> {
     let mut connection = Connection::open(address).await?;

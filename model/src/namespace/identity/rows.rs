@@ -51,7 +51,6 @@ pub enum Kind {
     Provider = 4,
 }
 
-/// Formats the kind as it appears in ARNs.
 impl From<Kind> for EntityKind {
     fn from(kind: Kind) -> Self {
         match kind {
@@ -64,6 +63,7 @@ impl From<Kind> for EntityKind {
     }
 }
 
+/// Formats the kind as it appears in ARNs.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
