@@ -75,7 +75,11 @@ fn errors_name_the_cause_and_point_at_the_key_or_value() {
     for (text, message, at) in [
         ("[raft]\nspeed = 1", unknown, "speed"),
         ("epoch = 1", "unknown field `epoch`", "epoch"),
-        ("cache_bytes = 'much'", "\"much\" is no unit", "'much'"),
+        (
+            "cache_bytes = 'much'",
+            "\"much\" is not a valid size unit",
+            "'much'",
+        ),
         ("peers = ['a:1', 7]", "invalid type: integer", "7"),
     ] {
         let error = toml::from_str::<Config>(text).unwrap_err();

@@ -370,7 +370,7 @@ async fn membership_invitations_and_revocations_require_root_keys() {
         assert_ne!(error["code"], "Refused", "{bad}");
     }
     let transferred = post("/v1/metad/transfer", json!({"to": node})).await;
-    expect_rejection(transferred, "it leads already");
+    expect_rejection(transferred, "is already the leader");
     let before = admin
         .send("GET", "/v1/upgrade", &[], b"")
         .await
@@ -390,7 +390,8 @@ async fn membership_invitations_and_revocations_require_root_keys() {
         (rejected.status, &rejected.json()["code"]),
         (409, &json!("NodeSilent"))
     );
-    // The metadata service checks the format level itself, regardless of what the gateway has read.
+    // The metadata service checks the format level itself, regardless of what the gateway has read. The
+    // cluster is below format level 7, so the rejection has the released wording.
     gateway.metad.set_faults(MetadFaults {
         edit_member: Some(|member: &mut Member| member.format_level = Some(FORMAT_LEVEL + 1)),
         ..MetadFaults::default()

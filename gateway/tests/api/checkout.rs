@@ -259,7 +259,11 @@ async fn offer_expires_after_one_day() {
         response = release(&client, "/cellar/key", &token, &valid_digest).await;
     }
     response.expect_error(400, "InvalidToken");
-    assert!(response.text().contains("has run out"), "{}", response.text());
+    assert!(
+        response.text().contains("offer has expired"),
+        "{}",
+        response.text()
+    );
     client.send("GET", "/cellar/key", &[], b"").await.expect(200);
 }
 

@@ -199,7 +199,7 @@ async fn invalid_copies_are_rejected_with_s3_error_codes() {
         ),
         (
             "from/key",
-            &[("x-amz-source-expected-bucket-owner", "somebody")],
+            &[("x-amz-source-expected-bucket-owner", "other-owner")],
             403,
             "AccessDenied",
         ),

@@ -137,9 +137,9 @@ async fn kek_rotates_once_all_gateways_have_new_key_and_old_key_is_then_unused()
         .await
         .expect(200);
     let rejected = kek(&second, "POST").await.expect(400).text();
-    assert!(rejected.contains("does not hold the new"), "{rejected}");
+    assert!(rejected.contains("does not have the new"), "{rejected}");
     assert!(
-        rejected.contains("died is listed for up to a minute"),
+        rejected.contains("crashed stays listed for up to a minute"),
         "{rejected}"
     );
     check_reads(&first).await;

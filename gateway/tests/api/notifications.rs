@@ -370,7 +370,7 @@ async fn rejected_event_blocks_only_its_key_and_unresponsive_target_only_itself(
     assert!(hook.events("k").is_empty());
     assert_eq!(
         target(&gateway, "hook").await["error"],
-        "the webhook answered 307 Temporary Redirect"
+        "the webhook returned 307 Temporary Redirect"
     );
     hook.set_rejection(None);
     wait_for_target_state(&gateway, "hook", "idle").await;

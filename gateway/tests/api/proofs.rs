@@ -128,7 +128,7 @@ async fn rejects_receipt_that_does_not_match_the_request() {
         let (missing, reasons) = missing_at(&response, dishonest);
         assert_eq!(missing, copies_at(&response, dishonest), "{behaviour:?}");
         assert!(!missing.is_empty());
-        let expected_reason = "its receipt is not what it was asked to sign";
+        let expected_reason = "the vendor's receipt is invalid or does not match the request";
         assert_eq!(reasons, BTreeSet::from([expected_reason]), "{behaviour:?}");
         let receipts = &response.proved.receipts;
         assert!(
@@ -165,7 +165,10 @@ async fn copy_with_wrong_digest_is_reported_as_damaged_but_offline_copy_is_not()
     let response = proof(&gateway, 3).await;
     let (missing, reasons) = missing_at(&response, dishonest);
     assert_eq!(missing, copies_at(&response, dishonest));
-    assert_eq!(reasons, BTreeSet::from(["it has other bytes than were stored"]));
+    assert_eq!(
+        reasons,
+        BTreeSet::from(["the vendor's copy differs from the data that was stored"])
+    );
     // Damage reports arrive asynchronously.
     for _ in 0..200 {
         if vendors_of_damaged_copies(&gateway).len() == missing.len() {

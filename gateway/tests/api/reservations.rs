@@ -147,7 +147,7 @@ async fn invalid_parameters_are_named_in_the_error() {
     for (parameters, status, code, expected_message) in [
         ("for=1h", 400, "InvalidArgument", "parameter size is missing"),
         ("size=1MiB", 400, "InvalidArgument", "parameter for is missing"),
-        ("size=1XB&for=1h", 400, "InvalidArgument", "no unit"),
+        ("size=1XB&for=1h", 400, "InvalidArgument", "not a valid size unit"),
         ("size=1MiB&for=soon", 400, "InvalidArgument", "parameter for"),
         (
             "size=1MiB&for=1h&max-price=cheap",
@@ -156,9 +156,14 @@ async fn invalid_parameters_are_named_in_the_error() {
             "whole number",
         ),
         ("size=0&for=1h", 400, "InvalidRequest", "1 byte to"),
-        ("size=1MiB&for=900d", 400, "InvalidRequest", "lasts"),
-        ("id=x&for=1h", 400, "InvalidArgument", "no reservation"),
-        ("id=999&for=1h", 404, "NoSuchReservation", "not known"),
+        (
+            "size=1MiB&for=900d",
+            400,
+            "InvalidRequest",
+            "TTL of a reservation",
+        ),
+        ("id=x&for=1h", 400, "InvalidArgument", "Invalid reservation ID"),
+        ("id=999&for=1h", 404, "NoSuchReservation", "is unknown"),
     ] {
         let target = format!("/?ullage-reservation&{parameters}");
         let response = anna.send("POST", &target, &[], b"").await;

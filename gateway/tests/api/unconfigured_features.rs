@@ -81,7 +81,7 @@ async fn unconfigured_features_return_s3_defaults_to_authorized_callers() {
         }
         let no_bucket = root(&gateway, method, &format!("/nowhere{suffix}"), &[], "").await;
         no_bucket.expect_error(404, "NoSuchBucket");
-        let owner = [("x-amz-expected-bucket-owner", "somebody")];
+        let owner = [("x-amz-expected-bucket-owner", "other-owner")];
         let wrong_owner = root(&gateway, method, &target, &owner, "").await;
         wrong_owner.expect_error(403, "AccessDenied");
         let set = root(&gateway, "PUT", &target, &[], KMS).await;

@@ -91,7 +91,9 @@ async fn slow_metadata_service_is_not_reported_as_out_of_space() {
     });
     // Clients retry after `Unavailable`, but not after an out-of-space error.
     match harness.put("key", &body).await {
-        Err(Error::Unavailable(reason)) => assert!(reason.contains("came in time"), "{reason}"),
+        Err(Error::Unavailable(reason)) => {
+            assert!(reason.contains("timed out waiting for a lease"), "{reason}");
+        }
         other => panic!("{other:?}"),
     }
     harness.metad.set_faults(MetadFaults::default());

@@ -1,5 +1,7 @@
 //! Every rule of a class is checked when space is locked, and again when copies are committed. The second
 //! check uses the current class, even if it has changed since the first.
+//!
+//! These clusters are below format level 7, so the expected rejections have the released wording.
 
 use crate::support::{HDD, STANDARD, World, blob, chunk, class, device, registration};
 use ullage_model::command::{Command, SessionCommand};
@@ -189,7 +191,7 @@ fn commit_checks_every_rule_against_the_current_class() {
             |class| class.device_class = Some(HDD.to_owned()),
             &[0, 5],
             1,
-            "lies in \"ssd\" room",
+            "lies in \"ssd\"",
             &[0, 1],
             1,
         ),

@@ -125,6 +125,7 @@ fn rejects_copies_that_break_the_rules_of_the_class() {
         chunk
     };
     type Mutation = fn(&mut ChunkRow, &CommitFixture);
+    // The cluster is below format level 7, so stored rejection texts have the released wording.
     let mutations: [(Mutation, &str); 10] = [
         (|chunk, _| chunk.copies.truncate(1), "copies"),
         (
@@ -139,13 +140,13 @@ fn rejects_copies_that_break_the_rules_of_the_class() {
         (|chunk, _| chunk.copies[0].pieces = 17, "pieces"),
         (
             |chunk, _| chunk.copies[0].device_class = "ssd".to_owned(),
-            "no \"ssd\" room",
+            "no \"ssd\"",
         ),
         (|chunk, _| chunk.copies[0].state = CopyState::Damaged, "comes as"),
         (|chunk, _| chunk.copies[0].lease = LeaseId(4711), "is closed"),
         (
             |chunk, _| chunk.copies[0].vendor = VendorId(4711),
-            "no vendor-4711",
+            "vendor-4711 does not exist",
         ),
         (|chunk, _| chunk.plaintext_bytes = CHUNK_BYTES_MIN + 1, "bytes"),
     ];

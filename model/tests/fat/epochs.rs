@@ -273,7 +273,7 @@ fn restored_cluster_adds_targets_and_queues_events_with_greater_sequencers() {
 
 /// The metadata service turns the panic into a rejection. Replicas of earlier releases do that, so all replicas must.
 #[test]
-#[should_panic(expected = "the ids of one epoch are used up")]
+#[should_panic(expected = "all ids of this epoch are used")]
 fn restored_cluster_below_level_7_cannot_add_a_target() {
     let mut world = World::with_class(class(1, 0));
     raise_to(&mut world, FEATURES_LEVEL);

@@ -91,6 +91,7 @@ fn invalid_allocation_is_rejected_entirely() {
             .collect(),
         duration_ms: LEASE_MS,
     };
+    // The cluster is below format level 7, so stored rejection texts have the released wording.
     let cases = [
         (rows(&[]), "vendors"),
         (rows(&[(a, HDD, 1)]), "vendors"),
@@ -100,14 +101,17 @@ fn invalid_allocation_is_rejected_entirely() {
         (rows(&[(a, HDD, 0), (c, HDD, 1)]), "free"),
         (rows(&[(a, HDD, 101), (c, HDD, 1)]), "free"),
         (rows(&[(a, HDD, u64::MAX), (c, HDD, 1)]), "free"),
-        (rows(&[(a, HDD, 1), (VendorId(77), HDD, 1)]), "no vendor-77"),
+        (
+            rows(&[(a, HDD, 1), (VendorId(77), HDD, 1)]),
+            "vendor-77 does not exist",
+        ),
         (
             SessionCommand::Allocate {
                 class: "NONE".to_owned(),
                 rows: vec![],
                 duration_ms: LEASE_MS,
             },
-            "no class",
+            "no storage class named NONE",
         ),
         (
             SessionCommand::Allocate {

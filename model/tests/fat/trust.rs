@@ -135,7 +135,7 @@ fn rejects_chunks_and_leases_beyond_the_owner_limit() {
 fn claimed_owner_does_not_bypass_the_limit() {
     let mut cluster = cluster(class(2, 0), &["ann", "ann", "", "", "bob"]);
     set_limit(&mut cluster, Some(1));
-    for (name, claim) in [("v0", ""), ("v1", "somebody"), ("v2", "carol"), ("v3", "dave")] {
+    for (name, claim) in [("v0", ""), ("v1", "mallory"), ("v2", "carol"), ("v3", "dave")] {
         let mut request = registration(name, "", vec![device(0, HDD, 64 << 20)]);
         request.characteristics.owner = claim.to_owned();
         cluster.world.decide(&Command::RegisterVendor(request));
@@ -178,7 +178,7 @@ fn invitation_assigns_the_owner_and_starts_probation() {
     }
     assert_eq!(submit(&mut cluster, set_terms("ann", 5)), Reply::Done);
     let mut register = registration("new", "", Vec::new());
-    register.characteristics.owner = "somebody".to_owned();
+    register.characteristics.owner = "mallory".to_owned();
     for invite in [Some(secret), None] {
         let register = register.clone();
         let Reply::Vendor(vendor) = cluster.world.decide(&Command::EnrolVendor { register, invite }) else {

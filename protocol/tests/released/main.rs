@@ -14,8 +14,6 @@ mod record;
 mod recording;
 mod wire;
 
-use std::collections::BTreeMap;
-
 /// The commits of the recorded releases, which name their directories.
 const RELEASES: &[&str] = &["18f8af2"];
 /// The number of differences that a failing test prints.
@@ -23,15 +21,7 @@ const PRINTED_MAX: usize = 10;
 
 #[test]
 fn paths_headers_and_signing_contexts_match_the_releases() {
-    let today = BTreeMap::from_iter(wire::constants());
-    check_all(recording::CONSTANTS, |(name, released): &(String, String)| {
-        let value = today.get(name.as_str());
-        if value == Some(released) {
-            Ok(())
-        } else {
-            Err(format!("{name} was {released:?} and is now {value:?}"))
-        }
-    });
+    check_all(recording::CONSTANTS, wire::check_constant);
 }
 
 #[test]

@@ -24,7 +24,7 @@ if ! grep -q 'trace(at, command);' model/src/decide.rs; then
 fi
 cat >>model/src/decide.rs <<'RUST'
 
-fn trace(at: At, command: &Command) {
+fn trace(at: LogPosition, command: &Command) {
     let directory = std::path::PathBuf::from(std::env::var_os("ULLAGE_TRACES").unwrap());
     let path = directory.join(std::thread::current().name().unwrap_or("unnamed"));
     let mut file = std::fs::File::options().create(true).append(true).open(path).unwrap();

@@ -6,6 +6,7 @@
 use crate::generator::Generator;
 use crate::recording::{Sample, json};
 use serde_json::Value;
+use std::collections::BTreeMap;
 use ullage_model::codec::{DecodeError, Versioned, decode, encode_at};
 use ullage_model::command::Command;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
@@ -36,8 +37,72 @@ use ullage_protocol::proof::{ProveReply, ProveRequest, STORAGE_CONTEXT, StorageL
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::routes;
 
-/// Pairs of a name in a recording and today's name, for messages, fields and variants that were renamed in the source.
-const RENAMED: &[(&str, &str)] = &[];
+/// Pairs of a name in a recording and today's name, for fields and variants that were renamed in the source. Another
+/// type may still use the recorded name.
+const RENAMED: &[(&str, &str)] = &[
+    ("AcknowledgeErased", "AcknowledgeDeleted"),
+    ("Away", "Offline"),
+    ("CannotTell", "Inconclusive"),
+    ("Dear", "TooExpensive"),
+    ("DrainReleases", "CollectGarbage"),
+    ("Erase", "Delete"),
+    ("Erased", "Deleted"),
+    ("Erasing", "Deleting"),
+    ("ForgetPast", "ExpireHistory"),
+    ("GiveUpVendor", "DeclareVendorLost"),
+    ("Grant", "AccessToken"),
+    ("Made", "Created"),
+    ("NoRoom", "NoSpace"),
+    ("Past", "PlacementHistory"),
+    ("Relief", "Offload"),
+    ("Rooms", "Space"),
+    ("SettleAccounts", "CloseLedgerPeriods"),
+    ("SurveyChunks", "ScanPlacement"),
+    ("SweepVendor", "ScanVendor"),
+    ("TendChunks", "RemoveSurplusCopies"),
+    ("VendorsAway", "VendorsOffline"),
+    ("answer", "response"),
+    ("answers", "responses"),
+    ("asked", "requested"),
+    ("erase", "deletions"),
+    ("erase_backlog", "deletion_backlog"),
+    ("erasing", "deleting"),
+    ("given_up", "declared_lost"),
+    ("grant", "access_token"),
+    ("heard_ms", "online_ms"),
+    ("judgements", "verdicts"),
+    ("least", "write_quorum"),
+    ("least_bytes", "min_bytes"),
+    ("life", "incarnation"),
+    ("life_ms", "ttl_ms"),
+    ("made", "created"),
+    ("read_grant", "read_token"),
+    ("release_backlog", "garbage_backlog"),
+    ("relief", "offload"),
+    ("room", "space"),
+    ("rooms", "spaces"),
+    ("strain", "pressure"),
+    ("surveying", "scanning"),
+    ("sweep", "scan"),
+    ("used_room", "used_space"),
+    ("why", "reason"),
+];
+
+/// The same for the types in [`MESSAGES`]. They have their own list, because a variant such as `Reply::Done` can have
+/// the name of a message.
+const RENAMED_MESSAGES: &[(&str, &str)] = &[
+    ("ChunkRefusal", "ChunkRejection"),
+    ("Done", "EmptyMessage"),
+    ("ErasedList", "DeletedCopies"),
+    ("Grant", "AccessToken"),
+    ("GrantBody", "AccessTokenBody"),
+    ("JudgeReply", "CopyVerdictReply"),
+    ("JudgeRequest", "CopyVerdictRequest"),
+    ("UpkeepReply", "RepairStatusReply"),
+];
+
+/// The same for the names in [`constants`].
+const RENAMED_CONSTANTS: &[(&str, &str)] = &[("JUDGE", "EVALUATE_COPIES"), ("UPKEEP", "REPAIR_STATUS")];
 
 /// Decodes a message and returns its value and its encodings for the given format levels.
 type Transcode = fn(&[u8], &[u32]) -> Result<(Value, Vec<String>), DecodeError>;
@@ -117,12 +182,25 @@ pub fn constants() -> Vec<(&'static str, String)> {
     paths_and_headers.into_iter().chain(others).collect()
 }
 
+/// Checks that a recorded constant has the same value today.
+pub fn check_constant((name, released): &(String, String)) -> Result<(), String> {
+    let today = BTreeMap::from_iter(constants());
+    let value = today
+        .get(name.as_str())
+        .or_else(|| today.get(current_name(RENAMED_CONSTANTS, name)));
+    if value == Some(released) {
+        Ok(())
+    } else {
+        Err(format!("{name} was {released:?} and is now {value:?}"))
+    }
+}
+
 /// Checks that each layout decodes to the same value, and that it and the newest layout encode to the same bytes.
 pub fn check(sample: &Sample) -> Result<(), String> {
     let name = sample.message.as_str();
     let find = |name| MESSAGES.iter().find(|message| message.name == name);
-    let message = find(name).or_else(|| find(current_name(name)));
-    let message = message.ok_or_else(|| format!("{name} is missing from MESSAGES"))?;
+    let message = find(name).or_else(|| find(current_name(RENAMED_MESSAGES, name)));
+    let message = message.ok_or_else(|| format!("{name} is missing from MESSAGES and RENAMED_MESSAGES"))?;
     let newest = sample.encodings.last().unwrap();
     for encoding in &sample.encodings {
         for source in [encoding, newest] {
@@ -157,11 +235,12 @@ fn transcode<T: Versioned>(bytes: &[u8], levels: &[u32]) -> Result<(Value, Vec<S
     Ok((json(&value), encoded.collect()))
 }
 
-/// Today's value may have fields that a later layout has added.
+/// Today's value may have fields that a later layout has added. A field is looked up by its new name only if the value
+/// has no field with the recorded name.
 fn contains(today: &Value, released: &Value) -> bool {
     match (today, released) {
         (Value::Object(today), Value::Object(released)) => released.iter().all(|(name, released)| {
-            let field = today.get(name).or_else(|| today.get(current_name(name)));
+            let field = today.get(name).or_else(|| today.get(current_name(RENAMED, name)));
             field.is_some_and(|today| contains(today, released))
         }),
         (Value::Array(today), Value::Array(released)) => {
@@ -172,7 +251,7 @@ fn contains(today: &Value, released: &Value) -> bool {
                     .all(|(today, released)| contains(today, released))
         }
         (Value::String(today), Value::String(released)) => {
-            today == released || today == current_name(released)
+            today == released || today == current_name(RENAMED, released)
         }
         // A 128-bit number is read as a float, and serde_json does not round that exactly.
         (Value::Number(today), Value::Number(released)) if released.is_f64() => {
@@ -182,9 +261,9 @@ fn contains(today: &Value, released: &Value) -> bool {
     }
 }
 
-fn current_name(released: &str) -> &str {
-    RENAMED
+fn current_name<'a>(renamed: &[(&str, &'static str)], released: &'a str) -> &'a str {
+    renamed
         .iter()
         .find(|(old, _)| *old == released)
-        .map_or(released, |(_, new)| new)
+        .map_or(released, |(_, new)| *new)
 }

@@ -357,7 +357,7 @@ async fn shutdown_lets_calls_finish_and_aborts_those_that_hang() {
 }
 
 #[tokio::test]
-#[should_panic(expected = "in the table already")]
+#[should_panic(expected = "is already registered")]
 async fn registering_a_path_twice_panics() {
     let _ = echo_api(&CallCounter::default()).stream(support::route("/echo", Callers::METAD), |_, _, _| {
         Box::pin(async { http::Response::new(axum::body::Body::empty()) })

@@ -155,7 +155,7 @@ async fn invalid_files_are_reported_once_and_the_old_certificate_stays_in_use() 
             replace_file(&key, &first.key);
             fs::set_permissions(&key, Permissions::from_mode(0o644)).unwrap();
         }),
-        ("breaks off", &|| {
+        ("truncated", &|| {
             replace_file(&certificate, &first.certificate[..200])
         }),
         ("expired", &|| replace_files(directory.path(), &self_signed(2021))),

@@ -68,7 +68,7 @@ async fn rejects_certificate_from_another_ca() {
     let server = Cluster::new(1).serve(metad(7), echo_api(&calls_seen)).await;
     let client = Cluster::new(2).client(vendor(3));
     let reason = not_sent(echo(&client, &server.target(Expect::AnyMetad), "hello").await);
-    assert!(reason.contains("not of this cluster"), "{reason}");
+    assert!(reason.contains("not issued by this cluster's CA"), "{reason}");
     let other_cluster = Credentials::anonymous(Cluster::new(2).authority.fingerprint()).unwrap();
     not_sent(
         echo(

@@ -159,7 +159,7 @@ async fn devices_of_another_vendor_are_rejected() {
     both.device[1].path = two.join("device-0");
     let (path, reason) = startup_error(both, 3);
     assert_eq!(path, two.join("device-0"));
-    assert!(reason.contains("another vendor than"), "{reason}");
+    assert!(reason.contains("a different vendor than"), "{reason}");
     assert!(
         reason.contains(&one.join("device-0").display().to_string()),
         "{reason}"

@@ -371,11 +371,11 @@ mod tests {
         );
         check(
             pieces(vec![piece(0, 1), piece(2, 1)]),
-            Err(ReceiptFault::Pieces("do not follow each other")),
+            Err(ReceiptFault::Pieces("are not contiguous")),
         );
         check(
             pieces(vec![piece(0, 1), piece(1, 1)]),
-            Err(ReceiptFault::Pieces("do not make up the chunk")),
+            Err(ReceiptFault::Pieces("do not cover the chunk")),
         );
         check(
             pieces(vec![piece(0, 1); 17]),
