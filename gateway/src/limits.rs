@@ -143,14 +143,15 @@ pub const DIRTY_LEASE_TIMEOUT: Duration = Duration::from_secs(3);
 pub const LEASES_PER_CLASS: usize = 8;
 /// How long an out-of-space result is cached before the metadata service is queried again.
 pub const NO_SPACE_CACHE_TTL: Duration = Duration::from_millis(500);
-/// How long a write waits for a provisional FAT, and how long the request for one is retried. It is as long as a commit
-/// may take, so a stall of the metadata service that a commit survives does not fail a write that needs a new lease.
+/// How long a write waits for a provisional FAT, and how long the request for one is retried. It is as long
+/// as a commit may take, so a stall of the metadata service that a commit survives does not fail a write that
+/// needs a new lease.
 pub const SPACE_WAIT_TIMEOUT: Duration = SUBMIT_TIMEOUT.saturating_add(RESOLVE_TIMEOUT);
 /// The maximum length of each of the queues of leftover blobs and of damage reports that are waiting to be
 /// sent.
 pub const LEFTOVERS_MAX: usize = 65_536;
-/// Plaintext bytes fetched by one read request. The first size is for the start of a long read and for slow or
-/// unmeasured links, the second for fast links when memory allows.
+/// Plaintext bytes fetched by one read request. The first size is for the start of a long read and for slow
+/// or unmeasured links, the second for fast links when memory allows.
 pub const SEGMENT_BYTES: (u64, u64) = (8 * FRAME_BYTES, 32 * FRAME_BYTES);
 /// How far one read may run ahead of its client, in chunks of its object.
 pub const READ_AHEAD_CHUNKS: u64 = 2;
@@ -179,8 +180,8 @@ pub const HEDGE_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(50), 
 /// The budget for hedges of reads that are merely slow: the number of reads that earn one hedge, and the
 /// maximum burst.
 pub const HEDGE_BUDGET: (u32, u32) = (20, 8);
-/// How long a read request may wait for its next frame while the vendor serves other requests, in addition to the
-/// time that those need.
+/// How long a read request may wait for its next frame while the vendor serves other requests, in addition to
+/// the time that those need.
 pub const READ_STARVATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// How many times the locations of one segment are looked up again.
 pub const RELOCATIONS: u32 = 2;

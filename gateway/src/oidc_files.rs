@@ -1,5 +1,6 @@
-//! The files that the gateway needs to reach a private OpenID Connect issuer, such as the API server of Kubernetes: extra CA
-//! certificates and a bearer token. Both are read again for every fetch, because Kubernetes replaces them while the process runs.
+//! The files that the gateway needs to reach a private OpenID Connect issuer, such as the API server of
+//! Kubernetes: extra CA certificates and a bearer token. Both are read again for every fetch, because
+//! Kubernetes replaces them while the process runs.
 
 use reqwest::Certificate;
 use serde::Deserialize;

@@ -1,8 +1,9 @@
 //! The paths and the connection channel for calls between metadata nodes that are not part of Raft.
 
-/// A metadata node requests that the leader commit its member row: `Command` → `Done`.
+/// A metadata node requests that the leader commit its member row: `Command` → `EmptyMessage`.
 pub(crate) const PUBLISH: &str = "/v1/member/publish";
-/// The leader polls the disk of another node: `Done` → `Done`, or `MetadError::NoRoom` while it is full.
+/// The leader polls the disk of another node: `EmptyMessage` → `EmptyMessage`, or `MetadError::NoSpace` while
+/// it is full.
 pub(crate) const DISK: &str = "/v1/member/disk";
 /// The channel whose connections carry calls that are forwarded to the leader. The other channels carry
 /// Raft's traffic.

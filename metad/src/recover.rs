@@ -2,7 +2,8 @@
 //!
 //! Recovery runs while the node is stopped. The node's whole log is applied and the state is written out as a
 //! backup, from which the node bootstraps a new group at its next start. The old data is moved to a
-//! subdirectory and kept. An interrupted recovery can be run again.
+//! subdirectory and kept. An interrupted recovery can be run again. The subdirectory of an earlier recovery
+//! is never overwritten; the operator must move it first.
 
 use crate::backup::{self, Header};
 use crate::clock::wall_ms;

@@ -88,11 +88,11 @@ pub enum Command {
     /// Runs one bounded step of cleaning up an ended session's building blobs, manifests and leases. Returns
     /// `Reply::Progress`.
     AbandonStep { session: SessionId },
-    /// Requests that a lease's session return the space that it has not yet handed out in access tokens. The
-    /// session sees the flag when it renews.
+    /// Requests that a lease's session return the space that it has not assigned to any copy. The session
+    /// sees the flag when it renews.
     RecallLease { lease: LeaseId },
-    /// Sets a lease to closing. The leader proposes this when the deadline has passed or the session has
-    /// ended. Idempotent.
+    /// Sets a lease to closing if its deadline has passed or its session has ended. Idempotent. The leader
+    /// does not propose this, because `Tick` and `AbandonStep` close such leases.
     ExpireLease { lease: LeaseId },
     /// Records that a vendor has confirmed the close of a lease, which frees the lease's uncommitted space on
     /// that vendor.
@@ -334,8 +334,8 @@ impl Command {
         }
     }
 
-    /// Whether this is one of the operator's commands, the only ones that a gateway may submit outside a session. All
-    /// others belong to a session or are proposed by the metadata service itself.
+    /// Whether this is one of the operator's commands, the only ones that a gateway may submit outside a
+    /// session. All others belong to a session or are proposed by the metadata service itself.
     #[must_use]
     pub fn requires_operator(&self) -> bool {
         match self {

@@ -1,9 +1,9 @@
 //! Health findings: what is wrong with a store, where, and what the operator should do about it.
 //!
 //! The leader of the metadata service evaluates health. `status`, `doctor`, the console and the metric
-//! `ullage_health_finding` only display its findings. Each [`Code`] is declared once, with its severity and whether it
-//! makes the store unhealthy. A [`Finding`] carries these as values, so that a process of an older release can display
-//! a code that it does not know.
+//! `ullage_health_finding` only display its findings. Each [`Code`] is declared once, with its severity and
+//! whether it makes the store unhealthy. A [`Finding`] carries these as values, so that a process of an older
+//! release can display a code that it does not know.
 
 use crate::ids::{DeviceId, VendorId};
 use serde::{Deserialize, Serialize};
@@ -59,8 +59,8 @@ macro_rules! codes {
                 }
             }
 
-            /// Whether a class in use cannot be written, a chunk cannot be read, or the configured redundancy does not
-            /// hold.
+            /// Whether a class in use cannot be written, a chunk cannot be read, or the configured redundancy
+            /// does not hold.
             #[must_use]
             pub fn is_unhealthy(self) -> bool {
                 match self {
@@ -99,15 +99,16 @@ codes! {
     NoGateway = "no_gateway", Critical, unhealthy: true;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.
     GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
-    /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their copies.
+    /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their
+    /// copies.
     GatewayLacksVendors = "gateway_lacks_vendors", Warning, unhealthy: true;
 
     /// A vendor sends no heartbeats.
     VendorOffline = "vendor_offline", Warning, unhealthy: true;
     /// A vendor was offline for so long that its chunks are re-replicated.
     VendorLost = "vendor_lost", Warning, unhealthy: true;
-    /// A vendor sends heartbeats, but gateways cannot connect to its advertised address or, if it is outbound-only, have
-    /// no connection from it.
+    /// A vendor sends heartbeats, but gateways cannot connect to its advertised address or, if it is
+    /// outbound-only, have no connection from it.
     VendorUnreachable = "vendor_unreachable", Warning, unhealthy: true;
     /// A vendor is on probation, but audits are turned off, so its probation cannot end automatically.
     ProbationStalled = "probation_stalled", Warning, unhealthy: false;
@@ -121,7 +122,8 @@ codes! {
     VendorLeaving = "vendor_leaving", Info, unhealthy: false;
     /// A vendor has used most of its monthly traffic, and takes no new data.
     VendorNearTrafficLimit = "vendor_near_traffic_limit", Info, unhealthy: false;
-    /// A vendor has reached its monthly traffic limit and serves no reads, so its chunks have fewer available copies.
+    /// A vendor has reached its monthly traffic limit and serves no reads, so its chunks have fewer available
+    /// copies.
     VendorAtTrafficLimit = "vendor_at_traffic_limit", Warning, unhealthy: true;
     /// A drained vendor is empty and can be removed.
     VendorDrained = "vendor_drained", Info, unhealthy: false;
@@ -265,7 +267,8 @@ pub struct HealthReport {
 }
 
 impl HealthReport {
-    /// Whether every class in use can be written, every chunk can be read, and the configured redundancy holds.
+    /// Whether every class in use can be written, every chunk can be read, and the configured redundancy
+    /// holds.
     #[must_use]
     pub fn is_healthy(&self) -> bool {
         !self.findings.iter().any(|finding| finding.unhealthy)

@@ -1,14 +1,16 @@
-//! Turns a series of evaluations into log events, so that a finding is logged once when it appears and once when it clears.
+//! Turns a series of evaluations into log events, so that a finding is logged once when it appears and once
+//! when it clears.
 
 use crate::health::{Finding, Subject};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A finding counts as cleared when it has been absent for this long. A new leader reports nothing for up to three
-/// seconds, which must not look like a recovery.
+/// A finding counts as cleared when it has been absent for this long. A new leader reports nothing for up to
+/// three seconds, which must not look like a recovery.
 const CLEARED_AFTER: Duration = Duration::from_secs(4);
 
-/// The findings that have been logged and have not cleared, each with the time since which it has been absent.
+/// The findings that have been logged and have not cleared, each with the time since which it has been
+/// absent.
 #[derive(Debug, Default)]
 pub struct FindingLog(BTreeMap<(String, Subject), (Finding, Option<Duration>)>);
 
@@ -22,8 +24,8 @@ pub struct Changes {
 }
 
 impl FindingLog {
-    /// Records the `current` findings at the monotonic time `now`. A finding is identified by its code and subject, so a
-    /// cause that only reports progress is not logged again.
+    /// Records the `current` findings at the monotonic time `now`. A finding is identified by its code and
+    /// subject, so a cause that only reports progress is not logged again.
     pub fn update(&mut self, current: &[Finding], now: Duration) -> Changes {
         let mut changes = Changes::default();
         for (_, absent_since) in self.0.values_mut() {

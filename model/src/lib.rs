@@ -2,7 +2,8 @@
 //!
 //! The modules form layers, and each imports only those below it:
 //!
-//! 1. Basic types: [`ids`], [`codec`], [`store`], [`limits`], [`rejection`], [`reply`], [`step`] and the other small modules.
+//! 1. Basic types: [`ids`], [`codec`], [`store`], [`limits`], [`rejection`], [`reply`], [`step`] and the
+//!    other small modules.
 //! 2. [`fat`]: vendors, their space, and where each chunk is stored.
 //! 3. [`namespace`]: buckets, objects, uploads and users.
 //! 4. [`admin`] and [`session`]: changes that span both.

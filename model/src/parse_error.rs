@@ -1,9 +1,9 @@
 //! Error messages for input that may contain secrets.
 //!
-//! Parsers quote the value that they reject, and name Rust types. A misplaced quote or colon is enough to make a secret key
-//! that value, and the message then ends up in a terminal or a log. Callers report the position themselves, and pass the
-//! parser's message through [`redact`]. Messages of this project's own value parsers (sizes, addresses) are left unchanged:
-//! no secret is read with them.
+//! Parsers quote the value that they reject, and name Rust types. A misplaced quote or colon is enough to
+//! make a secret key that value, and the message then ends up in a terminal or a log. Callers report the
+//! position themselves, and pass the parser's message through [`redact`]. Messages of this project's own
+//! value parsers (sizes, addresses) are left unchanged: no secret is read with them.
 
 use std::path::Path;
 
@@ -57,7 +57,8 @@ pub fn describe_type(expected: &str) -> String {
     words.join(" ")
 }
 
-/// Whether `text` looks like the name of a field rather than a generated secret, so that a message may show it.
+/// Whether `text` looks like the name of a field rather than a generated secret, so that a message may show
+/// it.
 #[must_use]
 pub fn is_field_name(text: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
@@ -67,7 +68,8 @@ pub fn is_field_name(text: &str) -> bool {
         && text.bytes().filter(is_unusual).count() <= 3
 }
 
-/// Returns the path of a secret's file for a message, unless the secret itself seems to have been given as the path.
+/// Returns the path of a secret's file for a message, unless the secret itself seems to have been given as
+/// the path.
 #[must_use]
 pub fn secret_path(path: &Path) -> String {
     let text = path.to_string_lossy();

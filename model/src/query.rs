@@ -153,7 +153,7 @@ pub enum Query {
         /// Only this reservation.
         only: Option<ReservationId>,
     },
-    /// A page of vendor ledgers: the settled periods that were opened in the range from `from` to `to`. The
+    /// A page of vendor ledgers: the closed periods that were opened in the range from `from` to `to`. The
     /// last page also contains all open periods. Returns `QueryResponse::Settled`. From format level 5 on.
     Settled {
         /// Inclusive.

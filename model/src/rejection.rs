@@ -261,8 +261,8 @@ impl ReservationProblem {
     }
 }
 
-/// Rejects a feature of format level `needed` in a cluster at a lower `level`. Services also call this outside
-/// `decide`, so the rejection already has the form for `level`.
+/// Rejects a feature of format level `needed` in a cluster at a lower `level`. Services also call this
+/// outside `decide`, so the rejection already has the form for `level`.
 pub fn check_level(level: u32, needed: u32) -> Result<(), Rejection> {
     if level >= needed {
         Ok(())

@@ -1,5 +1,7 @@
-//! Audits: the leader specifies a copy and an offset in it, and the vendor returns the stored bytes around
-//! that offset.
+//! The messages of storage audits. The leader specifies a copy and an offset in it, and the vendor returns
+//! the part of the stored bytes that contains the offset, with a Merkle proof (`ullage_model::digest_tree`).
+//! The leader needs only the chunk's digest to verify it. Orders travel in heartbeat responses, and results
+//! in heartbeats.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::digest_tree::Excerpt;

@@ -234,8 +234,8 @@ pub enum HopReport {
         from: Option<VendorId>,
         refusal: ChunkRejection,
     },
-    /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived, and only to callers
-    /// of at least [`PROGRESS_LEVEL`]. The count is not signed and may be false.
+    /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived,
+    /// and only to callers of at least [`PROGRESS_LEVEL`]. The count is not signed and may be false.
     Progress {
         /// The receiving hop.
         vendor: VendorId,

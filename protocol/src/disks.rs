@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use ullage_model::ids::{DeviceId, VendorId};
 
-/// Identifies a mounted file system. Only processes that run on the same kernel know `boot`, so a vendor cannot claim to
-/// share a file system of another machine. The leader therefore never passes it on.
+/// Identifies a mounted file system. Only processes that run on the same kernel know `boot`, so a vendor
+/// cannot claim to share a file system of another machine. The leader therefore never passes it on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct FileSystemId {
     /// The random number that the kernel chose when it started.
@@ -27,7 +27,8 @@ pub struct DeviceDisk {
     pub available: u64,
     /// The file system, and not the configured `capacity`, limits the device's free space.
     pub constrained: bool,
-    /// Free space has fallen below `keep_free` and has not recovered: the device accepts no data, and its copies are offloaded.
+    /// Free space has fallen below `keep_free` and has not recovered: the device accepts no data, and its
+    /// copies are offloaded.
     pub offloading: bool,
 }
 

@@ -1,8 +1,9 @@
-//! The messages that Ullage's services exchange, as plain values, and the formats that a client needs to check a storage
-//! proof without a cluster: the proof document ([`proof_document`]) and encrypted frames ([`frames`]).
+//! The messages that Ullage's services exchange, as plain values, and the formats that a client needs to
+//! check a storage proof without a cluster: the proof document ([`proof_document`]) and encrypted frames
+//! ([`frames`]).
 //!
-//! Values that the state machine stores or evaluates, such as commands and queries, are in `ullage_model`. The messages
-//! here carry them, and `ullage_transport` carries the messages.
+//! Values that the state machine stores or evaluates, such as commands and queries, are in `ullage_model`.
+//! The messages here carry them, and `ullage_transport` carries the messages.
 
 pub mod address_check;
 pub mod agent;

@@ -184,7 +184,7 @@ impl From<RenewSessionReply1> for RenewSessionReply2 {
     }
 }
 
-/// A node that does not support the write quorum (`least`) rejects writes with fewer than all copies.
+/// A node that does not support the write quorum rejects writes with fewer than all copies.
 fn require_all_copies(class: ClassRow1) -> ClassRow2 {
     ClassRow2 {
         write_quorum: class.copies,
@@ -214,11 +214,11 @@ pub struct AllocateRequest {
     /// The name of the class.
     pub class: String,
     /// The desired space per vendor, in bytes. The leader allocates less if space is short, but never less
-    /// than `least_bytes` per vendor.
+    /// than `min_bytes` per vendor.
     pub bytes: u64,
     /// The minimum useful space per vendor, in bytes.
     pub min_bytes: u64,
-    /// Vendors to exclude, because they have just failed for this gateway.
+    /// Vendors to exclude, because this gateway's latency to them exceeds the class's limit.
     pub avoid: Vec<VendorId>,
 }
 

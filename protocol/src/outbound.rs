@@ -1,10 +1,12 @@
 //! Vendors that accept no connections, for example behind a home router.
 //!
-//! Such a vendor connects to each gateway's vendor port and serves the gateway's requests over that connection.
+//! Such a vendor connects to each gateway's vendor port and serves the gateway's requests over that
+//! connection.
 
 use serde::{Deserialize, Serialize};
 
-/// The format level from which a vendor may register as outbound-only. Older gateways cannot reach such a vendor.
+/// The format level from which a vendor may register as outbound-only. Older gateways cannot reach such a
+/// vendor.
 pub const OUTBOUND_ONLY_LEVEL: u32 = 7;
 
 /// The number of connections that such a vendor keeps to each gateway: one each for small calls, writes and

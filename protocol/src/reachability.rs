@@ -1,7 +1,7 @@
 //! Whether gateways can connect to the addresses that vendors advertise.
 //!
-//! A heartbeat proves only that a vendor can connect to the metadata service. Network policies may forbid metadata nodes
-//! to connect to vendors, so the gateways check, and the leader combines their reports.
+//! A heartbeat proves only that a vendor can connect to the metadata service. Network policies may forbid
+//! metadata nodes to connect to vendors, so the gateways check, and the leader combines their reports.
 
 use serde::{Deserialize, Serialize};
 use ullage_model::fat::rows::{VendorRow, VendorState};
@@ -10,7 +10,8 @@ use ullage_model::ids::VendorId;
 /// Gateways report from this format level on. Below it, a metadata node may lack the route.
 pub const REACHABILITY_LEVEL: u32 = 7;
 
-/// Whether gateways are expected to reach `vendor`: at its address or, if it is outbound-only, over its own connections.
+/// Whether gateways are expected to reach `vendor`: at its address or, if it is outbound-only, over its own
+/// connections.
 #[must_use]
 pub fn expects_connections(vendor: &VendorRow) -> bool {
     vendor.state != VendorState::Revoked && !vendor.characteristics.address.is_empty()

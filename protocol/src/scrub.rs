@@ -33,7 +33,8 @@ pub struct DeviceScrub {
 /// What a vendor reports about its urgent scrubs with each heartbeat.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubReport {
-    /// Its `urgent_scrub_rate` in bytes per second; 0 disables urgent scrubs. `None` from a release without them.
+    /// Its `urgent_scrub_rate` in bytes per second; 0 disables urgent scrubs. `None` from a release without
+    /// them.
     pub rate: Option<u64>,
     /// The greatest [`ScrubOrders::request`] that it has accepted.
     pub request: u64,

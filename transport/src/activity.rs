@@ -19,7 +19,8 @@ use tokio::time::Instant;
 
 /// The size of a data frame on a slow connection. The receiver sees nothing of a frame until it is complete.
 const SLOW_FRAME_BYTES: usize = 16 * 1024;
-/// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per socket.
+/// A connection that carries this much per round trip is approaching the kernel's default limit of 4 MiB per
+/// socket.
 const WIDE_BYTES: u64 = 1024 * 1024;
 /// How long a connection is considered wide (see [`Activity::is_wide`]) after it last carried that much.
 const WIDE_TTL: Duration = Duration::from_secs(60);

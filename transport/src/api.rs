@@ -37,7 +37,8 @@ pub struct Caller {
     pub binding: Option<Binding>,
 }
 
-// Handlers are stored without their message types, so that axum's code is compiled once instead of once per route.
+// Handlers are stored without their message types, so that axum's code is compiled once instead of once per
+// route.
 type StreamHandler = dyn Fn(Peer, StreamRequest) -> BoxFuture<'static, StreamResponse> + Send + Sync;
 type UnaryHandler = dyn Fn(Caller, Bytes) -> StartedCall + Send + Sync;
 type StartedCall = Result<BoxFuture<'static, StreamResponse>, DecodeError>;

@@ -216,8 +216,8 @@ impl Client {
         Resp: Versioned,
         E: Versioned,
     {
-        // An older layout omits fields, so a server whose level is not known yet gets the newest. A server that cannot
-        // decode a request responds with 400 and its level, and has not executed it.
+        // An older layout omits fields, so a server whose level is not known yet gets the newest. A server
+        // that cannot decode a request responds with 400 and its level, and has not executed it.
         let mut level = match Req::LEVEL {
             1 => 1,
             _ => self.pool.level(target).unwrap_or(FORMAT_LEVEL),

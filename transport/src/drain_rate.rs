@@ -33,7 +33,8 @@ impl DrainRate {
         self.blocked_since.get_or_insert_with(Instant::now);
     }
 
-    /// Records a write. Returns whether it had been blocked, which means that the peer has acknowledged data since.
+    /// Records a write. Returns whether it had been blocked, which means that the peer has acknowledged data
+    /// since.
     pub(crate) fn wrote(&mut self, bytes: usize) -> bool {
         let blocked_since = self.blocked_since.take();
         if blocked_since.is_some_and(|since| since.elapsed() >= SLOW_AFTER) {

@@ -1,5 +1,5 @@
-//! Makes directory entries durable. Syncing a file does not sync its name: after a file is created, renamed or
-//! removed, a power failure can undo the change until the directory has been synced too.
+//! Makes directory entries durable. Syncing a file does not sync its name: after a file is created, renamed
+//! or removed, a power failure can undo the change until the directory has been synced too.
 
 use std::fs::File;
 use std::io;

@@ -64,7 +64,8 @@ impl Link {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the duration of a TLS handshake. That is one round trip plus computation, so it is only an upper bound.
+    /// Records the duration of a TLS handshake. That is one round trip plus computation, so it is only an
+    /// upper bound.
     pub(crate) fn record_handshake(&self, elapsed: Duration) {
         let mut state = self.lock();
         if state.lowest.is_none() {
@@ -73,7 +74,8 @@ impl Link {
         state.lowest = Some(state.lowest.map_or(elapsed, |lowest| lowest.min(elapsed)));
     }
 
-    /// Records the last two pings of one connection. A single slow one is a pause of either process, not a queue.
+    /// Records the last two pings of one connection. A single slow one is a pause of either process, not a
+    /// queue.
     pub(crate) fn record_pings(&self, previous: Option<Duration>, latest: Duration) {
         let mut state = self.lock();
         state.lowest = Some(state.lowest.map_or(latest, |lowest| lowest.min(latest)));
@@ -117,8 +119,9 @@ impl Link {
         state.allowance() + transfer.min(ALLOWANCE_MAX)
     }
 
-    /// How long to wait for the first response of the peer, given the timeout for a local network. Nothing can be measured
-    /// without a connection, so the wait is longer after a timeout, unless the peer is known to be local.
+    /// How long to wait for the first response of the peer, given the timeout for a local network. Nothing
+    /// can be measured without a connection, so the wait is longer after a timeout, unless the peer is known
+    /// to be local.
     pub(crate) fn connect_timeout(&self, local: Duration) -> Duration {
         let state = self.lock();
         let may_be_slow = state.lowest.is_none() || state.is_distant();
@@ -137,7 +140,8 @@ impl Link {
         local + measured.max(self.allowance()).min(ALLOWANCE_MAX)
     }
 
-    /// The receive window of a stream. It at most doubles: a socket has no more in flight with default kernel settings.
+    /// The receive window of a stream. It at most doubles: a socket has no more in flight with default kernel
+    /// settings.
     pub(crate) fn stream_window(&self, configured: u32) -> u32 {
         match self.lock().lowest {
             Some(lowest) if lowest >= LONG_ROUND_TRIP => configured.saturating_mul(2),

@@ -139,7 +139,8 @@ impl<'a> Retries<'a> {
         }
     }
 
-    /// Plans the next attempt. Returns the error instead if it is the service's response, which a retry would repeat.
+    /// Plans the next attempt. Returns the error instead if it is the service's response, which a retry would
+    /// repeat.
     fn record_failure(&mut self, address: &str, error: CallError<MetadError>) -> Result<(), MetadError> {
         let nodes = self.nodes;
         let failure = classify_failure(error).inspect_err(|_| nodes.addresses().responded(address))?;

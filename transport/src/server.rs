@@ -44,7 +44,8 @@ const ANONYMOUS_WINDOW_BYTES: u32 = 64 * 1024;
 /// A client that has started its handshake may take this many times as long, because its round-trip time is
 /// not known yet.
 const STARTED_HANDSHAKE_FACTOR: u32 = 3;
-/// hyper would close a connection whose ping is late even while data flows, so [`Activity::wait_until_dead`] decides instead.
+/// hyper would close a connection whose ping is late even while data flows, so [`Activity::wait_until_dead`]
+/// decides instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 /// The delay after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,10 +1,11 @@
 //! Adds vendors' names to text that identifies them by id: `vendor-4` becomes `vendor-4 (v3)`.
 //!
-//! Most code knows only a [`VendorId`], and the texts of replicated rejections must not change. So names are added where
-//! text leaves the process: by the log writer and by the admin API.
+//! Most code knows only a [`VendorId`], and the texts of replicated rejections must not change. So names are
+//! added where text leaves the process: by the log writer and by the admin API.
 //!
-//! Ids are unique only within one cluster. The table for the log therefore exists only after [`enable`], which the binary
-//! calls because it serves one cluster. Tests and the simulator run many clusters in one process and log bare ids.
+//! Ids are unique only within one cluster. The table for the log therefore exists only after [`enable`],
+//! which the binary calls because it serves one cluster. Tests and the simulator run many clusters in one
+//! process and log bare ids.
 
 use std::collections::BTreeMap;
 use std::sync::{OnceLock, PoisonError, RwLock};
@@ -71,7 +72,8 @@ impl VendorNames {
             let is_field = ["=", ANSI_RESET, "\"vendor\":\""]
                 .iter()
                 .any(|it| before.ends_with(it));
-            // A vendor may be named `vendor-2` and have another id. In a sentence, that word could mean either.
+            // A vendor may be named `vendor-2` and have another id. In a sentence, that word could mean
+            // either.
             let is_id = is_field || (starts_word(before) && self.0.values().all(|name| name != id));
             (is_id && ends_word(after)).then_some((end, id, name.as_str()))
         })

@@ -233,7 +233,8 @@ impl Agent {
         })
     }
 
-    /// Applies reloaded device settings: removes, adds and reopens devices. A failure of one does not affect the others.
+    /// Applies reloaded device settings: removes, adds and reopens devices. A failure of one does not affect
+    /// the others.
     ///
     /// # Errors
     /// The first failure.
@@ -319,8 +320,8 @@ impl Agent {
         self.storage.close();
     }
 
-    /// Drops this reference to a stopped agent, and waits until all other references and all of its tasks are gone too.
-    /// The data directory is unlocked when this returns, so another agent can open it.
+    /// Drops this reference to a stopped agent, and waits until all other references and all of its tasks are
+    /// gone too. The data directory is unlocked when this returns, so another agent can open it.
     pub fn release(self: Arc<Self>) -> BoxFuture<'static, ()> {
         let storage = Arc::clone(&self.storage);
         drop(self);

@@ -210,8 +210,8 @@ pub trait PeerSender: Send + Sync + 'static {
         header: ChunkHeader,
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports>;
-    /// Like [`PeerSender::put_chunk`], for repair and rebalancing. No client waits for it, so it may take a detour
-    /// through a gateway.
+    /// Like [`PeerSender::put_chunk`], for repair and rebalancing. No client waits for it, so it may take a
+    /// detour through a gateway.
     fn move_chunk(
         &self,
         vendor: VendorId,

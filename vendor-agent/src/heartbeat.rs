@@ -1,6 +1,6 @@
-//! Registration and heartbeats. A heartbeat collects the state of all parts of the agent, and its response distributes
-//! the leader's orders to them. Responses from an earlier leader, or from an earlier incarnation of the metadata, are
-//! ignored.
+//! Registration and heartbeats. A heartbeat collects the state of all parts of the agent, and its response
+//! distributes the leader's orders to them. Responses from an earlier leader, or from an earlier incarnation
+//! of the metadata, are ignored.
 
 use crate::config::Config;
 use crate::data_path::DataPath;

@@ -63,8 +63,8 @@ impl fmt::Debug for RootKeys {
 
 /// The root keys in use. Clones share them, so the process can replace them while the gateway runs.
 ///
-/// Replacements are rare and every request reads the keys, so they form an append-only list: a request borrows the last pair
-/// without a lock, and can keep it for as long as it runs.
+/// Replacements are rare and every request reads the keys, so they form an append-only list: a request
+/// borrows the last pair without a lock, and can keep it for as long as it runs.
 #[derive(Clone, Debug)]
 pub struct CurrentRootKeys(Arc<(RootKeys, OnceLock<Self>)>);
 

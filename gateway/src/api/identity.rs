@@ -35,7 +35,8 @@ impl Identity<'_> {
         }
     }
 
-    /// Records the use of a long-term key for GetAccessKeyLastUsed. Call it only after the signature was verified.
+    /// Records the use of a long-term key for GetAccessKeyLastUsed. Call it only after the signature was
+    /// verified.
     pub(crate) fn record_use(&self, shared: &ApiContext, store: &Store, service: &str) {
         let (access_key, user) = match self {
             Self::Root(keys) => (&keys.access_key, ROOT_USER),

@@ -16,7 +16,8 @@ pub const DOCUMENT_MEMORY: u64 = 64 * 1024 * 1024;
 pub const ANONYMOUS_MEMORY: u64 = 16 * 1024 * 1024;
 /// Memory for listings while they are built and sent to clients, in bytes.
 pub const LISTING_MEMORY: u64 = 128 * 1024 * 1024;
-/// Selects that any one account may run at once. Each takes a thread, and up to 48 MiB at the limits of `s3/select/src/limits.rs`.
+/// Selects that any one account may run at once. Each takes a thread, and up to 48 MiB at the limits of
+/// `s3/select/src/limits.rs`.
 pub const SELECT_SLOTS: usize = 8;
 /// Memory for the Parquet footers and pages of all selects, in bytes.
 pub const SELECT_PAGE_MEMORY: u64 = 256 * 1024 * 1024;
@@ -57,7 +58,8 @@ pub const ADMIN_PAGE_BUCKETS: usize = 1000;
 pub const ADMIN_PAGE_COPIES: usize = 1000;
 /// Maximum number of objects on one page of a user's FAT, and of rows that one query for it scans.
 pub const ADMIN_PAGE_OBJECTS: usize = 1000;
-/// A request for a user's own objects scans at least this many rows, and fewer than twice as many, unless its page is full.
+/// A request for a user's own objects scans at least this many rows, and fewer than twice as many, unless its
+/// page is full.
 pub const ADMIN_SCAN_ROWS: usize = 10_000;
 
 const _: () = assert!(ADMIN_PAGE_BUCKETS <= ullage_model::limits::LIST_PAGE_KEYS_MAX);

@@ -147,7 +147,7 @@ pub(crate) async fn show(
 /// Reserves space and returns the provisional FAT.
 ///
 /// # Errors
-/// `NoRoom` if there is not enough space. Also fails if the metadata service rejects the request or does not
+/// `NoSpace` if there is not enough space. Also fails if the metadata service rejects the request or does not
 /// respond.
 pub(crate) async fn reserve_space(store: &Store, reserve: ReserveSpaceRequest) -> Result<Reservation, Error> {
     let owner = reserve.owner;

@@ -78,8 +78,8 @@ impl SelectSlots {
 }
 
 impl Slot {
-    /// Reserves more memory for Parquet pages until the select ends, and returns whether it was available. It never waits,
-    /// because selects that hold pages would wait for each other.
+    /// Reserves more memory for Parquet pages until the select ends, and returns whether it was available. It
+    /// never waits, because selects that hold pages would wait for each other.
     pub(crate) fn reserve_pages(&self, bytes: u64) -> bool {
         let mut state = lock(&self.state);
         let total = bytes + state.running.values().map(|(_, held)| held).sum::<u64>();

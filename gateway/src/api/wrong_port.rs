@@ -1,5 +1,5 @@
-//! Explains to a browser on the S3 port, and to an S3 client on the admin port, which port to use. The callers are not
-//! authenticated, so the messages name only the default ports and nothing that is configured.
+//! Explains to a browser on the S3 port, and to an S3 client on the admin port, which port to use. The
+//! callers are not authenticated, so the messages name only the default ports and nothing that is configured.
 
 use http::request::Parts;
 use http::{HeaderName, header};
@@ -8,7 +8,8 @@ use ullage_s3_protocol::{ErrorCode, S3Error};
 /// The S3 error code with which the admin port responds to S3 clients.
 pub const WRONG_PORT: &str = "WrongPort";
 
-/// Adds the console's location to the error for a browser's unsigned `GET /`. Returns any other error unchanged.
+/// Adds the console's location to the error for a browser's unsigned `GET /`. Returns any other error
+/// unchanged.
 pub(super) fn explain_to_browser(error: S3Error, parts: &Parts, operation: Option<&str>) -> S3Error {
     let is_browser = operation == Some("ListBuckets")
         && parts.uri.query().is_none()
@@ -24,8 +25,8 @@ pub(super) fn explain_to_browser(error: S3Error, parts: &Parts, operation: Optio
     )
 }
 
-/// Returns the error document for a request to the admin port that is signed for S3, IAM or STS. AWS clients cannot show the
-/// message of a JSON error. Requests for the admin API's own routes get its usual errors.
+/// Returns the error document for a request to the admin port that is signed for S3, IAM or STS. AWS clients
+/// cannot show the message of a JSON error. Requests for the admin API's own routes get its usual errors.
 pub(super) fn explain_to_aws_client(parts: &Parts) -> Option<String> {
     let path = parts.uri.path();
     if path.starts_with("/v1/") {

@@ -68,8 +68,8 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         Duration::ZERO
     }
 
-    /// Checks that `to` responds within `timeout` plus its allowance, and returns the reason if it does not. `None` if the
-    /// vendor is not reached over a network.
+    /// Checks that `to` responds within `timeout` plus its allowance, and returns the reason if it does not.
+    /// `None` if the vendor is not reached over a network.
     fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
         None
     }

@@ -1,13 +1,15 @@
 //! Flow control for the link between this gateway and each vendor, separately for each direction.
 //!
-//! Transfers to one vendor share its link, so the duration of one transfer says little: eight transfers on a healthy
-//! link each take eight times as long as one. This module therefore measures the link as a whole, as the bytes that
-//! all transfers moved divided by the time during which the link had work. It admits transfers while less than
-//! [`BUFFERED`] plus one round trip of that rate is in flight. The others wait here, ordered by priority and then by
-//! arrival, where waiting costs the vendor nothing and the caller can still choose another vendor.
+//! Transfers to one vendor share its link, so the duration of one transfer says little: eight transfers on a
+//! healthy link each take eight times as long as one. This module therefore measures the link as a whole, as
+//! the bytes that all transfers moved divided by the time during which the link had work. It admits transfers
+//! while less than [`BUFFERED`] plus one round trip of that rate is in flight. The others wait here, ordered
+//! by priority and then by arrival, where waiting costs the vendor nothing and the caller can still choose
+//! another vendor.
 //!
-//! A link that has not been measured starts with [`LIMIT_MIN`] bytes. While the limit is what holds a link back, the
-//! measured rate is one limit per round trip, so the limit grows by a large factor with every round trip.
+//! A link that has not been measured starts with [`LIMIT_MIN`] bytes. While the limit is what holds a link
+//! back, the measured rate is one limit per round trip, so the limit grows by a large factor with every round
+//! trip.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,8 @@ use ullage_model::ids::VendorId;
 
 /// How much work a link may have in flight beyond its bandwidth-delay product.
 pub const BUFFERED: Duration = Duration::from_secs(2);
-/// The same for reads. They have no fsync to wait for, and a read that is still queued can move to another copy.
+/// The same for reads. They have no fsync to wait for, and a read that is still queued can move to another
+/// copy.
 const BUFFERED_READS: Duration = Duration::from_secs(1);
 /// The limit of bytes in flight on a link that is very slow or has not been measured.
 pub const LIMIT_MIN: u64 = 256 * 1024;
@@ -61,8 +64,8 @@ pub struct Load {
     pub buffered: Duration,
     /// Bytes of the transfers that wait for admission.
     pub queued: u64,
-    /// How long the link has had transfers in flight without progress. Progress below [`RATE_MIN`] only slows the
-    /// growth of this time. It is zero on an idle link.
+    /// How long the link has had transfers in flight without progress. Progress below [`RATE_MIN`] only slows
+    /// the growth of this time. It is zero on an idle link.
     pub stalled_for: Duration,
 }
 
@@ -108,15 +111,16 @@ impl Flows {
         }
     }
 
-    /// Waits until the link has capacity for a transfer of `bytes`, however large. Dropping the future leaves the
-    /// queue. Callers hold memory for their transfers, which bounds the queue.
+    /// Waits until the link has capacity for a transfer of `bytes`, however large. Dropping the future leaves
+    /// the queue. Callers hold memory for their transfers, which bounds the queue.
     ///
     /// The queue of a frozen vendor does not move: race this against [`Flows::stalled`].
     pub async fn admit(&self, vendor: VendorId, direction: Direction, bytes: u64) -> Permit {
         self.enqueue(vendor, direction, bytes, 0).await
     }
 
-    /// As [`Flows::admit`], but joins the queue at once, ahead of the transfers with a greater `priority` value.
+    /// As [`Flows::admit`], but joins the queue at once, ahead of the transfers with a greater `priority`
+    /// value.
     #[must_use]
     pub fn enqueue(&self, vendor: VendorId, direction: Direction, bytes: u64, priority: u64) -> Admission {
         let link = self.link(vendor, direction);
@@ -187,8 +191,9 @@ impl Flows {
         self.load(vendor, direction).expected(bytes)
     }
 
-    /// Records the round trip of a probe. Under load a probe also measures the queue that this gateway has built, and
-    /// a limit that grew with it would lengthen that queue, so only an idle link can raise the value.
+    /// Records the round trip of a probe. Under load a probe also measures the queue that this gateway has
+    /// built, and a limit that grew with it would lengthen that queue, so only an idle link can raise the
+    /// value.
     pub fn probed(&self, vendor: VendorId, round_trip: Duration) {
         let links = [Direction::Write, Direction::Read].map(|direction| self.link(vendor, direction));
         let is_idle = links.iter().all(|link| link.state().transfers == 0);
@@ -243,8 +248,8 @@ pub struct Admission {
 }
 
 impl Admission {
-    /// Changes the priority of a transfer that is still queued. It goes behind those that already have that priority;
-    /// otherwise the old read-ahead of long reads would keep passing a new read.
+    /// Changes the priority of a transfer that is still queued. It goes behind those that already have that
+    /// priority; otherwise the old read-ahead of long reads would keep passing a new read.
     pub fn set_priority(&mut self, priority: u64) {
         let Some(Permit {
             link,
@@ -298,8 +303,8 @@ impl Permit {
         }
     }
 
-    /// Records that `bytes` more have crossed the link. Bytes beyond the admitted size are ignored, so a vendor
-    /// cannot keep a transfer alive by reporting progress for ever.
+    /// Records that `bytes` more have crossed the link. Bytes beyond the admitted size are ignored, so a
+    /// vendor cannot keep a transfer alive by reporting progress for ever.
     pub fn progressed(&mut self, bytes: u64) {
         let bytes = bytes.min(self.remaining);
         if bytes == 0 {
@@ -335,7 +340,8 @@ impl Drop for Permit {
             return;
         }
         state.in_flight -= self.remaining;
-        // Successors start before this transfer ends, so that the link is never idle and a stall keeps counting.
+        // Successors start before this transfer ends, so that the link is never idle and a stall keeps
+        // counting.
         state.admit_queued(now);
         state.transfers -= 1;
         state.admitted -= self.bytes;
@@ -431,7 +437,8 @@ impl State {
                 .add(bytes, now.saturating_sub(self.measured_until), now);
         }
         self.measured_until = now;
-        // A link that only has tiny transfers to make cannot reach the minimum rate; completing them is enough.
+        // A link that only has tiny transfers to make cannot reach the minimum rate; completing them is
+        // enough.
         self.kept_up_until = if is_complete {
             now
         } else {

@@ -1,8 +1,8 @@
 //! Collects the uses of access keys and reports them to the metadata service in batches.
 //!
-//! A key is recorded at most once per [`KEY_USE_RESOLUTION`], so nearly every request only takes a read lock. Only requests with
-//! a valid signature are recorded, which bounds the memory by the number of keys that exist. A gateway that is killed loses the
-//! uses of its last [`KEY_USE_REPORT_INTERVAL`].
+//! A key is recorded at most once per [`KEY_USE_RESOLUTION`], so nearly every request only takes a read lock.
+//! Only requests with a valid signature are recorded, which bounds the memory by the number of keys that
+//! exist. A gateway that is killed loses the uses of its last [`KEY_USE_REPORT_INTERVAL`].
 
 use crate::cluster::session::Session;
 use crate::error::Error;

@@ -68,7 +68,8 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     }
     /// Creates a one-time join token for a vendor.
     fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply>;
-    /// Reports the results of address checks, and returns the next ones. A gateway without a network gets none.
+    /// Reports the results of address checks, and returns the next ones. A gateway without a network gets
+    /// none.
     fn exchange_address_checks(&self, _report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
         Box::pin(std::future::ready(Ok(AddressCheckOrders::default())))
     }

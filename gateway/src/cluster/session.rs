@@ -304,7 +304,7 @@ impl Session {
         }
     }
 
-    /// Submits `command` so that it is decided exactly once, and returns its outcome.
+    /// Submits `command` so that it is applied at most once, and returns its outcome.
     ///
     /// # Errors
     /// A rejection, or `OutcomeUnknown` if the outcome could not be determined in time. After any other

@@ -7,8 +7,9 @@
 //! usage reports.
 //!
 //! Requests can also trigger a renewal, for example when they name an unknown class. Only one renewal runs at
-//! a time, and callers that were waiting share its result, including a failure, so that waits do not add up
-//! during an outage. If the view is older than the session's TTL, the process or the metadata service was
+//! a time. A waiting request skips its own renewal if an earlier one has provided what it needs. It also
+//! shares the failure of an attempt that began while it was waiting, so that waits do not add up during an
+//! outage. If the view is at least as old as the session's TTL, the process or the metadata service was
 //! stalled, and the session is renewed before it is used.
 //!
 //! A renewal also reconciles leases. Closing leases are dropped and recalled ones are shrunk. A lease that

@@ -1,8 +1,8 @@
-//! Checks whether this gateway can connect to each vendor, and reports the results to the leader, which decides whether
-//! a vendor is unreachable. The same report announces the gateway's vendor port.
+//! Checks whether this gateway can connect to each vendor, and reports the results to the leader, which
+//! decides whether a vendor is unreachable. The same report announces the gateway's vendor port.
 //!
-//! Path probes cannot serve for this: they are datagrams, which may pass where TCP is filtered, and they skip dead
-//! vendors, which must be checked so that they can return.
+//! Path probes cannot serve for this: they are datagrams, which may pass where TCP is filtered, and they skip
+//! dead vendors, which must be checked so that they can return.
 
 use crate::data::engine::Engine;
 use futures::StreamExt as _;

@@ -1,4 +1,5 @@
-//! What workers need from the rest of the gateway. They do not depend on the APIs: the S3 API implements [`Host`] for them.
+//! What workers need from the rest of the gateway. They do not depend on the APIs: the S3 API implements
+//! [`Host`] for them.
 
 use crate::data::settings::Bucket;
 use crate::data::store::Store;
@@ -27,8 +28,8 @@ pub(crate) trait Host: Send + Sync {
     /// Returns the data path, or `None` while the gateway is not serving S3.
     fn serving(&self) -> Option<&Arc<Store>>;
 
-    /// Stores a file about the bucket `source` at `destination`, as a PutObject of the destination's service. All settings of the
-    /// destination bucket apply to it, and server errors are retried.
+    /// Stores a file about the bucket `source` at `destination`, as a PutObject of the destination's service.
+    /// All settings of the destination bucket apply to it, and server errors are retried.
     fn deliver<'a>(
         &'a self,
         source: &'a Bucket,

@@ -1,8 +1,8 @@
 //! Background work that needs plaintext or secrets, and is therefore done by gateways.
 //!
-//! [`outbox`] claims the queues of targets, and delivers their entries through [`replication`] and [`notifications`]. [`reports`]
-//! runs [`access_log`] and [`inventory`], which write objects into buckets. The APIs may use workers; workers reach the S3 API only
-//! through [`context::Host`].
+//! [`outbox`] claims the queues of targets, and delivers their entries through [`replication`] and
+//! [`notifications`]. [`reports`] runs [`access_log`] and [`inventory`], which write objects into buckets.
+//! The APIs may use workers; workers reach the S3 API only through [`context::Host`].
 
 pub(crate) mod access_log;
 pub(crate) mod context;

@@ -1,5 +1,5 @@
-//! The backup file format, as specified in docs/internals/formats.md: a first line followed by blocks. The first block
-//! is the header, and the last block is the digest of all preceding bytes.
+//! The backup file format, as specified in docs/internals/formats.md: a first line followed by blocks. The
+//! first block is the header, and the last block is the digest of all preceding bytes.
 
 use super::BackupError;
 use serde::{Deserialize, Serialize};

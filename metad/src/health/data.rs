@@ -68,7 +68,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     Ok(())
 }
 
-/// Returns the finding for the result of the scan in [`super::scans`].
+/// Returns the finding for the result of the scan in `leader/health/scans.rs`.
 pub(super) fn unreadable(
     Unreadable { chunks, scanning }: Unreadable,
     is_any_at_limit: bool,

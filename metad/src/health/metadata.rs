@@ -1,4 +1,5 @@
-//! Findings about the metadata nodes, from the leader's Raft heartbeats and from the disk polls in [`super::nodes`].
+//! Findings about the metadata nodes, from the leader's Raft heartbeats and from the disk polls in
+//! [`super::nodes`].
 
 use super::Inputs;
 use super::text::count;

@@ -89,7 +89,8 @@ async fn offload<T: Send + 'static>(
     Ok(metad.offload(move || work(&node, &leadership)).await??)
 }
 
-/// Returns whether another step is due. Each scan works on a copy, so that a status request never waits for a step.
+/// Returns whether another step is due. Each scan works on a copy, so that a status request never waits for a
+/// step.
 async fn step_scans(
     metad: &Arc<Metad>,
     leadership: &Arc<Leadership>,

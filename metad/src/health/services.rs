@@ -10,7 +10,8 @@ use ullage_model::namespace::{outbox, reports};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::format_bytes;
 
-/// A gateway renews its session three times per `SESSION_MS`. One whose renewal is a whole interval late has stopped.
+/// A gateway renews its session three times per `SESSION_MS`. One whose renewal is a whole interval late has
+/// stopped.
 const GATEWAY_SILENT_MS: u64 = SESSION_MS * 2 / 3;
 /// A day, and two hours for a nightly backup to finish.
 const BACKUP_OLD_MS: u64 = 26 * 3_600_000;

@@ -1,5 +1,6 @@
-//! Findings about the state of vendors and their devices. They come from the FAT, so a leader change does not affect them.
-//! The exception is a stale or dead vendor that sends heartbeats, which only the current leader knows.
+//! Findings about the state of vendors and their devices. They come from the FAT, so a leader change does not
+//! affect them. The exception is a stale or dead vendor that sends heartbeats, which only the current leader
+//! knows.
 
 use super::Inputs;
 use super::text::duration;

@@ -23,8 +23,8 @@ const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(500);
 /// The future that a handler returns.
 pub(super) type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, MetadError>>;
 
-/// A call without its message types, so that the logic around it is compiled once instead of once per route. Both methods
-/// store the response in the call when they succeed.
+/// A call without its message types, so that the logic around it is compiled once instead of once per route.
+/// Both methods store the response in the call when they succeed.
 trait LeaderCall: Send {
     fn run_here(&mut self, metad: Arc<Metad>, context: CallContext) -> BoxFuture<'_, Result<(), MetadError>>;
 

@@ -1,5 +1,5 @@
-//! The routes behind `ullage vendor`. The caller's certificate names the vendor, and each vendor's requests are rate
-//! limited by the node that receives them.
+//! The routes behind `ullage vendor`. The caller's certificate names the vendor, and each vendor's requests
+//! are rate limited by the node that receives them.
 
 use super::caller::{CallContext, invalid_call};
 use super::forward::HandlerFuture;

@@ -1,6 +1,6 @@
 //! The address checks that vendors have requested, and the gateways' results: see
-//! [`ullage_protocol::address_check`]. A vendor has at most one check. After a leader change, its next poll starts
-//! the check again.
+//! [`ullage_protocol::address_check`]. A vendor has at most one check. After a leader change, its next poll
+//! starts the check again.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -126,7 +126,8 @@ impl Inner {
         verdict.filter(|verdict| expects_connections(row) && verdict.address == row.characteristics.address)
     }
 
-    /// Whether the checks, reported at `received`, failed for [`FAILING_FOR`] while the vendor's heartbeats arrived.
+    /// Whether the checks, reported at `received`, failed for [`FAILING_FOR`] while the vendor's heartbeats
+    /// arrived.
     fn failed_while_running(&self, failed: &FailedChecks, received: Duration) -> bool {
         let heartbeats = self
             .vendors

@@ -1,5 +1,5 @@
-//! Scrub orders that vendors have not confirmed yet. A vendor saves an order before it confirms it, so the leader needs
-//! to remember one only for about one heartbeat.
+//! Scrub orders that vendors have not confirmed yet. A vendor saves an order before it confirms it, so the
+//! leader needs to remember one only for about one heartbeat.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -22,7 +22,8 @@ impl Scrubs {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Orders a scrub of the devices that store `copies`. The vendor ignores copies that were moved or deleted.
+    /// Orders a scrub of the devices that store `copies`. The vendor ignores copies that were moved or
+    /// deleted.
     pub(crate) fn damage_found(&self, vendor: VendorId, copies: impl IntoIterator<Item = CopyId>) {
         let mut vendors = self.lock();
         let damaged = &mut vendors.entry(vendor).or_default().orders.damaged;

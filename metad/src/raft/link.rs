@@ -126,7 +126,8 @@ pub(super) struct Link {
     pub(super) in_flight_peak: IntGauge,
     /// Heartbeat round-trip times, by member address.
     pub(super) peer_seconds: HistogramVec,
-    /// Read-locked while this node syncs a vote and while it waits for the winner's first heartbeat. It sends no pre-votes then.
+    /// Read-locked while this node syncs a vote and while it waits for the winner's first heartbeat. It sends
+    /// no pre-votes then.
     pub(super) granting: Arc<tokio::sync::RwLock<()>>,
 }
 

@@ -119,8 +119,9 @@ impl Connection {
 
     /// Fails while this node waits for the member's vote, or for the winner of an election in which it voted.
     ///
-    /// A candidate's election timer runs while it syncs its own vote and while the voter syncs the other, so on slow disks
-    /// it expires before the response arrives. A successful pre-vote would then start a new term and discard the vote.
+    /// A candidate's election timer runs while it syncs its own vote and while the voter syncs the other, so
+    /// on slow disks it expires before the response arrives. A successful pre-vote would then start a new
+    /// term and discard the vote.
     fn check_no_vote_pending(&self) -> Result<(), Unreachable<TypeConfig>> {
         let is_idle = self.pending_votes.try_write().is_ok()
             && self

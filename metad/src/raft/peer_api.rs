@@ -1,6 +1,6 @@
-//! The server side of peer communication: [`ROUTES`] and their handlers. Only metadata nodes may call them. A
-//! message is rejected unless its header names this cluster, this group, its authenticated sender and this
-//! node.
+//! The server side of peer communication: [`super::PEER_ROUTES`] and their handlers. Only metadata nodes may
+//! call them. A message is rejected unless its header names this cluster, this group, its authenticated
+//! sender and this node.
 
 use super::core::Core;
 use super::group::Group;
@@ -170,7 +170,8 @@ async fn vote(
     };
     let response = core.raft.vote(request).await.map_err(failed)?;
     if response.vote_granted {
-        // The winner syncs once more before its first heartbeat, probably about as slowly as this node just did.
+        // The winner syncs once more before its first heartbeat, probably about as slowly as this node just
+        // did.
         let limit = Duration::from_millis(core.config.election_min_ms) * VOTE_TIMEOUT_FACTOR;
         let pause = (2 * started.elapsed()).min(limit);
         tokio::spawn(async move {

@@ -4,13 +4,16 @@
 //! There are two steps. Before Raft starts, [`prepare`] loads the backup into a separate seed database and
 //! raises the cluster's epoch. Once the members are known, [`Core::bootstrap`] installs the seed as if it
 //! were a snapshot from the lost group's leader, and everything proceeds as after any other snapshot. The log
-//! continues after the lost group's last index. Because of the new epoch, messages from any remaining nodes
-//! of the lost group have no effect.
+//! continues at an index that is derived from the new epoch, and so is greater than any that the lost group
+//! used. The new group also gets a new Raft cluster id, so it rejects messages from any remaining nodes of
+//! the lost group, and those nodes stop when they detect it ([`super::succession`]).
+//! `ullage_model::fat::epoch` describes how ids and vendors are affected.
 //!
 //! `restore_from` is ignored on a node that already has data, and on every node except the first of `peers`.
 //! If the file is missing, a node with peers may join an existing cluster but never creates an empty one. A
-//! backup that was taken under another cluster secret is rejected, because the cluster could not reach its
-//! vendors.
+//! node that finds a cluster with a leader joins it instead of restoring. A backup that was taken under
+//! another cluster secret is rejected, because the cluster could not reach its vendors. A cluster also
+//! rejects the backup of a standalone store, and the reverse.
 
 use super::config::{GroupConfig, Peers};
 use super::core::{Core, stopped};

@@ -17,9 +17,10 @@ use std::time::Duration;
 
 /// A candidate waits for a vote this many times as long as the shortest election timeout.
 ///
-/// The voter syncs its vote before it responds. openraft waits for just one election timeout and then tries a new term,
-/// which needs a new sync. While syncs are slower than that, every vote would be granted and arrive too late, and no
-/// leader would be elected. Waiting longer is safe, because openraft ignores responses from earlier terms.
+/// The voter syncs its vote before it responds. openraft waits for just one election timeout and then tries a
+/// new term, which needs a new sync. While syncs are slower than that, every vote would be granted and arrive
+/// too late, and no leader would be elected. Waiting longer is safe, because openraft ignores responses from
+/// earlier terms.
 pub(super) const VOTE_TIMEOUT_FACTOR: u32 = 4;
 
 tokio::task_local! {
@@ -65,7 +66,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Boxed, so that the code of each task is compiled once and tokio's task machinery once per output type.
+        // Boxed, so that the code of each task is compiled once and tokio's task machinery once per output
+        // type.
         let future: BoxFuture<'static, T::Output> = Box::pin(future);
         TokioRuntime::spawn(seeded(next_seed(), future))
     }
@@ -82,7 +84,8 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        // openraft has no setting for the timeout of a vote. `R` need not be `'static`, which rules out `TypeId`.
+        // openraft has no setting for the timeout of a vote. `R` need not be `'static`, which rules out
+        // `TypeId`.
         let is_vote =
             type_name::<R>() == type_name::<Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>>>();
         let factor = if is_vote { VOTE_TIMEOUT_FACTOR } else { 1 };

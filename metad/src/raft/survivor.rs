@@ -1,10 +1,11 @@
-//! Reads the data of the last surviving node of a group, so that everything it ever acknowledged can be saved
-//! as a backup.
+//! Reads the data of the last surviving node of a group, so that everything in its log can be saved as a
+//! backup.
 //!
 //! This node may not know whether the tail of its log was committed, so all of it is applied. A write was
 //! only acknowledged to a client after a majority had stored it, and this node may be the only survivor of
 //! that majority. As a result, entries that never reached a majority are applied too. Their clients got no
-//! response, and may find that the write took effect.
+//! response, and may find that the write took effect. Conversely, acknowledged writes that had not reached
+//! this node are lost.
 
 use super::digest::DigestPoints;
 use super::log_store::LogStore;

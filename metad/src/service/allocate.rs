@@ -280,7 +280,7 @@ impl Metad {
         Ok(true)
     }
 
-    /// Requests that sessions return the parts of these leases for which they have issued no access tokens.
+    /// Requests that sessions return the parts of these leases that they have not assigned to any copy.
     /// Returns the time of the latest recall, or `None` if there are no leases.
     async fn recall(
         &self,

@@ -360,7 +360,8 @@ impl Metad {
             copies,
         } = request;
         let leadership = self.leading().await?;
-        // A copy that the vendor did not find was usually moved or deleted, and a scrub cannot find missing copies.
+        // A copy that the vendor did not find was usually moved or deleted, and a scrub cannot find missing
+        // copies.
         let corrupt = copies.iter().filter(|damaged| !damaged.lost);
         let corrupt = corrupt.map(|damaged| damaged.copy);
         leadership.soft.scrubs.damage_found(vendor, corrupt);

@@ -171,8 +171,8 @@ impl Metad {
         let leadership = self.leading().await?;
         self.require_level(REACHABILITY_LEVEL)?;
         let now = self.clock().now();
-        // A vendor that has just enrolled sends no heartbeats until the check has ended. It has registered no devices
-        // and gets no writes, so it need not be reported as offline meanwhile.
+        // A vendor that has just enrolled sends no heartbeats until the check has ended. It has registered no
+        // devices and gets no writes, so it need not be reported as offline meanwhile.
         if self.admitted_vendor(vendor)?.devices.is_empty() {
             leadership.soft.registered(vendor, now);
         }

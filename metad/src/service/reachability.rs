@@ -18,7 +18,8 @@ use ullage_protocol::metad::MetadError;
 use ullage_protocol::outbound::OUTBOUND_ONLY_LEVEL;
 use ullage_protocol::reachability::{REACHABILITY_LEVEL, ReachabilityReport};
 
-/// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a check.
+/// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a
+/// check.
 const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest pause between heartbeats that counts as an interruption.
 const HEARTBEAT_GAP_MIN: Duration = Duration::from_secs(5);

@@ -1,4 +1,5 @@
-//! The monthly traffic of vendors, as they last reported it to this leader, and the offline vendors that repair waits for.
+//! The monthly traffic of vendors, as they last reported it to this leader, and the offline vendors that
+//! repair waits for.
 
 use crate::node::Metad;
 use prometheus::core::{Collector, Desc};

@@ -4,10 +4,12 @@
 //! vendor at random times to prove that it has a random part of a random copy, so that the vendor cannot
 //! prepare for the challenge. The order is sent in a heartbeat response, and the proof arrives with a later
 //! heartbeat, where the `audits` module of `leader` verifies it. This task commits each outcome with
-//! `Command::NoteAudit`, and orders a scrub after a wrong proof.
+//! `Command::NoteAudit`, and orders a scrub after a wrong proof. `ullage_model::fat::audit` applies the
+//! penalties.
 //!
 //! A vendor has at most one open audit. An audit that times out counts as slow, and one whose vendor goes
-//! offline is inconclusive. A vendor that still owes the proof for an earlier audit is challenged for the
+//! offline is inconclusive. If the vendor is already offline when its audit is due, that is recorded without
+//! a challenge or a penalty. A vendor that still owes the proof for an earlier audit is challenged for the
 //! same copy again. Vendors that are revoked, declared lost or in maintenance are not audited. The schedule
 //! is not replicated, so a new leader picks new times.
 

@@ -26,7 +26,8 @@ impl Task for Departures {
         let rows = state.snapshot();
         for row in departure::pending(&rows)? {
             let vendor = row.vendor;
-            // After a restore, a quarantined copy may be the last one of its chunk. Only heartbeats report them.
+            // After a restore, a quarantined copy may be the last one of its chunk. Only heartbeats report
+            // them.
             let may_keep_quarantined = match context.leadership.soft.last_heartbeat(vendor) {
                 Some(report) => report.quarantined.copies > 0,
                 None => row.state != VendorState::Dead,

@@ -9,7 +9,7 @@ use ullage_model::fat::ledger::{self, day};
 /// Synchronizes the cluster's wall clock and settles the ledgers when a settlement is due.
 #[derive(Debug, Default)]
 pub(super) struct LedgerSettlement {
-    /// The last day on which nothing was left to settle.
+    /// The last day on which no ledger period was left to close.
     settled: Option<u64>,
 }
 

@@ -1,9 +1,10 @@
-//! Reserved space that exists only on paper: a vendor reports less free space than is reserved there, for example because one
-//! of its devices has failed or hangs. The FAT still counts the capacity of such a device.
+//! Reserved space that exists only on paper: a vendor reports less free space than is reserved there, for
+//! example because one of its devices has failed or hangs. The FAT still counts the capacity of such a
+//! device.
 //!
-//! Only the leader knows this, from heartbeats, but any node lists reservations from the FAT. So the leader releases such
-//! space in the FAT. The reservation is then short, and is topped up like any other: elsewhere, or at the same vendor when
-//! its space returns.
+//! Only the leader knows this, from heartbeats, but any node lists reservations from the FAT. So the leader
+//! releases such space in the FAT. The reservation is then short, and is topped up like any other: elsewhere,
+//! or at the same vendor when its space returns.
 
 use super::TaskContext;
 use crate::error::Error;

@@ -1,5 +1,5 @@
-//! Changing some settings of a class. The changes apply to the stored rule, so concurrent updates of different settings
-//! all take effect.
+//! Changing some settings of a class. The changes apply to the stored rule, so concurrent updates of
+//! different settings all take effect.
 
 use crate::fat::rows::majority;
 use crate::fat::{class, query};

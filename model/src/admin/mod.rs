@@ -26,7 +26,8 @@ pub enum AdminCommand {
     RequirePriceApproval(bool),
     /// Changes the listed settings of the class with this name, and keeps the others.
     UpdateClass(String, Vec<ClassChange>),
-    /// One bounded step of deleting an unused class. Repeat it while it returns `Reply::Progress { more: true }`.
+    /// One bounded step of deleting an unused class. Repeat it while it returns
+    /// `Reply::Progress { more: true }`.
     DeleteClass(String),
     /// Deletes a user with its access keys, policies and group memberships.
     DeleteUser(UserId),

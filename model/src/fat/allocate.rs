@@ -1,12 +1,21 @@
-//! Creation and renewal of provisional FATs (leases). The leader chooses the vendors in
-//! [`super::choice::choose_rows`], and this module validates that choice and locks the space.
+//! Creation and renewal of provisional FATs (leases).
+//!
+//! Gateways write to vendors concurrently and must not promise the same free bytes twice, but a Raft command
+//! before every chunk would be too slow. A lease therefore locks space at several vendors in advance, for one
+//! session and one class, until a deadline. The leader chooses the vendors in [`super::choice::choose_rows`],
+//! and this module validates that choice and locks the space. [`super::commit`] turns leased space into used
+//! space, and [`super::close`] frees the rest when the lease ends.
 //!
 //! Each row of a lease moves bytes on one vendor and device class from free (or reserved) to leased. Every
-//! vendor must satisfy the class, must not be draining, and must have that much space. Together the vendors
-//! must be able to hold the write quorum. That last check is skipped for the leader's own session, whose
-//! leases hold additional copies of existing chunks.
+//! vendor must satisfy the class, must not be draining, and must have that much space. Reserved space is
+//! exempt from the class's minimum availability. Together the vendors must be able to hold the write quorum.
+//! That last check is skipped for the leader's own session, whose leases hold additional copies of existing
+//! chunks.
 //!
-//! Renewal only ever moves the deadline later. [`super::close`] ends leases.
+//! Only the session that holds an open lease can renew it, and renewal never moves the deadline earlier.
+//!
+//! The other parts are `service/allocate.rs` in the metadata service, `cluster/leases/` in the gateway, and
+//! `data_path/leases.rs` and `maintenance/lease_closing.rs` in the vendor agent.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::chunks::REPAIR_LEVEL;

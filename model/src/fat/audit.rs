@@ -1,14 +1,16 @@
 //! The consequences of storage audits. A copy that a vendor fails to prove is marked damaged, and a vendor
-//! that fails repeatedly is drained.
+//! that fails repeatedly is distrusted and drained. The drain waits while a class could not be satisfied
+//! without that vendor.
 //!
 //! Each failed audit adds penalty points to the vendor, and each passed audit removes one. A disk that
 //! corrupts one copy in a thousand never accumulates many. A vendor that is missing more than 2% of its
 //! copies, or responds to fewer than 90% of audits, is certain to reach [`DISTRUST_POINTS`].
 //!
 //! A vendor cannot avoid an audit by timing out or by returning an inconclusive response. The challenge stays
-//! outstanding, and the vendor is audited for the same copy until it proves it or [`CHALLENGE_TIMEOUT_MS`]
-//! has passed. A restart or a temporarily offline device therefore costs almost nothing, while a missing copy
-//! eventually counts as a failed proof.
+//! outstanding, and the vendor is audited for the same copy again. The challenge counts as a failed proof
+//! only after both [`CHALLENGE_TIMEOUT_MS`] and `CHALLENGE_MIN_ATTEMPTS` attempts. A restart or a
+//! temporarily offline device therefore costs almost nothing, while a missing copy eventually fails. An audit
+//! of a copy that has been deleted or moved in the meantime does not count.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::damage::DamagedCopy;
@@ -22,7 +24,7 @@ use crate::store::{Column, Read, StoreError};
 
 /// The format level from which copies are audited.
 pub const AUDITS_LEVEL: u32 = 5;
-/// A vendor with this many points is distrusted. Three failed proofs with fewer than thirty passed audits in
+/// A vendor with this many points is distrusted. Three failed proofs with at most thirty passed audits in
 /// between reach it.
 pub const DISTRUST_POINTS: u32 = 120;
 /// The penalty for a copy that is missing or corrupted.

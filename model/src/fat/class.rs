@@ -21,8 +21,8 @@ use crate::units::PARTS;
 /// The format level from which the classes in [`BUILT_IN`] exist without a definition.
 pub const BUILT_IN_LEVEL: u32 = 7;
 
-/// The storage classes of Amazon's general purpose buckets, other than `STANDARD`. Replicas must agree on this list, so a
-/// further name needs a format level.
+/// The storage classes of Amazon's general purpose buckets, other than `STANDARD`. Replicas must agree on
+/// this list, so a further name needs a format level.
 pub const BUILT_IN: [&str; 7] = [
     "DEEP_ARCHIVE",
     "GLACIER",
@@ -33,8 +33,8 @@ pub const BUILT_IN: [&str; 7] = [
     "STANDARD_IA",
 ];
 
-/// The rule of a built-in class that has no definition. It shares the settings version of `standard`, so a write that was
-/// placed before `STANDARD` changed is detected as stale.
+/// The rule of a built-in class that has no definition. It shares the settings version of `standard`, so a
+/// write that was placed before `STANDARD` changed is detected as stale.
 #[must_use]
 pub fn built_in(name: &str, standard: &ClassRow) -> ClassRow {
     ClassRow {

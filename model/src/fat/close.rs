@@ -1,13 +1,15 @@
 //! The end of a provisional FAT (lease): recall, shrinking, return, expiry and confirmation.
 //!
 //! Uncommitted space cannot simply be freed when a lease ends, because a gateway may still be sending chunks
-//! under it. The lease first becomes closing, after which nothing can be committed under it. Each vendor then
-//! persists the close, rejects further chunks under the lease, and confirms. Only then is the uncommitted
-//! space on that vendor freed, or returned to the reservation that it came from. The lease's rows are deleted
-//! after the last confirmation. Revoked vendors never confirm, so they are not waited for.
+//! under it. The lease first becomes closing, after which nothing can be committed under it. That happens
+//! when its session returns it, when a tick passes its deadline, or during the cleanup after its session has
+//! ended. Each vendor then persists the close, rejects further chunks under the lease, and confirms. Only
+//! then is the uncommitted space on that vendor freed, or returned to the reservation that it came from. The
+//! lease's rows are deleted after the last confirmation. Revoked vendors never confirm, so they are not
+//! waited for.
 //!
-//! Shrinking is the exception: space for which no access token was passed on is freed immediately. A recall
-//! only sets a flag, which asks the session to return such space.
+//! Shrinking is the exception: space that the session has not assigned to any copy is freed immediately. A
+//! recall only sets a flag, which requests that the session return such space.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::allocate::open_lease;
@@ -22,8 +24,8 @@ use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, StoreError};
 
-/// Requests that the lease's session return the space that it has not yet handed out in access tokens. Does
-/// nothing if the lease is closing or closed.
+/// Requests that the lease's session return the space that it has not assigned to any copy. Does nothing if
+/// the lease is closing or closed.
 pub fn recall(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionError> {
     if let Some(mut row) = query::lease(step, lease)?
         && row.state == LeaseState::Open
@@ -38,7 +40,7 @@ pub fn recall(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionEr
 /// Sets a lease to closing because its deadline has passed or its session has ended.
 ///
 /// # Errors
-/// Rejected if the lease has not expired. Its session may have renewed it since the leader checked.
+/// Rejected if the deadline has not passed and the session is live.
 pub fn expire(step: &mut Step<'_>, lease: LeaseId) -> Result<Reply, TransitionError> {
     let Some(row) = query::lease(step, lease)? else {
         return Ok(Reply::Done);
@@ -108,7 +110,7 @@ pub fn confirm(step: &mut Step<'_>, lease: LeaseId, vendor: VendorId) -> Result<
     Ok(Reply::Done)
 }
 
-/// Immediately frees space for which no access token was passed on.
+/// Immediately frees space that the session has not assigned to any copy.
 ///
 /// # Errors
 /// Rejected if the lease is not open, belongs to another session, or has too little uncommitted space.

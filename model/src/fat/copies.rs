@@ -6,9 +6,9 @@
 //! space. The chunk must still be referenced, the source copy must still be readable, and the target must not
 //! be dead or already have a copy.
 //!
-//! The command that adds a copy also deletes any copy that becomes surplus. A rejected copy is deleted by its
-//! vendor when the lease closes. A needed copy is dropped without a replacement only if it is damaged or its
-//! vendor is under a forced drain.
+//! The command that adds a copy also deletes any copy that becomes surplus. A copy whose command was rejected
+//! is deleted by its vendor when the lease closes. A needed copy is dropped without a replacement only if it
+//! is damaged or its vendor is under a forced drain.
 
 use crate::fat::chunks::{self, REPAIR_LEVEL};
 use crate::fat::commit::ChunkCommit;

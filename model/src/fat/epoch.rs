@@ -2,13 +2,15 @@
 //! metadata nodes.
 //!
 //! The restored table does not contain what the lost nodes acknowledged later, so ids that look unused may
-//! already be in use. Every id carries the epoch in its top bits, so a new epoch guarantees fresh ids, and
-//! vendors reject orders from older epochs. Several restores may start from the same backup and briefly share
-//! an epoch. The id counters therefore also jump to a value derived from the wall clock, and [`raise`] moves
-//! the epoch above any that a vendor has seen.
+//! already be in use. Every id that the FAT allocates carries the epoch in its top 16 bits, so a new epoch
+//! guarantees fresh ids, and vendors reject orders and access tokens from older epochs. Several restores may
+//! start from the same backup and briefly share an epoch. The id counters therefore also jump to a value
+//! derived from the wall clock, and [`raise`] moves the epoch above any that a vendor has seen. Vendors
+//! follow the incarnation that was founded last.
 //!
 //! Copies from earlier epochs that the FAT does not reference are *quarantined*. They may be all that remains
-//! of data written after the backup, so their vendors keep them until an operator has them deleted.
+//! of data written after the backup, so their vendors keep them until a chunk needs them ([`super::adopt`])
+//! or an operator has them deleted ([`end_quarantine`]).
 
 use crate::cluster_time::WallTime;
 use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};

@@ -25,8 +25,8 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-/// The steps of garbage collection that belong to the namespace. The FAT is the lower layer, so it reaches them only
-/// through this trait.
+/// The steps of garbage collection that belong to the namespace. The FAT is the lower layer, so it reaches
+/// them only through this trait.
 pub(crate) trait Referrers {
     /// Collects one page of an unreferenced manifest, and returns whether more pages remain.
     fn collect_manifest_page(

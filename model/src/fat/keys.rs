@@ -14,8 +14,8 @@ pub const COUNTERS: &[u8] = b"counters";
 pub const CLUSTER_TIME: &[u8] = b"time";
 /// `Column::System`: inline settings and usage.
 pub const INLINE: &[u8] = b"inline";
-/// `Column::System`: the garbage collection cursor, a key of `Column::Releases`. No entries exist before it
-/// and none can be added, because later garbage has a greater index.
+/// `Column::System`: the garbage collection cursor, a key of `Column::GarbageQueue`. No entries exist before
+/// it and none can be added, because later garbage has a greater index.
 pub const GARBAGE_CURSOR: &[u8] = b"drained";
 /// `Column::System`: prefix of KEK check values, followed by the KEK id.
 pub const KEK_CHECK: &[u8] = b"kek/";
@@ -235,7 +235,7 @@ pub fn deletion_receipt(index: u64) -> Bytes {
     join(&[DELETION_RECEIPTS, &index.to_be_bytes()])
 }
 
-/// `Column::Rooms`: vendor, then device class.
+/// `Column::Space`: vendor, then device class.
 #[must_use]
 pub fn space(vendor: VendorId, device_class: &str) -> Bytes {
     join(&[&vendor.0.to_be_bytes(), device_class.as_bytes()])
@@ -330,7 +330,7 @@ pub fn blob(blob: BlobId) -> Bytes {
     Bytes::copy_from_slice(&blob.to_bytes())
 }
 
-/// `Column::Releases`: the garbage index (the log index at which the entry was queued), then a sequence
+/// `Column::GarbageQueue`: the garbage index (the log index at which the entry was queued), then a sequence
 /// number within that command.
 #[must_use]
 pub fn garbage_entry(garbage_index: u64, number: u32) -> Bytes {

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //!             allocate                 commit             garbage collection
-//!   free ───────────────► leased ───────────────► used ───────────────► erasing
+//!   free ───────────────► leased ───────────────► used ───────────────► deleting
 //!    ▲                      │                                              │
 //!    │  shrink, or          │                                              │
 //!    ├──────────────────────┘                                              │
@@ -23,7 +23,7 @@
 //! loses is deleted in the same way.
 //!
 //! Each kind of transition has its own file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`],
-//! [`settle`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`plan`], [`survey`],
+//! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`plan`], [`placement_scan`],
 //! [`invite`], [`trust`] and [`member`]. [`epoch`] takes over the table after metadata nodes were lost, and
 //! [`adopt`] recovers copies that a restored table does not reference. [`ledger`] records the service that
 //! vendors provided, and [`history`] records changes to copies. The read-only code is in [`query`],
@@ -32,7 +32,7 @@
 //! collection.
 //!
 //! [`crate::invariants`] checks that the following hold after every command:
-//! - The leased, used and erasing bytes of each space row equal the sums over unconfirmed leases, chunk rows
+//! - The leased, used and deleting bytes of each space row equal the sums over unconfirmed leases, chunk rows
 //!   and deletion orders, and its capacity matches the vendor's devices.
 //! - The copies index lists exactly the copies in chunk rows.
 //! - Every chunk that is not being deleted belongs to one version, building blob, shared blob or garbage

@@ -7,8 +7,8 @@
 //!
 //! If there is no target and the chunk is under-replicated or exceeds a limit, the zone constraint is
 //! ignored. If there is still none, a damaged copy may be dropped so that its vendor can take a good one, and
-//! so may the copy of a vendor under a forced drain. Otherwise the chunk is blocked, and an [`Obstacle`]
-//! gives the reason.
+//! so may the copy of a vendor under a forced drain, provided that a write quorum of good copies remains and
+//! no offline vendor may still return. Otherwise the chunk is blocked, and an [`Obstacle`] gives the reason.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{

@@ -1,11 +1,11 @@
 //! Chunks that cannot be read because their copies are offline.
 //!
-//! The FAT counts a copy as good until its vendor is declared lost, or until its vendor reports the copy lost with a
-//! device. In the minutes before that, reads already fail. This module finds those chunks from the states of vendors and
-//! devices, and changes nothing.
+//! The FAT counts a copy as good until its vendor is declared lost, or until its vendor reports the copy lost
+//! with a device. In the minutes before that, reads already fail. This module finds those chunks from the
+//! states of vendors and devices, and changes nothing.
 //!
-//! The FAT records a copy's device class but not its device. A copy therefore counts as offline with its device only if
-//! all of the vendor's devices of that class are gone.
+//! The FAT records a copy's device class but not its device. A copy therefore counts as offline with its
+//! device only if all of the vendor's devices of that class are gone.
 
 use crate::fat::rows::{ChunkRow, CopyRow, DeviceState, VendorState};
 use crate::fat::{chunks, query};
@@ -48,7 +48,8 @@ impl Offline {
             }
             let plan = query::vendor_plan(rows, row.vendor)?;
             let is_lost = plan.declared_lost || row.state == VendorState::Revoked;
-            // When its vendor scan has ended, the FAT itself counts the copies of a lost vendor as unavailable.
+            // When its vendor scan has ended, the FAT itself counts the copies of a lost vendor as
+            // unavailable.
             if !is_lost || plan.scan.is_some() {
                 outages.insert(row.vendor, Outage::Vendor);
             }

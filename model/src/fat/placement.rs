@@ -1,6 +1,6 @@
 //! The constraints that a class places on the vendors that store its copies. All components share these
 //! rules: the leader uses them to choose a lease's rows ([`super::choice`]), `decide` checks them when space
-//! is locked ([`super::allocate`]) and when copies are committed ([`super::settle`]), and a gateway may check
+//! is locked ([`super::allocate`]) and when copies are committed ([`super::commit`]), and a gateway may check
 //! them before it sends.
 //!
 //! | rule | to lock space | to commit copies |

@@ -1,8 +1,8 @@
 //! A vendor's plan: whether it is being drained, is in maintenance, or has been declared lost.
 //!
-//! The plan determines the effective state of the vendor's good copies: good, leaving during a drain, or away
-//! once the vendor is declared lost or revoked. A vendor can have far more copies than one command may
-//! change, so a change only starts a *vendor scan*. The scan updates the copies in bounded steps, and
+//! The plan determines the effective state of the vendor's good copies: good, leaving during a drain, or
+//! offline once the vendor is declared lost or revoked. A vendor can have far more copies than one command
+//! may change, so a change only starts a *vendor scan*. The scan updates the copies in bounded steps, and
 //! [`super::chunks`] queues the chunks that then need repair. A change of the vendor's region, zone or price
 //! also starts a scan, and a further change during a scan restarts it.
 //!

@@ -1,10 +1,12 @@
 //! Approval of vendors' price increases.
 //!
-//! A vendor reports its price whenever it registers. Billing and placement use the price in the vendor's row, so an increase
-//! that needs approval stays out of that row and waits in a [`PriceIncreaseRow`]. A decrease applies at once.
+//! A vendor reports its price whenever it registers. Billing and placement use the price in the vendor's row,
+//! so an increase that needs approval stays out of that row and waits in a [`PriceIncreaseRow`]. A decrease
+//! applies at once.
 //!
-//! A vendor cannot avoid approval by returning under a new id. One that takes the name of a removed vendor starts from that
-//! vendor's price. One that rejoins a restored cluster without an invitation has no approved price, and starts from 0.
+//! A vendor cannot avoid approval by returning under a new id. One that takes the name of a removed vendor
+//! starts from that vendor's price. One that rejoins a restored cluster without an invitation has no approved
+//! price, and starts from 0.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
@@ -21,7 +23,8 @@ use serde::{Deserialize, Serialize};
 
 /// How long an automatically accepted increase is reported, in ms of cluster time.
 pub const ACCEPTED_REPORTED_MS: u64 = 7 * 24 * 3_600_000;
-/// A new cluster leaves format level 1 within seconds. One that has run at that level for longer than this is being upgraded.
+/// A new cluster leaves format level 1 within seconds. One that has run at that level for longer than this is
+/// being upgraded.
 const NEW_CLUSTER_MS: u64 = 3_600_000;
 /// `Column::System`: an empty row that exists while increases need approval.
 const APPROVAL_REQUIRED: &[u8] = b"price-approval";
@@ -48,7 +51,8 @@ pub struct PriceIncreaseRow {
     /// The price that the vendor reported.
     pub requested: u64,
     pub state: IncreaseState,
-    /// An earlier unapproved request was lower. The operator may have seen only that one, and must state the price to approve.
+    /// An earlier unapproved request was lower. The operator may have seen only that one, and must state the
+    /// price to approve.
     pub raised_again: bool,
 }
 

@@ -184,7 +184,7 @@ pub struct VendorReleaseRow {
 }
 
 /// The space of one vendor in one device class, in bytes. free = capacity − reserved − leased − used −
-/// erasing. When a device is lost, the capacity may fall below the sum of the others, and then nothing is
+/// deleting. When a device is lost, the capacity may fall below the sum of the others, and then nothing is
 /// free.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpaceRow {
@@ -198,7 +198,7 @@ pub struct SpaceRow {
     pub deleting: u64,
     /// Held for reservations, and not leased from them yet.
     pub reserved: u64,
-    /// The bytes × ms of `used` and `erasing` from the start of the vendor's ledger period up to
+    /// The bytes × ms of `used` and `deleting` from the start of the vendor's ledger period up to
     /// `counted_to`.
     pub byte_ms: u128,
     /// The time up to which `byte_ms` is accrued. 0 if it has never been updated.
@@ -392,7 +392,8 @@ pub struct CopyRow {
     pub lease: LeaseId,
     /// The device class whose space it occupies.
     pub device_class: String,
-    /// The number of pieces, from the receipt. The copy occupies `units::room(plaintext, pieces)` bytes.
+    /// The number of pieces, from the receipt. The copy occupies `units::disk_space(plaintext_bytes, pieces)`
+    /// bytes.
     pub pieces: u32,
     /// The gateway's score for the vendor when it was chosen, from 0 to 1000.
     pub score: u16,

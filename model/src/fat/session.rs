@@ -1,5 +1,10 @@
-//! The rows of sessions: opening and ending them. A session is a gateway's replicated identity, and owns leases.
-//! [`crate::session`] builds at-most-once commands on these rows.
+//! The rows of sessions: opening and ending them. A session is a gateway's replicated identity, and owns its
+//! leases and building blobs. The leader has one too, for moves. [`crate::session`] builds at-most-once
+//! commands on these rows, and cleans up after ended sessions.
+//!
+//! A gateway that crashes cannot release what it holds, so a session ends when it has not been renewed for
+//! `SESSION_MS` of cluster time. It also ends on request, when another session is opened with the same
+//! nonzero instance number, and when a new epoch starts. An ended session never becomes live again.
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{SessionRow, SessionState};

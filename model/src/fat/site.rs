@@ -1,4 +1,5 @@
-//! The failure domains of vendors, and the placement rules that gateways derive from limited trust in vendors.
+//! The failure domains of vendors, and the placement rules that gateways derive from limited trust in
+//! vendors.
 
 use crate::fat::placement;
 use crate::fat::rows::{TrustRow, VendorRow};
@@ -52,10 +53,12 @@ impl TrustRules {
         }
     }
 
-    /// Whether `from`, which reports `traffic`, may forward a chunk to `to` in a chain. Gateways build only such chains, and
-    /// the metadata service gives `from` only these addresses, apart from the targets of its send orders.
+    /// Whether `from`, which reports `traffic`, may forward a chunk to `to` in a chain. Gateways build only
+    /// such chains, and the metadata service gives `from` only these addresses, apart from the targets of its
+    /// send orders.
     ///
-    /// Chains stay among the vendors of one assigned owner, or among those without one. A claimed owner has no effect.
+    /// Chains stay among the vendors of one assigned owner, or among those without one. A claimed owner has
+    /// no effect.
     #[must_use]
     pub fn may_forward(&self, from: &VendorRow, traffic: Option<&TrafficReport>, to: &VendorRow) -> bool {
         let sender = self.site(from);

@@ -1,7 +1,7 @@
 //! The namespace: buckets, versions, manifests, blobs, uploads and users.
 //!
-//! The namespace interacts with the FAT in two places. [`blob`] commits space through `fat::settle`.
-//! [`mod@refcount`] queues garbage through `fat::refcount`, and is called back as that queue is drained. The
+//! The namespace interacts with the FAT in two places. [`blob`] commits space through `fat::commit`.
+//! [`mod@refcount`] queues garbage through `fat::garbage`, and is called back as that queue is drained. The
 //! namespace knows nothing about a blob's chunks except their number.
 //!
 //! ```text

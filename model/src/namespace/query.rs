@@ -1,5 +1,5 @@
-//! Reads of buckets, objects, uploads and users for [`crate::query`]. [`super::locate`] finds the bytes of an object, and
-//! [`super::list`] lists keys.
+//! Reads of buckets, objects, uploads and users for [`crate::query`]. [`super::locate`] finds the bytes of an
+//! object, and [`super::list`] lists keys.
 
 use crate::fat;
 use crate::ids::{BucketId, UserId, VersionName};

@@ -1,5 +1,5 @@
-//! The rules for reservations that depend on users and accounts: the owner must exist, and must stay within its limits.
-//! The space itself is reserved by [`crate::fat::reservation`].
+//! The rules for reservations that depend on users and accounts: the owner must exist, and must stay within
+//! its limits. The space itself is reserved by [`crate::fat::reservation`].
 //!
 //! A limit is checked after the reservation has been written. A rejection discards that write.
 
@@ -54,7 +54,8 @@ pub(crate) fn extend(
     Ok(Reply::Deadline(until))
 }
 
-/// Rejects the id of a user or role that has been deleted. An id that was never assigned cannot come from a race, and passes.
+/// Rejects the id of a user or role that has been deleted. An id that was never assigned cannot come from a
+/// race, and passes.
 fn reject_deleted(step: &Step<'_>, user: UserId) -> Result<(), TransitionError> {
     if step.level < ADMIN_LEVEL || matches!(user, ROOT_USER | ANONYMOUS_USER) || identity::exists(step, user)?
     {

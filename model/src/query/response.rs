@@ -97,7 +97,7 @@ pub enum QueryResponse {
     Reservations(Vec<ReservationState>, ClusterTime),
     /// A page of vendor ledgers.
     Settled {
-        /// The settled periods, in order.
+        /// The closed periods, in order.
         settled: Vec<ClosedPeriodRow>,
         /// Where to continue, if there are more.
         next: Option<Bytes>,

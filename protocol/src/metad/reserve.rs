@@ -17,7 +17,8 @@ pub struct ReserveRequest {
     pub sequence: u64,
     /// The requested reservation.
     pub new: NewReservation,
-    /// The operator requested it, so the owner's limit does not apply. Only set in a cluster at format level 7 or above.
+    /// The operator requested it, so the owner's limit does not apply. Only set in a cluster at format level
+    /// 7 or above.
     pub by_operator: bool,
 }
 

@@ -12,7 +12,8 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep_until};
 
-/// An idle connection to a distant peer is kept this many times as long, because a new one costs three round trips.
+/// An idle connection to a distant peer is kept this many times as long, because a new one costs three round
+/// trips.
 const DISTANT_IDLE_FACTOR: u32 = 10;
 
 /// Monitors a connection for idleness and for a dead peer.

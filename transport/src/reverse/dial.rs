@@ -34,8 +34,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A connection that lasted this long was accepted by the gateway: no handshake may take as long.
 const STABLE_AFTER: Duration = Duration::from_secs(15);
-/// A connection is replaced at this age, well before the gateway stops using it. The replacement presents the current
-/// certificate. The gateway closes the old connection when its requests have finished.
+/// A connection is replaced at this age, well before the gateway stops using it. The replacement presents the
+/// current certificate. The gateway closes the old connection when its requests have finished.
 const REPLACE_AFTER: Duration = Duration::from_secs(6 * 3600);
 /// How often a connection is checked for its age and for a change of the vendor's ID.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);

@@ -20,8 +20,8 @@ pub struct Adopter {
     pub admits: Box<dyn Fn(VendorId) -> bool + Send + Sync>,
 }
 
-/// Like [`crate::server::serve`], but also accepts reversed connections. Until their handshake is complete, they count
-/// towards `limits.handshakes` and are subject to `limits.handshake`.
+/// Like [`crate::server::serve`], but also accepts reversed connections. Until their handshake is complete,
+/// they count towards `limits.handshakes` and are subject to `limits.handshake`.
 #[must_use]
 pub fn serve_port(
     listener: Box<dyn Listener>,

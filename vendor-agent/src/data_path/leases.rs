@@ -1,5 +1,14 @@
 //! Tracks the leases at this vendor: which are closed, how much space each has used, and which copies are in
-//! flight. Persisting a closure and evaluating copies are done elsewhere.
+//! flight.
+//!
+//! The metadata service reuses a lease's uncommitted space once the vendor has confirmed the close, so no
+//! chunk may be stored under the lease after that. Every incoming copy therefore needs an [`Admission`],
+//! which is rejected if the lease is closed, if the copy would exceed the bytes that its access token allows,
+//! or if the same copy is already being received. A copy that ends without being stored returns its space.
+//!
+//! Closing a lease rejects new copies immediately, but does not interrupt those in flight. The caller waits
+//! for them with [`Leases::wait_idle`]. This state is only in memory; `maintenance/lease_closing.rs` persists
+//! closures and evaluates the copies.
 
 use crate::storage::device::record::ClosedState;
 use crate::sync::{Shared, lock};

@@ -1,5 +1,6 @@
-//! Serves the requests of gateways and other vendors: stores chunks (`ingest`), reads them (`read`) and signs storage
-//! receipts (`proving`). Each request passes the access check first; writes and reads also pass the owner's traffic limits.
+//! Serves the requests of gateways and other vendors: stores chunks (`ingest`), reads them (`read`) and signs
+//! storage receipts (`proving`). Each request passes the access check first; writes and reads also pass the
+//! owner's traffic limits.
 
 mod access;
 mod access_tokens;

@@ -1,6 +1,6 @@
 //! Storage audits. The metadata service requests a part of a copy, and the agent returns it with a proof. The
-//! agent has to read the whole copy to do so, because nothing that it could have stored instead would be
-//! sufficient. Audits yield to client traffic.
+//! agent reads the whole copy to do so, because the proof contains the digests of all other parts. Audits
+//! yield to client traffic.
 //!
 //! Orders arrive in heartbeat responses and are processed one at a time. Each result is repeated in every
 //! heartbeat until the leader stops listing its order.
@@ -22,8 +22,8 @@ use ullage_model::digest_tree::{Excerpt, ExcerptBuilder};
 use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse, ORDERS_MAX};
 use ullage_protocol::chunk::ChunkRejection;
 
-/// The timeout for reading a copy. The leader waits for a minute, so a hung device is reported to it instead
-/// of causing no response.
+/// The timeout for reading a copy. It is shorter than the leader's default timeout of one minute, so that a
+/// hung device is reported instead of causing no response.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The pending audit orders, and the results that the leader has not acknowledged yet.
@@ -110,7 +110,8 @@ impl Auditor {
     }
 
     async fn read_excerpt(&self, order: &AuditOrder) -> Result<Excerpt, AuditReadError> {
-        // After a crash, the index lacks the newest copies of a device until that device is mounted and replayed.
+        // After a crash, the index lacks the newest copies of a device until that device is mounted and
+        // replayed.
         let is_index_complete = self.storage.devices.offline().is_empty();
         let to_audit_error = |refusal| match refusal {
             ChunkRejection::NotFound(_) if is_index_complete => AuditReadError::NotHere,

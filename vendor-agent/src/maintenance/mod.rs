@@ -1,6 +1,7 @@
-//! The background tasks that keep the stored copies correct: they delete copies and close leases on the leader's orders,
-//! verify the devices, compare the local FAT with the FAT, and send copies to other vendors. Each task has a `run` method
-//! that ends only when it is dropped, and keeps its results until a heartbeat has reported them.
+//! The background tasks that keep the stored copies correct: they delete copies and close leases on the
+//! leader's orders, verify the devices, compare the local FAT with the FAT, and send copies to other vendors.
+//! Each task has a `run` method that ends only when it is dropped, and keeps its results until a heartbeat
+//! has reported them.
 
 mod audits;
 pub(crate) mod compare;

@@ -80,7 +80,8 @@ impl Orders {
         pending.outcomes.clear();
     }
 
-    /// The outcomes for the next heartbeat, and the number to pass to [`Orders::acknowledged`] after its response.
+    /// The outcomes for the next heartbeat, and the number to pass to [`Orders::acknowledged`] after its
+    /// response.
     pub(crate) fn outcomes(&self) -> (Vec<CommandOutcome>, u64) {
         let pending = lock(&self.pending);
         let outcomes = pending.outcomes.iter().map(|(_, outcome)| outcome.clone());
@@ -105,8 +106,8 @@ impl Orders {
 }
 
 impl OrdersUpdate<'_> {
-    /// Queues the orders of the response. `receipts` are the copies that need a deletion receipt. Returns whether any
-    /// lease is waiting to be closed.
+    /// Queues the orders of the response. `receipts` are the copies that need a deletion receipt. Returns
+    /// whether any lease is waiting to be closed.
     pub(crate) fn finish(self, close: Vec<LeaseId>, erase: Vec<CopyId>, receipts: Vec<CopyId>) -> bool {
         let Self { orders, mut pending } = self;
         pending.close.extend(close.into_iter().take(COPIES_PER_BATCH));

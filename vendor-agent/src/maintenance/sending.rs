@@ -89,7 +89,8 @@ impl SendQueue {
         lock(&self.inner).progress.iter().map(report).collect()
     }
 
-    /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports progress.
+    /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports
+    /// progress.
     async fn outcome(
         &self,
         key: OrderKey,

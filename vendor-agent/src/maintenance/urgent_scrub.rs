@@ -42,8 +42,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How often a copy is read if compaction keeps moving it.
 const READ_ATTEMPTS: usize = 3;
-/// A scrub covers this many leases beyond the last heartbeat's, which may be out of date. It skips later ones, because
-/// it would never end while clients write faster than it reads.
+/// A scrub covers this many leases beyond the last heartbeat's, which may be out of date. It skips later
+/// ones, because it would never end while clients write faster than it reads.
 const LEASE_MARGIN: u64 = 1024;
 
 /// The result of reading the pieces of one copy on one device.
@@ -280,8 +280,8 @@ impl UrgentScrubber {
         Ok(())
     }
 
-    /// A record whose header is damaged drops out of the index when the device is replayed after a crash. The scrub reads
-    /// only what the index lists, so such copies are found by comparing the index with the FAT.
+    /// A record whose header is damaged drops out of the index when the device is replayed after a crash. The
+    /// scrub reads only what the index lists, so such copies are found by comparing the index with the FAT.
     async fn report_missing_copies(&self) -> Result<(), AgentError> {
         let summary = self.comparer.compare_once().await?;
         if let Some(missing) = summary
@@ -305,7 +305,8 @@ impl UrgentScrubber {
         }
     }
 
-    /// Unlike `Damage::record_read_failure`, this starts no scrub, and waits instead of dropping the copy if the report is full.
+    /// Unlike `Damage::record_read_failure`, this starts no scrub, and waits instead of dropping the copy if
+    /// the report is full.
     async fn report_scrubbed_damage(&self, device: DeviceId, copy: CopyId, lost: bool) {
         let failure = if lost {
             DeviceErrorKind::Read

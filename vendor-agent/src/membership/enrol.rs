@@ -49,7 +49,7 @@ pub(crate) struct Enroller {
     random: Randomness,
     /// A metadata client that authenticates with the vendor's certificate, once there is one.
     authenticated_metad: Option<Arc<NetworkMetad>>,
-    /// See [`Config::folders`].
+    /// See [`Config::directories`].
     folders: Vec<PathBuf>,
 }
 

@@ -35,8 +35,8 @@ impl ApprovalState {
         self.responded.notify_one();
     }
 
-    /// Returns when the leader approves the shutdown, when no leader responds, or after `timeout`. `report` requests a
-    /// heartbeat.
+    /// Returns when the leader approves the shutdown, when no leader responds, or after `timeout`. `report`
+    /// requests a heartbeat.
     pub(crate) async fn wait_for_approval(
         &self,
         timeout: Duration,

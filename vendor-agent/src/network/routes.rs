@@ -31,8 +31,8 @@ const CHUNK_CHANNEL: u8 = 0;
 pub(super) struct Routes {
     vendors: Shared<BTreeMap<VendorId, String>>,
     gateways: watch::Sender<Vec<String>>,
-    /// Wakes waiting transfers in a fixed order. A `watch` channel wakes them in random order, which a simulation
-    /// cannot replay.
+    /// Wakes waiting transfers in a fixed order. A `watch` channel wakes them in random order, which a
+    /// simulation cannot replay.
     changed: Notify,
     /// The time of each route's last failure, by destination and by the address that was called.
     failures: Shared<BTreeMap<(VendorId, String), Instant>>,

@@ -316,7 +316,8 @@ impl Compactor {
 
     async fn rewrite_tombstones(&self, location: Location, items: Vec<Tombstone>) -> Result<(), AgentError> {
         let own = |device: DeviceId, segment: u64| device == self.device.id() && segment == location.segment;
-        // The files of a degraded index still list the deleted pieces. After a restart only these tombstones remove them.
+        // The files of a degraded index still list the deleted pieces. After a restart only these tombstones
+        // remove them.
         let keep_all = self.fat.is_degraded();
         let (needed, done): (Vec<Tombstone>, Vec<Tombstone>) = items.into_iter().partition(|item| {
             keep_all

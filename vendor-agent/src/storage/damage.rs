@@ -1,4 +1,5 @@
-//! Damaged, lost and recovered copies that the leader has not acknowledged yet. Every heartbeat repeats them until it has.
+//! Damaged, lost and recovered copies that the leader has not acknowledged yet. Every heartbeat repeats them
+//! until it has.
 
 use super::scrub_inbox::ScrubInbox;
 use crate::metrics::{DeviceErrorKind, Metrics};

@@ -28,7 +28,8 @@ struct Inbox {
 }
 
 impl ScrubInbox {
-    /// Starts a scrub of `device`, or of all devices that store a piece of `copy`, unless the damage is already known.
+    /// Starts a scrub of `device`, or of all devices that store a piece of `copy`, unless the damage is
+    /// already known.
     pub(crate) fn damage_found(&self, copy: CopyId, device: Option<DeviceId>) {
         let mut inbox = lock(&self.inbox);
         if inbox.damaged.len() < WAITING_MAX {
@@ -57,7 +58,8 @@ impl ScrubInbox {
         lock(&self.inbox).orders.request
     }
 
-    /// Removes and returns the damage that was found locally, and returns the damaged copies that the leader lists.
+    /// Removes and returns the damage that was found locally, and returns the damaged copies that the leader
+    /// lists.
     pub(crate) fn take_damage(&self) -> (DamagedCopies, Vec<CopyId>) {
         let mut inbox = lock(&self.inbox);
         (std::mem::take(&mut inbox.damaged), inbox.orders.damaged.clone())

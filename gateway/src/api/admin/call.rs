@@ -48,7 +48,8 @@ pub(super) struct Handler {
     pub(super) run: for<'a> fn(&'a Call, ReceivedRequest<'a>) -> PendingResponse<'a>,
 }
 
-/// Binds `async fn(&Call, Request) -> Result<Response>` to a route. The compiler checks both types against its declaration.
+/// Binds `async fn(&Call, Request) -> Result<Response>` to a route. The compiler checks both types against
+/// its declaration.
 macro_rules! handler {
     ($request:ty => $function:ident) => {{
         fn run<'a>(

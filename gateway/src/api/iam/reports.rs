@@ -1,4 +1,5 @@
-//! Actions that report on an access key or on the caller's account. None of them returns a name from another account.
+//! Actions that report on an access key or on the caller's account. None of them returns a name from another
+//! account.
 
 use super::call::{Call, not_authorized};
 use super::error::{IamError, Result};
@@ -12,7 +13,8 @@ use ullage_model::namespace::identity::{
 };
 use ullage_model::namespace::rows::ROOT_USER;
 
-/// The shortest access key that Amazon accepts. Operators can choose shorter ones, which are usually people's names.
+/// The shortest access key that Amazon accepts. Operators can choose shorter ones, which are usually people's
+/// names.
 const AMAZON_KEY_LENGTH_MIN: usize = 16;
 /// The value that Amazon returns as the service and region of a key that was never used.
 const NOT_APPLICABLE: &str = "N/A";

@@ -68,7 +68,8 @@ impl Claims {
         Ok(tags)
     }
 
-    /// Adds the claims that only the trust policy sees, as `ISSUER:CLAIM`. Keys that `facts` already has take precedence.
+    /// Adds the claims that only the trust policy sees, as `ISSUER:CLAIM`. Keys that `facts` already has take
+    /// precedence.
     fn add_to<'f>(&self, facts: NamedFacts<'f>, issuer: &str) -> NamedFacts<'f> {
         let mut by_key: BTreeMap<String, Fact<'static>> = BTreeMap::new();
         for (claim, value) in &self.others {

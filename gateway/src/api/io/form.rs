@@ -47,8 +47,8 @@ impl<'a> Form<'a> {
     /// Reads the fields up to the file.
     ///
     /// # Errors
-    /// MalformedPOSTRequest; MaxPostPreDataLengthExceeded; InvalidArgument; RequestTimeout for a client that sends
-    /// too slowly.
+    /// MalformedPOSTRequest; MaxPostPreDataLengthExceeded; InvalidArgument; RequestTimeout for a client that
+    /// sends too slowly.
     pub(crate) async fn read<S: ByteSource>(body: &'a mut S, boundary: String) -> Result<Self> {
         let left = Arc::new(AtomicU64::new(FORM_HEAD_BYTES_MAX));
         let form = Multipart::new(wire(body, Arc::clone(&left)), boundary);

@@ -1,8 +1,8 @@
 //! Signing keys from a JSON Web Key Set (RFC 7517).
 //!
-//! RFC 7518 prescribes unpadded URL-safe Base64, RSA numbers without leading zeros, and curve coordinates of full length.
-//! Real issuers deviate in each of these ways (Java's `BigInteger` adds a sign byte, for example), so the numbers are
-//! normalized before the key is parsed.
+//! RFC 7518 prescribes unpadded URL-safe Base64, RSA numbers without leading zeros, and curve coordinates of
+//! full length. Real issuers deviate in each of these ways (Java's `BigInteger` adds a sign byte, for
+//! example), so the numbers are normalized before the key is parsed.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -13,8 +13,8 @@ use serde_json::Value;
 /// A key, with its ID if it has one.
 pub(super) type Key = (Option<String>, DecodingKey);
 
-/// Returns `None` for keys of other kinds and uses, which a set may hold, and for symmetric keys: anyone could sign with a
-/// published one.
+/// Returns `None` for keys of other kinds and uses, which a set may hold, and for symmetric keys: anyone
+/// could sign with a published one.
 pub(super) fn signing_key(key: &Value) -> Option<Key> {
     let (numbers, width): (&[&str], usize) = match (key["kty"].as_str()?, key["crv"].as_str()) {
         ("RSA", _) => (&["n", "e"], 0),

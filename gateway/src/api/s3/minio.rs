@@ -1,9 +1,10 @@
 //! Requests that only MinIO serves, from its client `mc` and from probes that were written for it.
 //!
-//! MinIO reserves the bucket name `minio` for its own routes. Here that is an ordinary name, so a bucket called `minio` takes
-//! precedence. Without such a bucket the health routes respond like the gateway's own, and the admin routes return
-//! NotImplemented. Both happen before authentication: `mc admin` signs for an empty region, and `mc watch` signs repeated
-//! parameters in another order than Amazon specifies, so either would otherwise get a misleading signature error.
+//! MinIO reserves the bucket name `minio` for its own routes. Here that is an ordinary name, so a bucket
+//! called `minio` takes precedence. Without such a bucket the health routes respond like the gateway's own,
+//! and the admin routes return NotImplemented. Both happen before authentication: `mc admin` signs for an
+//! empty region, and `mc watch` signs repeated parameters in another order than Amazon specifies, so either
+//! would otherwise get a misleading signature error.
 
 use crate::api::context::ApiContext;
 use crate::data::store::Store;
@@ -75,8 +76,8 @@ pub(super) async fn reject_extensions(store: &Store, head: &Head<'_>) -> Result<
     if head.method() == Method::GET && head.key().is_none() && head.has_parameter("events") {
         let message = "MinIO's ListenBucketNotification is not implemented. Add a webhook or NATS target with \
                        `ullage admin target add`, and name it in the bucket's notification configuration.";
-        // For the code NotImplemented, `mc watch` prints its own text instead of the message. This header overrides the code
-        // for MinIO's clients only.
+        // For the code NotImplemented, `mc watch` prints its own text instead of the message. This header
+        // overrides the code for MinIO's clients only.
         return Err(S3Error::new(ErrorCode::NotImplemented, message)
             .with_header("x-minio-error-code", "XNotImplemented"));
     }

@@ -1,8 +1,9 @@
-//! The S3 API: routing, authorization and the operations. Parsing, signatures and response documents are pure code in
-//! [`ullage_s3_protocol`].
+//! The S3 API: routing, authorization and the operations. Parsing, signatures and response documents are pure
+//! code in [`ullage_s3_protocol`].
 //!
-//! `pipeline` checks a request in order: [`route()`] finds its operation, the signature is verified, and [`Request::parse`] reads
-//! the typed request. `call` then authorizes it, and its handler in `operations` performs it.
+//! `pipeline` checks a request in order: [`route()`] finds its operation, the signature is verified, and
+//! [`Request::parse`] reads the typed request. `call` then authorizes it, and its handler in `operations`
+//! performs it.
 
 mod accepted;
 pub(crate) mod call;

@@ -10,9 +10,9 @@
 //! under it but never committed: vendors delete such copies only when the lease closes. A retired lease
 //! accepts no new copies. It is renewed while copies are outstanding, and returned once there are none.
 //!
-//! A rejected request is cached briefly, so that a full cluster does not cause one request per write. This
-//! module is pure apart from a lock; `session.rs` and `session_keeper.rs` make the calls to the metadata
-//! service.
+//! A failed request is cached briefly, so that a full cluster does not cause one request per write. This
+//! module is pure apart from a lock; [`super::session`] and [`super::session_keeper`] make the calls to the
+//! metadata service.
 
 mod allocation;
 mod reserved;

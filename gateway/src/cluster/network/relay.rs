@@ -41,8 +41,8 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 const DIGEST_BYTES: u64 = 32;
 /// How long the header may take to arrive and be accepted by the target.
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
-/// A relay is aborted when no byte of the chunk has passed for this long. Reports do not count: a target could send them
-/// for ever.
+/// A relay is aborted when no byte of the chunk has passed for this long. Reports do not count: a target
+/// could send them for ever.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(super) struct Relay {

@@ -1,4 +1,5 @@
-//! What this gateway has observed about a vendor's fitness for chains: its distance, and chains that were slow.
+//! What this gateway has observed about a vendor's fitness for chains: its distance, and chains that were
+//! slow.
 
 use super::{Path, PathTable};
 use std::sync::{Arc, PoisonError};
@@ -11,7 +12,8 @@ const SLOW_LINK_AVOIDED: Duration = Duration::from_secs(300);
 /// Each probe can raise the lowest round trip by this much, so that it follows a vendor that has moved.
 const ROUND_TRIP_DRIFT: Duration = Duration::from_micros(500);
 
-/// The distance of one vendor. The mean round trip does not show it, because load on either machine inflates the mean.
+/// The distance of one vendor. The mean round trip does not show it, because load on either machine inflates
+/// the mean.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Distance {
     lowest_round_trip: Option<Duration>,

@@ -26,7 +26,8 @@ const FAST_RATE: u64 = 8 * SEGMENT_BYTES.1;
 const PREFERENCE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
 /// Shorter round trips need no additional read-ahead, and on a busy machine they mostly measure scheduling.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(10);
-/// Read-ahead in bandwidth-delay products. The measured rate lags while TCP and the read-ahead itself still grow.
+/// Read-ahead in bandwidth-delay products. The measured rate lags while TCP and the read-ahead itself still
+/// grow.
 const READ_AHEAD_PRODUCTS: u32 = 8;
 
 /// The links to the copies of one chunk.
@@ -56,7 +57,8 @@ impl Links {
         self.best_rate.is_some_and(|rate| rate < FAST_RATE)
     }
 
-    /// Segments are short unless a link is known to be fast, so that slow links finish at about the same time.
+    /// Segments are short unless a link is known to be fast, so that slow links finish at about the same
+    /// time.
     pub(super) fn segment_bytes(self) -> u64 {
         if is_fast(self.best_rate) {
             SEGMENT_BYTES.1

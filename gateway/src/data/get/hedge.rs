@@ -49,7 +49,7 @@ pub fn reason(pace: &Pace, other: &Load, bytes: u64) -> Option<Reason> {
     (pace.elapsed >= pace.allowed && is_sooner).then_some(Reason::Behind)
 }
 
-/// A token bucket for hedges. Each read earns a fraction of a hedge, up to a limit.
+/// A token bucket for hedges. Each attempt to fetch a segment earns a fraction of a hedge, up to a limit.
 #[derive(Debug)]
 pub struct HedgeBudget {
     /// In tokens. One hedge costs [`HEDGE_BUDGET`]`.0` tokens.
@@ -65,7 +65,7 @@ impl Default for HedgeBudget {
 }
 
 impl HedgeBudget {
-    /// Adds the token for one read.
+    /// Adds the token for one attempt.
     pub fn earn(&self) {
         let max_tokens = HEDGE_BUDGET.0 * HEDGE_BUDGET.1;
         let more = |tokens: u32| (tokens < max_tokens).then_some(tokens + 1);

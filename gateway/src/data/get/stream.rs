@@ -1,8 +1,8 @@
 //! The bytes of an object as a stream, fetched in segments ahead of the client.
 //!
 //! The segment that the client needs next uses the memory that the read was admitted with; read-ahead borrows
-//! memory only while there is plenty. When the session ends or the read's registration expires, the stream
-//! drops its read-ahead, registers again and locates the rest of the same version.
+//! memory only while half of the budget stays free. When the session ends or the read's registration expires,
+//! the stream drops its read-ahead, registers again and locates the rest of the same version.
 
 use super::choose::Links;
 use super::fetch::{self, Segment, fetch};
@@ -87,7 +87,7 @@ pub struct ObjectStream {
     end: u64,
     /// The segments that are fetched ahead of the client.
     window: Arc<ReadWindow>,
-    /// Set while the window holds memory.
+    /// Set from when the read is first admitted until it ends, even while its window is evicted.
     registration: Option<WindowRegistration>,
     /// Tracks the small buffers that are delivered while memory is scarce.
     small_buffers: BufferGate,

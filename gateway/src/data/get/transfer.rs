@@ -76,7 +76,8 @@ impl<'a> ReadTransfer<'a> {
         })
     }
 
-    /// Verifies the bytes that have arrived and appends new frames to `plain`. Ready when the request has ended.
+    /// Verifies the bytes that have arrived and appends new frames to `plain`. Ready when the request has
+    /// ended.
     pub(super) fn poll(&mut self, cx: &mut Context<'_>, plain: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
         while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
             let bytes = bytes.map_err(ReadFault::Refused)?;

@@ -4,12 +4,14 @@
 //! All reads share one memory budget. A client that stops consuming its response would keep its read-ahead,
 //! so enough such clients could starve every other read. Each admitted read therefore registers its window
 //! here. A read that has to wait for memory evicts the windows whose clients have been idle for
-//! `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, longest idle first, until enough memory is free. Eviction loses
-//! nothing: when the client continues, the stream notices and fetches the bytes again.
+//! `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, longest idle first, until enough memory is free. Eviction loses no
+//! data: when the client continues, the stream waits for memory and fetches the bytes again. The read is
+//! aborted only if that wait reaches `READ_REGISTRATION_TTL`.
 //!
 //! A window is evicted only between the client's requests for bytes, never while the client is waiting for a
-//! segment. Bytes that have already been delivered cannot be evicted, so under memory pressure the stream
-//! delivers small copied buffers one at a time ([`BufferGate`]), and the segment stays in the window.
+//! segment. Bytes that have already been delivered cannot be evicted, so while less than a quarter of the
+//! budget is free, the stream delivers small copied buffers one at a time ([`BufferGate`]), and the segment
+//! stays in the window.
 //!
 //! This module does not decide which bytes to fetch; `stream.rs` does.
 

@@ -33,7 +33,8 @@ enum Role {
     Direct,
 }
 
-/// Groups `placements` into routes, keeping their order: at most one chain, and a separate route for each other copy.
+/// Groups `placements` into routes, keeping their order: at most one chain, and a separate route for each
+/// other copy.
 pub(super) async fn routes(
     context: &GatewayContext,
     view: &ClusterView,

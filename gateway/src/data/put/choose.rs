@@ -60,7 +60,7 @@ pub struct CopiesNeeded<'a> {
 /// takes space for at least the class's write quorum.
 ///
 /// # Errors
-/// `NoRoom` if the class has no space, `NotStored` if too few vendors are usable, or `Unavailable` if the
+/// `NoSpace` if the class has no space, `NotStored` if too few vendors are usable, or `Unavailable` if the
 /// metadata service does not respond.
 pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<PlacedChunk, Error> {
     let needed = CopiesNeeded {

@@ -40,7 +40,8 @@ impl Grace {
         }
     }
 
-    /// When the period ends for a copy that was started at `since`. A replacement for a failed copy gets a full period.
+    /// When the period ends for a copy that was started at `since`. A replacement for a failed copy gets a
+    /// full period.
     pub(super) fn end(&self, since: Duration) -> Duration {
         self.quorum_at.max(since) + self.length
     }

@@ -19,7 +19,8 @@ const WEIGHT_MIN: f64 = 0.05;
 pub(super) struct LoadWeights(BTreeMap<VendorId, f64>);
 
 impl LoadWeights {
-    /// Compares the eligible vendors for a chunk of `bytes`. For a small chunk only latency matters, which the score covers.
+    /// Compares the eligible vendors for a chunk of `bytes`. For a small chunk only latency matters, which
+    /// the score covers.
     pub(super) fn of(flows: &Flows, ranking: &Ranking, bytes: u64) -> Self {
         if bytes <= 2 * FAN_OUT_BYTES {
             return Self::default();

@@ -54,8 +54,8 @@ pub trait Upload: Send {
     /// The caller's reason to reject the body, such as a digest mismatch or a truncated body.
     type Rejection: Send;
 
-    /// Whether the bytes are read from vendors instead of a client. The read path has its own timeouts, so the limits on
-    /// slow clients do not apply.
+    /// Whether the bytes are read from vendors instead of a client. The read path has its own timeouts, so
+    /// the limits on slow clients do not apply.
     const IS_SERVER_SIDE_COPY: bool = false;
 
     /// Returns the next plaintext bytes, or `None` at the end. A call whose future is dropped is not resumed.
@@ -336,8 +336,8 @@ impl<'a> MultiChunkUpload<'a> {
         }
     }
 
-    /// Memory for one more chunk in flight. While chunks queue for slow vendors it would be held for long, so half of the
-    /// budget then stays free for new uploads.
+    /// Memory for one more chunk in flight. While chunks queue for slow vendors it would be held for long, so
+    /// half of the budget then stays free for new uploads.
     fn borrow(&self, bytes: u64) -> Option<Reservation> {
         if self.engine.context.metrics.transfers_queued.get() > 0 {
             self.engine.upload_memory.try_borrow(bytes)
@@ -430,8 +430,8 @@ impl<'a> MultiChunkUpload<'a> {
         }
         let committed = u32::try_from(chunks.len()).unwrap_or(u32::MAX);
         self.abandon.building();
-        // The chunks in flight must keep running. One that is admitted to a link and then not sent blocks that link for
-        // all uploads, and makes its vendor look stalled.
+        // The chunks in flight must keep running. One that is admitted to a link and then not sent blocks
+        // that link for all uploads, and makes its vendor look stalled.
         let mut finished_chunks = Vec::new();
         let mut committing = Box::pin(commit_slice(self.engine, plan, self.committed, chunks));
         loop {

@@ -27,14 +27,16 @@ use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
 use ullage_protocol::frames::STORED_FRAME;
 
-/// Bytes that the connection accepts this soon only fill local buffers, which a frozen vendor does not prevent.
+/// Bytes that the connection accepts this soon only fill local buffers, which a frozen vendor does not
+/// prevent.
 const BUFFERS_FILL_WITHIN: Duration = Duration::from_millis(500);
 /// A transfer may go without progress for this multiple of the time that its bytes need at the link's rate,
 /// up to the given duration.
 const TRANSFER_ALLOWANCE: (u32, Duration) = (3, Duration::from_secs(60));
 /// An allowance of at least this much means that the vendor is distant, not merely on a busy machine.
 const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
-/// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the sender took.
+/// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the
+/// sender took.
 const LAG_MIN: Duration = Duration::from_secs(2);
 
 /// An event of the transfer with the given number.
@@ -233,7 +235,8 @@ impl WriteTransfer {
         }
     }
 
-    /// Takes both ends of a link out of chains if the hop at `at` is still receiving long after its sender has stored.
+    /// Takes both ends of a link out of chains if the hop at `at` is still receiving long after its sender
+    /// has stored.
     fn check_lag(&self, at: usize, now: Duration) {
         let (from, to) = (&self.hops[at - 1], &self.hops[at]);
         let (HopOutcome::Stored(stored_at), Some(sent_at)) = (&from.outcome, self.sent_at) else {
@@ -270,7 +273,8 @@ impl WriteTransfer {
         if self.deadline(now).is_none_or(|due| due > now) {
             return false;
         }
-        // On a busy machine, new connections make even a local vendor seem distant. Its probes show that it is not.
+        // On a busy machine, new connections make even a local vendor seem distant. Its probes show that it
+        // is not.
         let is_slow = self.hops.iter().any(|hop| hop.received_bytes > 0);
         if is_slow || !is_near(&self.context, self.first) {
             self.allowance = self.context.agents.allowance(self.first);

@@ -1,4 +1,5 @@
-//! The operator's changes to prices, classes and users. Callers must have checked that the operator requested them.
+//! The operator's changes to prices, classes and users. Callers must have checked that the operator requested
+//! them.
 
 use super::Store;
 use crate::error::Error;

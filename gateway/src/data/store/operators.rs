@@ -156,7 +156,8 @@ impl Store {
             .seal_cursor(&user.0.to_be_bytes(), cursor, &*context.random)
     }
 
-    /// The inverse of [`Store::seal_cursor`]. Returns `None` if the cursor was modified or belongs to another user.
+    /// The inverse of [`Store::seal_cursor`]. Returns `None` if the cursor was modified or belongs to another
+    /// user.
     pub(crate) fn open_cursor(&self, user: UserId, sealed: &[u8]) -> Option<zeroize::Zeroizing<Vec<u8>>> {
         self.engine
             .context

@@ -91,8 +91,9 @@ impl Nats {
             (None, Some(token)) => ConnectOptions::with_token(token),
             (None, None) => ConnectOptions::new(),
         };
-        // The servers are given as addresses, so the certificate's name must be given separately. Without `tls_optional`
-        // that would demand TLS for nats:// too, where the server decides; tls:// always uses it.
+        // The servers are given as addresses, so the certificate's name must be given separately. Without
+        // `tls_optional` that would demand TLS for nats:// too, where the server decides; tls:// always uses
+        // it.
         let options = options
             .name("ullage")
             .ignore_discovered_servers()

@@ -1,11 +1,12 @@
 //! The worker's index of a queue: which entry of each key is next, and which keys are waiting for a retry.
 //!
-//! Entries of one key are delivered in order, so a failing entry holds back the later entries of its key. It must not hold back
-//! other keys, however many entries pile up behind it. The index therefore stores only entry numbers, at most
-//! [`NUMBERS_PER_KEY`] for each key, and the scan of the queue continues past the rest. When a key has used up its numbers, the
-//! scan returns to the first entry that it skipped.
+//! Entries of one key are delivered in order, so a failing entry holds back the later entries of its key. It
+//! must not hold back other keys, however many entries pile up behind it. The index therefore stores only
+//! entry numbers, at most [`NUMBERS_PER_KEY`] for each key, and the scan of the queue continues past the
+//! rest. When a key has used up its numbers, the scan returns to the first entry that it skipped.
 //!
-//! Invariant: every undelivered entry below `cursor` is either in its key's `numbers`, or at or after its key's `skipped`.
+//! Invariant: every undelivered entry below `cursor` is either in its key's `numbers`, or at or after its
+//! key's `skipped`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -47,7 +48,8 @@ impl Backoff {
     }
 }
 
-/// A bucket and a hash of a key, which may be 1 KiB long. A collision would only make two keys share their order.
+/// A bucket and a hash of a key, which may be 1 KiB long. A collision would only make two keys share their
+/// order.
 type KeyId = (BucketId, u64);
 
 struct Key {
@@ -57,7 +59,8 @@ struct Key {
     skipped: Option<u64>,
 }
 
-/// The right to deliver a key's next entry. It must be returned to [`Backlog::finish`] or [`Backlog::retry_later`].
+/// The right to deliver a key's next entry. It must be returned to [`Backlog::finish`] or
+/// [`Backlog::retry_later`].
 pub(super) struct Attempt {
     key: KeyId,
     pub(super) number: u64,

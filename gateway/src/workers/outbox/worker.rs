@@ -1,11 +1,12 @@
 //! Delivers one target's queue. Entries of different keys are delivered concurrently.
 //!
-//! An entry starts only when all earlier ones of its key are acknowledged, so a gateway that takes over the queue repeats at most
-//! the last entry of each key, and the order holds.
+//! An entry starts only when all earlier ones of its key are acknowledged, so a gateway that takes over the
+//! queue repeats at most the last entry of each key, and the order holds.
 //!
-//! Failing entries must not delay the others. Retries get at most half of the concurrent deliveries, and while the target
-//! responds, new entries start without regard to earlier failures. During an outage the worker sends one probe for each backoff
-//! pause. It probes with the newest entry, in case the apparent outage is caused by the older entries themselves.
+//! Failing entries must not delay the others. Retries get at most half of the concurrent deliveries, and
+//! while the target responds, new entries start without regard to earlier failures. During an outage the
+//! worker sends one probe for each backoff pause. It probes with the newest entry, in case the apparent
+//! outage is caused by the older entries themselves.
 
 use super::QUEUE_POLL_INTERVAL;
 use super::backlog::{Attempt, Backlog, Backoff};

@@ -132,7 +132,8 @@ impl Source {
     }
 }
 
-/// Returns the `original` parts if S3 accepts them, and otherwise equal parts, or none if a single PUT can carry the object.
+/// Returns the `original` parts if S3 accepts them, and otherwise equal parts, or none if a single PUT can
+/// carry the object.
 fn plan_parts(original: Vec<Range<u64>>, bytes: u64) -> Vec<Range<u64>> {
     let size = |part: &Range<u64>| part.end - part.start;
     let are_valid = original.len() <= PARTS_PER_UPLOAD as usize

@@ -1,9 +1,9 @@
 //! The bucket of a replication target, and what its errors mean for the queue.
 //!
-//! An error can concern the whole target (an outage, wrong credentials) or one object, and the status alone does not tell which:
-//! SignatureDoesNotMatch is returned both for a wrong secret and for a header that the store canonicalizes differently. So a
-//! request that involves no object, GetBucketVersioning, serves as a health check. An object is blamed only if that check passes
-//! both before and after the failed transfer.
+//! An error can concern the whole target (an outage, wrong credentials) or one object, and the status alone
+//! does not tell which: SignatureDoesNotMatch is returned both for a wrong secret and for a header that the
+//! store canonicalizes differently. So a request that involves no object, GetBucketVersioning, serves as a
+//! health check. An object is blamed only if that check passes both before and after the failed transfer.
 
 use crate::environment::Clock;
 use crate::workers::failure::Failure;

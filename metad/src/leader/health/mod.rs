@@ -14,8 +14,8 @@ use ullage_model::health::{Finding, HealthReport, Unreadable};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 
-/// How long a new leader waits for vendors and metadata nodes to report before it evaluates health without them. It is
-/// half of a gateway's timeout for a status request.
+/// How long a new leader waits for vendors and metadata nodes to report before it evaluates health without
+/// them. It is half of a gateway's timeout for a status request.
 const WARM_UP: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]

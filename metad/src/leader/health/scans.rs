@@ -120,7 +120,8 @@ impl ClassSearch {
         self.found.get(class).cloned()
     }
 
-    /// Continues the search if one of the `wanted` classes has no valid evidence. Returns whether another step is due.
+    /// Continues the search if one of the `wanted` classes has no valid evidence. Returns whether another
+    /// step is due.
     pub(crate) fn step(&mut self, rows: &impl Read, wanted: &[String]) -> Result<bool, StoreError> {
         for class in wanted {
             if let Some(evidence) = self.found.get(class)

@@ -1,5 +1,10 @@
-//! The leases that the leader's session holds for moves. There are one or two per class, and each move takes
-//! its space from them locally, without a Raft command.
+//! The leases that the leader's session holds for moves. Each lease is for one class, and each move takes its
+//! space from a lease locally, without a Raft command. The moves task requests another lease when none has
+//! space at a move's targets.
+//!
+//! The space of an aborted move is not reused, because the target may have stored the copy. It is freed when
+//! the lease closes. A lease is renewed only while it has moves in flight, and is otherwise returned shortly
+//! before it expires, or as soon as there is nothing to move.
 
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;

@@ -3,12 +3,13 @@
 //! The moves task plans a move and takes space for it from a lease of the leader's session (`leases.rs`). The
 //! order is repeated in every heartbeat response to the source vendor until that vendor reports the result.
 //! The leader then verifies the target's receipt (`service/moves/`), and commits the new copy with
-//! `Command::AddCopy`. A chunk has at most one move in flight. A move that stalls is aborted (`progress.rs`),
-//! and after a failure that pair of vendors is avoided for a while.
+//! `Command::AddSelectedCopy` (`Command::AddCopy` below format level 5). A chunk has at most one move in
+//! flight. A move that stalls is aborted (`progress.rs`), and after a failure that pair of vendors is avoided
+//! for a while.
 //!
-//! None of this state is replicated. A new leader opens its own session, which ends the old leader's, so
-//! unfinished moves are cleaned up like the unfinished writes of any session. The FAT still shows which
-//! chunks need a move.
+//! None of this state is replicated. The old leader's session ends when the new leader opens its own for its
+//! first move, or when it expires. Unfinished moves are then cleaned up like the unfinished writes of any
+//! session. The FAT still shows which chunks need a move.
 
 mod leases;
 mod links;

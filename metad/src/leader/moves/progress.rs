@@ -48,7 +48,8 @@ impl Inner {
         }
     }
 
-    /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not count.
+    /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not
+    /// count.
     pub(crate) fn advance(&mut self, place: ChunkLocation, bytes: u64, now: Duration) {
         let Some(copy) = self.in_flight.get_mut(&place) else {
             return;

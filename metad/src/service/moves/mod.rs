@@ -1,6 +1,6 @@
 //! Records the results of moves that a vendor reports.
 //!
-//! The source vendor sends a copy to the target and returns the target's signed receipt in a heartbeat. The
+//! The source vendor sends a copy to the target and reports the target's signed receipt in a heartbeat. The
 //! leader does not rely on the source's claim: it checks the receipt against the chunk's row in the FAT, and
 //! only then commits the new copy.
 //!

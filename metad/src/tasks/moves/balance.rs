@@ -78,8 +78,7 @@ impl Pool {
     }
 }
 
-/// Returns the pools of all vendors that are online, are not leaving, and have reported their free space to
-/// this leader.
+/// Returns the pools of all vendors that accept new copies and have reported their free space to this leader.
 fn pools(inputs: &PlannerInputs<'_, impl Read>, inner: &Inner) -> Vec<Pool> {
     let leadership = inputs.context.leadership;
     let mut pools = Vec::new();

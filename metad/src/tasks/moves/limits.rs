@@ -38,7 +38,8 @@ pub(super) struct Limits {
     /// The vendors with their traffic reserves available, for urgent repair. `None` if no vendor is near its
     /// monthly limit.
     with_reserves: Option<Vendors>,
-    /// Offline vendors whose copies no longer count, but which have not been declared lost.
+    /// Offline vendors whose copies do not count because the cluster's timeout has passed, but whose own,
+    /// longer timeout has not.
     expected_back: BTreeSet<VendorId>,
 }
 
@@ -101,7 +102,8 @@ impl<R: Read> PlannerInputs<'_, R> {
         chunk.health.lacks_copies() && self.online_copies(chunk).count() <= 1
     }
 
-    /// Whether the repair of `chunk` can wait, because it has two available copies and the missing ones are expected back.
+    /// Whether the repair of `chunk` can wait, because it has at least two available copies and the missing
+    /// ones are expected back.
     pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
         let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
         let is_expected =

@@ -1,5 +1,9 @@
 //! Plans moves: repair, offloading and rebalancing.
 //!
+//! Chunks lose copies when vendors fail or leave, and vendors fill unevenly. A move corrects this: one vendor
+//! sends its copy directly to another, and a copy that has become surplus is then deleted.
+//! `ullage_model::fat::moves` determines what a chunk needs, and this task decides when to do it.
+//!
 //! The FAT keeps a queue of unhealthy chunks. This task scans it page by page in order of urgency (last copy,
 //! under-replicated, misplaced), and starts a move for each chunk that needs another copy, or proposes a
 //! command that drops its surplus copies. When repair has nothing more to start, the task offloads vendors
@@ -106,7 +110,8 @@ impl RepairQueueScan {
         }
     }
 
-    /// Returns to the chunks on their last copy if their number has grown. The rest of the pass can take hours.
+    /// Returns to the chunks on their last copy if their number has grown. The rest of the pass can take
+    /// hours.
     fn reopen_last_copies(&mut self, count: u64) {
         let has_grown = count > std::mem::replace(&mut self.last_copies, count);
         if has_grown && self.finished.contains(&Health::Last) {

@@ -1,7 +1,8 @@
-//! Enforces a rate limit on moves. The leader starts every move of the cluster, so one token bucket per limit suffices.
+//! Enforces a rate limit on moves. The leader starts every move of the cluster, so one token bucket per limit
+//! suffices.
 //!
-//! A chunk may be larger than the bucket, so a move may start whenever the balance is not negative, and the next one waits
-//! until the debt is paid. Failed moves are not refunded: they have used the network too.
+//! A chunk may be larger than the bucket, so a move may start whenever the balance is not negative, and the
+//! next one waits until the debt is paid. Failed moves are not refunded: they have used the network too.
 
 use std::num::NonZeroU64;
 use std::time::Duration;

@@ -67,8 +67,8 @@ pub fn deletion_orders_from(
         &range,
         |key, row: DeletionOrderRow| {
             let (index, copy) = parse_deletion_order_key(key)?;
-            // Index and time both increase along the queue, so all orders after the first blocked one are blocked
-            // too.
+            // Index and time both increase along the queue, so all orders after the first blocked one are
+            // blocked too.
             if !permit.allows(index, row.released) || found.len() >= limit {
                 return Ok(ControlFlow::Break(()));
             }

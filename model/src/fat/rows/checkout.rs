@@ -87,7 +87,7 @@ pub struct DeletionReceipt {
     /// All copies in the signed list, in order; at most `limits::COPIES_PER_BATCH`. The list may include
     /// other users' copies.
     pub copies: Vec<CopyId>,
-    /// See `ullage_protocol::agent::CommandOutcome::Erased`.
+    /// See `ullage_protocol::agent::CommandOutcome::Deleted`.
     pub signature: Signature,
 }
 

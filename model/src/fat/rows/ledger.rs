@@ -86,7 +86,7 @@ pub struct OpenPeriodRow {
     pub from: WallTime,
     /// The time for which the vendor was healthy, from the start up to `counted_to`.
     pub online_ms: u64,
-    /// The time up to which `heard_ms` is accrued.
+    /// The time up to which `online_ms` is accrued.
     pub counted_to: ClusterTime,
     /// One for each device class that had activity.
     pub tallies: Vec<Tally>,

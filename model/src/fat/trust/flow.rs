@@ -1,7 +1,9 @@
-//! Spreading copies over zones when groups of vendors, such as those of one owner, may each hold only a limited amount.
+//! Spreading copies over zones when groups of vendors, such as those of one owner, may each hold only a
+//! limited amount.
 //!
-//! Taking the best vendor of each zone in turn can fail: it may use up an owner who is the only one in a later zone. The
-//! problem is a maximum flow from groups to zones, in which each vendor links its group to its zone.
+//! Taking the best vendor of each zone in turn can fail: it may use up an owner who is the only one in a
+//! later zone. The problem is a maximum flow from groups to zones, in which each vendor links its group to
+//! its zone.
 
 /// A vendor that is in a zone.
 #[derive(Clone, Copy, Debug)]
@@ -20,8 +22,8 @@ pub(crate) fn index_of<K: Ord>(known: &mut std::collections::BTreeMap<K, usize>,
     *known.entry(key).or_insert(next)
 }
 
-/// The amount for each link. The amounts add up to `wanted` or to as much as is possible, and stay within the capacities
-/// of links, `groups` and `zones`. Earlier links are preferred.
+/// The amount for each link. The amounts add up to `wanted` or to as much as is possible, and stay within the
+/// capacities of links, `groups` and `zones`. Earlier links are preferred.
 pub(crate) fn distribute(
     links: &[Link],
     mut groups: Vec<u128>,
@@ -63,8 +65,8 @@ pub(crate) fn distribute(
     flow
 }
 
-/// The links of a shortest path from a zone with spare capacity back to a group with spare capacity. The first link and
-/// every second one after it can take more; those in between can give some up.
+/// The links of a shortest path from a zone with spare capacity back to a group with spare capacity. The
+/// first link and every second one after it can take more; those in between can give some up.
 fn augmenting_path(links: &[Link], flow: &[u128], groups: &[u128], zones: &[u128]) -> Option<Vec<usize>> {
     let mut to_group: Vec<Option<usize>> = vec![None; groups.len()];
     let mut to_zone: Vec<Option<usize>> = vec![None; zones.len()];

@@ -1,9 +1,12 @@
-//! Which vendors may hold copies of the same chunk. The leader, gateways and `decide` all use these functions.
+//! Which vendors may hold copies of the same chunk. The leader, gateways and `decide` all use these
+//! functions.
 //!
-//! - A class may limit the copies at vendors of one owner. Vendors without an assigned owner count as one owner.
+//! - A class may limit the copies at vendors of one owner. Vendors without an assigned owner count as one
+//!   owner.
 //! - All vendors on probation together hold at most one copy, and never the only one.
 //!
-//! Unlike the rule of zones, these limits do not relax while vendors are offline: a chunk has fewer copies instead.
+//! Unlike the rule of zones, these limits do not relax while vendors are offline: a chunk has fewer copies
+//! instead.
 
 use super::flow::{self, Link, index_of};
 use crate::fat::rows::{ClassRow, Verdict};
@@ -72,8 +75,9 @@ impl Limits {
         }
     }
 
-    /// Chooses `copies` of `candidates` that keep the limits together with `held`, and bring the chunk to at least `zones`
-    /// zones. Returns their indexes in ascending order, or `None` if no such choice exists. Earlier candidates are preferred.
+    /// Chooses `copies` of `candidates` that keep the limits together with `held`, and bring the chunk to at
+    /// least `zones` zones. Returns their indexes in ascending order, or `None` if no such choice exists.
+    /// Earlier candidates are preferred.
     #[must_use]
     pub fn select(
         self,
@@ -95,7 +99,8 @@ impl Limits {
         search.complete(Vec::new(), true).or_else(|| search.exhaustive())
     }
 
-    /// How many further copies, up to those of the class, `candidates` can hold in addition to `held`. Ignores zones.
+    /// How many further copies, up to those of the class, `candidates` can hold in addition to `held`.
+    /// Ignores zones.
     #[must_use]
     pub fn capacity(self, held: &[Site<'_>], candidates: &[Site<'_>]) -> usize {
         let most = candidates.len().min(self.copies);
@@ -116,8 +121,8 @@ impl Limits {
         (1..=sites.len().min(self.copies)).rev().find(fits).unwrap_or(0)
     }
 
-    /// The limit because of which `candidates` cannot hold `copies` copies in `zones` zones. `None` if they can, or if they
-    /// could not without the limits either.
+    /// The limit because of which `candidates` cannot hold `copies` copies in `zones` zones. `None` if they
+    /// can, or if they could not without the limits either.
     #[must_use]
     pub fn obstacle(self, candidates: &[Site<'_>], copies: usize, zones: usize) -> Option<Limit> {
         let fits = |limits: Self, sites: &[Site<'_>]| limits.select(&[], sites, copies, zones).is_some();
@@ -140,8 +145,8 @@ impl Limits {
             .map(Limit::Owner)
     }
 
-    /// For each of `sites`, the round in which it is taken if every round gives each owner, and the vendors on probation,
-    /// one chunk's worth of copies.
+    /// For each of `sites`, the round in which it is taken if every round gives each owner, and the vendors
+    /// on probation, one chunk's worth of copies.
     #[must_use]
     pub fn rounds(self, sites: &[Site<'_>]) -> Vec<usize> {
         let mut of_owner: BTreeMap<Option<&str>, usize> = BTreeMap::new();
@@ -157,11 +162,12 @@ impl Limits {
         rounds
     }
 
-    /// Divides `sites` into groups for calculating capacity. Returns the group of each site, and the copies of a chunk that
-    /// each group may hold.
+    /// Divides `sites` into groups for calculating capacity. Returns the group of each site, and the copies
+    /// of a chunk that each group may hold.
     ///
-    /// A vendor on probation is subject to two limits, but can be in only one group. If its owner is limited and also has
-    /// other vendors, its space is therefore not counted. The result may be too low, but never too high.
+    /// A vendor on probation is subject to two limits, but can be in only one group. If its owner is limited
+    /// and also has other vendors, its space is therefore not counted. The result may be too low, but never
+    /// too high.
     pub(crate) fn groups(self, sites: &[Site<'_>]) -> (Vec<usize>, Vec<u128>) {
         const UNCOUNTED: usize = 0;
         const PROBATION: usize = 1;
@@ -203,7 +209,8 @@ impl<'a> Search<'a> {
         sites
     }
 
-    /// Adds the first candidates that fit to `chosen`. This finds a choice whenever one exists, unless limits apply.
+    /// Adds the first candidates that fit to `chosen`. This finds a choice whenever one exists, unless limits
+    /// apply.
     fn complete(&self, mut chosen: Vec<usize>, allows_probation: bool) -> Option<Vec<usize>> {
         let mut sites = self.sites(&chosen);
         let mut zones: BTreeSet<_> = sites.iter().filter_map(|site| site.zone).collect();
@@ -235,7 +242,8 @@ impl<'a> Search<'a> {
         if let Some(chosen) = self.complete_by_zones(Vec::new()) {
             return Some(chosen);
         }
-        // A vendor on probation adds one copy and at most one zone, so the other vendors must provide the rest.
+        // A vendor on probation adds one copy and at most one zone, so the other vendors must provide the
+        // rest.
         let rest = Self {
             copies: self.copies.checked_sub(1)?,
             zones: self.zones.saturating_sub(1),

@@ -1,11 +1,12 @@
 //! Limited trust in vendors: owners that the operator assigns, and probation. From format level 7 on.
 //!
-//! A vendor can claim any owner, so placement uses only owners that the operator has assigned, in the invitation or later.
-//! An assigned owner is stored in the vendor's row, where billing and metrics read it, and a [`TrustRow`] keeps later
-//! registrations from overwriting it. All other vendors count as one owner.
+//! A vendor can claim any owner, so placement uses only owners that the operator has assigned, in the
+//! invitation or later. An assigned owner is stored in the vendor's row, where billing and metrics read it,
+//! and a [`TrustRow`] keeps later registrations from overwriting it. All other vendors count as one owner.
 //!
-//! A vendor on probation leaves it when it has passed the required number of audits. An audit with a wrong response
-//! restarts the count. Whenever a vendor's owner or probation changes, a scan of its copies evaluates their chunks again.
+//! A vendor on probation leaves it when it has passed the required number of audits. An audit with a wrong
+//! response restarts the count. Whenever a vendor's owner or probation changes, a scan of its copies
+//! evaluates their chunks again.
 //!
 //! [`Limits`] holds the placement rules that follow from both.
 
@@ -41,9 +42,11 @@ impl Terms {
 /// The operator's changes to how far vendors are trusted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustCommand {
-    /// Sets the terms of the invitation with this digest of its secret. The gateway reveals the token only afterwards.
+    /// Sets the terms of the invitation with this digest of its secret. The gateway reveals the token only
+    /// afterwards.
     SetTerms(Digest, Terms),
-    /// Assigns a vendor's owner. With `None`, the vendor's own claim applies again from its next registration.
+    /// Assigns a vendor's owner. With `None`, the vendor's own claim applies again from its next
+    /// registration.
     SetOwner(VendorId, Option<String>),
     /// Starts a probation of this many audits from zero, or ends the probation.
     SetProbation(VendorId, Option<u32>),
@@ -68,7 +71,8 @@ pub(crate) fn decide(step: &mut Step<'_>, command: &TrustCommand) -> Result<Repl
     Ok(Reply::Done)
 }
 
-/// Records the terms of the invitation with which `vendor` has just joined. Its row already has the assigned owner.
+/// Records the terms of the invitation with which `vendor` has just joined. Its row already has the assigned
+/// owner.
 pub(crate) fn accept_terms(
     step: &mut Step<'_>,
     vendor: VendorId,

@@ -1,5 +1,5 @@
-//! When each access key was last used. Gateways collect uses in memory and report them in batches, at most once per key and
-//! interval, so a request writes nothing.
+//! When each access key was last used. Gateways collect uses in memory and report them in batches, at most
+//! once per key and interval, so a request writes nothing.
 
 use super::keys;
 use crate::cluster_time::WallTime;
@@ -33,7 +33,8 @@ pub struct KeyUseRow {
 
 versioned!(KeyUseRow);
 
-/// Stores the uses of keys that still exist. The root keys are a setting of the gateways, and have no row to compare with.
+/// Stores the uses of keys that still exist. The root keys are a setting of the gateways, and have no row to
+/// compare with.
 pub(crate) fn record(step: &mut Step<'_>, uses: &[(String, KeyUseRow)]) -> Result<Reply, TransitionError> {
     if uses.len() > KEY_USES_PER_COMMAND {
         return Err(IdentityReason::TooManyKeyUses {

@@ -172,7 +172,8 @@ pub enum IdentityResponse {
     /// A page, and the cursor of the next page if there may be one.
     Page(Vec<Entity>, Option<Bytes>),
     Count(u64),
-    /// The key's owner if the key is stored, and its last use, which is also known for the gateways' root keys.
+    /// The key's owner if the key is stored, and its last use, which is also known for the gateways' root
+    /// keys.
     AccessKey(Option<UserId>, Option<KeyUseRow>),
     /// The entity counts of an account.
     Summary(AccountSummary),

@@ -125,7 +125,8 @@ pub struct Overview {
     pub resyncs: Vec<Resync>,
 }
 
-/// `decide_requested` decides the command inside [`OutboxCommand::Requested`], which belongs to a higher layer.
+/// `decide_requested` decides the command inside [`OutboxCommand::Requested`], which belongs to a higher
+/// layer.
 pub(crate) fn decide(
     step: &mut Step<'_>,
     session: SessionId,

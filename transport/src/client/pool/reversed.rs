@@ -12,7 +12,8 @@ use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 
 /// How long a call waits for a vendor to connect.
 const RECONNECT_WAIT: Duration = Duration::from_secs(2);
-/// Calls wait at least until the port has been open for this long: vendors must first learn of it from the leader.
+/// Calls wait at least until the port has been open for this long: vendors must first learn of it from the
+/// leader.
 const STARTUP_WAIT: Duration = Duration::from_secs(8);
 
 impl Target {
@@ -29,8 +30,9 @@ impl Client {
         self.pool.port_opened.get_or_init(Instant::now);
     }
 
-    /// Performs the handshakes on `stream`. If they prove the identity that `target` expects, the connection replaces the
-    /// previous one, which may be dead because the vendor's address has changed. Calls on the previous one continue.
+    /// Performs the handshakes on `stream`. If they prove the identity that `target` expects, the connection
+    /// replaces the previous one, which may be dead because the vendor's address has changed. Calls on the
+    /// previous one continue.
     pub(crate) async fn adopt(&self, target: Target, stream: BoxStream) -> Result<(), String> {
         // Any client can claim any ID, so nothing is stored for the ID until the handshake has succeeded.
         let link = self.pool.links.get(&target).unwrap_or_default();

@@ -60,7 +60,8 @@ struct RateWindow {
 }
 
 impl RateWindow {
-    /// Checks the rate if the window is over, given the vendor's total of `arrived` bytes, and starts the next window.
+    /// Checks the rate if the window is over, given the vendor's total of `arrived` bytes, and starts the
+    /// next window.
     fn check(&mut self, now: Instant, arrived: u64) -> Result<(), ChunkRejection> {
         if now < self.began + RATE_WINDOW {
             return Ok(());

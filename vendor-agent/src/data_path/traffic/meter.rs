@@ -1,7 +1,8 @@
 //! Counts the bytes that cross the agent's sockets, as the owner's provider would.
 //!
-//! The count includes TLS, HTTP/2, heartbeats and probes. The agent cannot see packets, so the headers of TCP, UDP and IP
-//! and the acknowledgements are estimated from the number of bytes. Retransmissions are not counted.
+//! The count includes TLS, HTTP/2, heartbeats and probes. The agent cannot see packets, so the headers of
+//! TCP, UDP and IP and the acknowledgements are estimated from the number of bytes. Retransmissions are not
+//! counted.
 
 use futures::future::BoxFuture;
 use std::io::{self, IoSlice};
@@ -49,8 +50,8 @@ impl Meter {
     }
 }
 
-/// Counts `bytes` of a TCP stream with their headers, and an acknowledgement for every second packet in the `opposite`
-/// direction.
+/// Counts `bytes` of a TCP stream with their headers, and an acknowledgement for every second packet in the
+/// `opposite` direction.
 fn count_stream(direction: &AtomicU64, opposite: &AtomicU64, bytes: usize) {
     let packets = (bytes as u64).div_ceil(PACKET_PAYLOAD_BYTES);
     direction.fetch_add(bytes as u64 + packets * TCP_HEADER_BYTES, Ordering::Relaxed);

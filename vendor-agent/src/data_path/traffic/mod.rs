@@ -150,7 +150,8 @@ impl Traffic {
         }
     }
 
-    /// Refuses to send a copy to another vendor at the monthly limit, unless it is urgent and some reserve is left.
+    /// Refuses to send a copy to another vendor at the monthly limit, unless it is urgent and some reserve is
+    /// left.
     pub(crate) fn check_move(&self, chunk: ChunkId) -> Result<(), ChunkRejection> {
         match self.state() {
             TrafficState::Normal | TrafficState::NearLimit => Ok(()),

@@ -34,7 +34,8 @@ pub(super) struct Usage {
 }
 
 impl Usage {
-    /// Adds traffic at `now`. A new month starts from zero, but a clock that goes back never resets the count.
+    /// Adds traffic at `now`. A new month starts from zero, but a clock that goes back never resets the
+    /// count.
     pub(super) fn add(&mut self, now: SystemTime, (sent, received): (u64, u64)) {
         let (year, month) = month_of(now);
         let (current, stored) = (

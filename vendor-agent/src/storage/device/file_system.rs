@@ -99,8 +99,8 @@ pub(super) fn is_disconnected(error: &io::Error) -> bool {
     )
 }
 
-/// Makes the entries of a directory durable. Some network file systems reject the call with `EINVAL`, because the server
-/// commits each change to a directory before it responds.
+/// Makes the entries of a directory durable. Some network file systems reject the call with `EINVAL`, because
+/// the server commits each change to a directory before it responds.
 pub(super) fn sync_entries(directory: &Path) -> io::Result<()> {
     match ullage_transport::fsync::directory(directory) {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),

@@ -38,7 +38,8 @@ const STALLED_TICKS: u32 = 2;
 /// They do not wait for a device whose previous query took longer than this, so a slow or hung device delays
 /// only one heartbeat.
 const QUERY_WAIT: Duration = Duration::from_millis(750);
-/// A successful call that took this long counts as progress. A faster one may have been served from the page cache.
+/// A successful call that took this long counts as progress. A faster one may have been served from the page
+/// cache.
 const MIN_UNCACHED_DURATION: Duration = Duration::from_millis(100);
 /// The maximum number of concurrent blocking calls per device.
 const CALLS_MAX: usize = 32;
@@ -167,8 +168,9 @@ impl Monitor {
         });
     }
 
-    /// Returns the result of the query that [`Monitor::query_space`] started, or the previous result if that query is slow.
-    /// Blocks briefly; only the first call waits until the device responds or is declared hung.
+    /// Returns the result of the query that [`Monitor::query_space`] started, or the previous result if that
+    /// query is slow. Blocks briefly; only the first call waits until the device responds or is declared
+    /// hung.
     pub(crate) fn space(&self) -> Space {
         if self.threads.is_none() {
             return self.device.space();

@@ -1,9 +1,10 @@
 //! How a file system frees the space of deleted records.
 //!
-//! ext4, XFS and tmpfs free every block that is punched out of a file. Btrfs frees an extent only when no file refers to
-//! any part of it, although `st_blocks` falls at once. A punched record keeps its first block, so on Btrfs punching frees
-//! nothing and would hide the garbage from the compactor. There a segment counts with its whole length, and its garbage
-//! is freed when the compactor rewrites it. The same applies to a file system that cannot punch holes.
+//! ext4, XFS and tmpfs free every block that is punched out of a file. Btrfs frees an extent only when no
+//! file refers to any part of it, although `st_blocks` falls at once. A punched record keeps its first block,
+//! so on Btrfs punching frees nothing and would hide the garbage from the compactor. There a segment counts
+//! with its whole length, and its garbage is freed when the compactor rewrites it. The same applies to a file
+//! system that cannot punch holes.
 
 use super::file_system::FileSystem;
 use rustix::fs::FallocateFlags;

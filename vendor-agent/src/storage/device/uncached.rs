@@ -1,7 +1,8 @@
-//! Reads that bypass the page cache. A scrub that reads cached pages verifies memory and misses damage on the medium.
+//! Reads that bypass the page cache. A scrub that reads cached pages verifies memory and misses damage on the
+//! medium.
 //!
-//! `O_DIRECT` is preferred, because it neither evicts pages that clients use nor fills the cache with cold data. Where it
-//! is not available, the cached pages of the range are dropped before an ordinary read.
+//! `O_DIRECT` is preferred, because it neither evicts pages that clients use nor fills the cache with cold
+//! data. Where it is not available, the cached pages of the range are dropped before an ordinary read.
 
 use super::direct::is_unsupported;
 use rustix::fs::{Advice, OFlags};
@@ -14,14 +15,16 @@ use std::path::Path;
 /// The alignment of the offset, length and buffer of a direct read. It is a multiple of the usual logical
 /// block sizes.
 const ALIGNMENT: usize = 4096;
-/// The kernel drops only folios that the range covers completely, so the range is widened to the usual largest folio.
+/// The kernel drops only folios that the range covers completely, so the range is widened to the usual
+/// largest folio.
 const FOLIO_BYTES: u64 = 2 * 1024 * 1024;
 
 /// Fills `into` from disk with the bytes at `offset` of `file`, whose path is `path`.
 pub(super) fn read(path: &Path, file: &File, offset: u64, into: &mut [IoSliceMut<'_>]) -> io::Result<()> {
     let bytes: usize = into.iter().map(|slice| slice.len()).sum();
     let flags = i32::try_from(OFlags::DIRECT.bits()).unwrap_or_default();
-    // A failure to open, such as EMFILE, is no evidence of damage, so the file that is already open is used instead.
+    // A failure to open, such as EMFILE, is no evidence of damage, so the file that is already open is used
+    // instead.
     if let Ok(direct) = File::options().read(true).custom_flags(flags).open(path) {
         match read_aligned(&direct, offset, bytes, into) {
             Err(error) if is_unsupported(&error) => {}

@@ -163,7 +163,8 @@ impl Disk {
         Ok(())
     }
 
-    /// Applies all of `changes` or none. The caller serializes this with other writes and with [`Disk::recover`].
+    /// Applies all of `changes` or none. The caller serializes this with other writes and with
+    /// [`Disk::recover`].
     pub(super) fn write(&self, changes: Changes) -> Result<(), AgentError> {
         if !self.is_degraded()
             && let Some(db) = &self.shared().db

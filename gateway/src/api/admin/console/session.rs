@@ -51,7 +51,7 @@ impl Session {
         end.saturating_sub(now.0)
     }
 
-    /// Returns the cookie's value: `KEY.ID.START_TIME.SESSION_RENEWAL_INTERVAL.MAC`.
+    /// Returns the cookie's value: `KEY.ID.START_TIME.RENEWAL_TIME.MAC`.
     pub(super) fn cookie(&self, secret: &str) -> String {
         let fields = format!(
             "{}.{}.{}.{}",

@@ -62,7 +62,8 @@ const FAMILIES: &[&[Handler]] = &[
     explain::HANDLERS,
 ];
 
-/// Authorizes a request and runs its handler. A denied request is not parsed, so its response reveals nothing.
+/// Authorizes a request and runs its handler. A denied request is not parsed, so its response reveals
+/// nothing.
 pub(super) async fn handle(
     route: &Route,
     call: &Call,

@@ -1,14 +1,17 @@
 //! `GET /v1/fat/user` for callers other than root.
 //!
-//! The metadata service has no index by creator. It scans the versions of all buckets and returns the last row that it examined,
-//! which usually belongs to another tenant. Three rules keep that row's name from the caller:
+//! The metadata service has no index by creator. It scans the versions of all buckets and returns the last
+//! row that it examined, which usually belongs to another tenant. Three rules keep that row's name from the
+//! caller:
 //!
 //! - The cursor is encrypted, padded to a fixed length and bound to the caller.
-//! - A page ends after [`ADMIN_PAGE_OBJECTS`] of the caller's own objects, or after a random number of rows. With a fixed number,
-//!   the page on which one of the caller's objects appears would reveal how many foreign keys sort before it.
-//! - A plain position (`bucket/version/key`, which the console and older gateways use) never decides where a page ends. If it
-//!   did, the presence of `next` would allow a binary search for foreign keys. Such a request returns the caller's versions of
-//!   that one key, and a cursor that scans from the first bucket and omits everything up to the position.
+//! - A page ends after [`ADMIN_PAGE_OBJECTS`] of the caller's own objects, or after a random number of rows.
+//!   With a fixed number, the page on which one of the caller's objects appears would reveal how many foreign
+//!   keys sort before it.
+//! - A plain position (`bucket/version/key`, which the console and older gateways use) never decides where a
+//!   page ends. If it did, the presence of `next` would allow a binary search for foreign keys. Such a
+//!   request returns the caller's versions of that one key, and a cursor that scans from the first bucket and
+//!   omits everything up to the position.
 
 use super::objects::{invalid_position, object_position, parse_position};
 use crate::api::admin::call::Call;
@@ -106,8 +109,8 @@ async fn versions_of_key(
     Ok((found, Some(Cursor { resume: None, skip })))
 }
 
-/// Scans `limit` rows for the caller's objects. A renamed object keeps its creator, so it is omitted if it is in another
-/// account's bucket: its new key may be that account's choice.
+/// Scans `limit` rows for the caller's objects. A renamed object keeps its creator, so it is omitted if it is
+/// in another account's bucket: its new key may be that account's choice.
 async fn visible_objects(
     call: &Call,
     after: Option<UserObjectsCursor>,
@@ -142,8 +145,8 @@ fn is_after((bucket, key, version): &ObjectEntry, position: &UserObjectsCursor) 
 }
 
 impl Cursor {
-    /// The plaintext is the length of `resume` (2 bytes), `resume` padded to [`POSITION_BYTES_MAX`], and `skip`. The caller
-    /// already knows `skip`, so its length need not be hidden.
+    /// The plaintext is the length of `resume` (2 bytes), `resume` padded to [`POSITION_BYTES_MAX`], and
+    /// `skip`. The caller already knows `skip`, so its length need not be hidden.
     fn seal(self, call: &Call) -> String {
         let [resume, skip] = [self.resume, self.skip].map(|it| it.map(object_position).unwrap_or_default());
         let mut plain = u16::try_from(resume.len())

@@ -1,4 +1,5 @@
-//! What a request reports while it runs: its operation, its access log records, and whether its response should begin early.
+//! What a request reports while it runs: its operation, its access log records, and whether its response
+//! should begin early.
 
 use super::trail::Trail;
 use futures::future::BoxFuture;

@@ -1,5 +1,5 @@
-//! An early check of the quotas of a bucket and its account, before a body is read. The command that stores the object makes
-//! the exact check; this only spares clients from sending what cannot be stored.
+//! An early check of the quotas of a bucket and its account, before a body is read. The command that stores
+//! the object makes the exact check; this only spares clients from sending what cannot be stored.
 
 use super::Call;
 use crate::data::get::ObjectName;

@@ -1,6 +1,6 @@
 //! The declaration of an S3 operation: which requests select it, the parameters and headers that it accepts,
-//! the permissions that it needs, its handler, and its entry in `docs/reference/s3.md`. Each family's file has one such
-//! row per operation.
+//! the permissions that it needs, its handler, and its entry in `docs/reference/s3.md`. Each family's file
+//! has one such row per operation.
 
 use super::headers::RejectedHeader;
 use crate::api::s3::call::{Body, Call, OperationResponse};

@@ -1,7 +1,8 @@
-//! Handles copies that were not stored: decides which vendor or link is at fault, and records that for placement.
+//! Handles copies that were not stored: decides which vendor or link is at fault, and records that for
+//! placement.
 //!
-//! A copy that was lost between two vendors of a chain is sent again directly, because either of them may be the cause.
-//! Any other failed copy is only removed here, and `send.rs` replaces it at another vendor.
+//! A copy that was lost between two vendors of a chain is sent again directly, because either of them may be
+//! the cause. Any other failed copy is only removed here, and `send.rs` replaces it at another vendor.
 
 use super::{ChunkSender, PendingCopy};
 use crate::cluster::paths::{Direction, Fault};
@@ -51,7 +52,8 @@ impl ChunkSender<'_> {
         self.start_transfer(vec![pending.placement]);
     }
 
-    /// Records the outcome of a hop. If that identifies a broken link, chains avoid both of its vendors for a while.
+    /// Records the outcome of a hop. If that identifies a broken link, chains avoid both of its vendors for a
+    /// while.
     pub(super) fn update_transfer(&mut self, transfer: usize, update: impl FnOnce(&mut WriteTransfer)) {
         let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == transfer) else {
             return;
@@ -86,8 +88,8 @@ impl ChunkSender<'_> {
         }
         metrics.copies_resent.with_label_values(&["receipt"]).inc();
         if pending.relayed {
-            // The vendor signed for what it received, which an earlier hop may have changed. It now stores other data
-            // under this copy ID, so the copy needs another vendor or another ID.
+            // The vendor signed for what it received, which an earlier hop may have changed. It now stores
+            // other data under this copy ID, so the copy needs another vendor or another ID.
             self.update_transfer(pending.transfer, |transfer| transfer.lost(vendor, &fault));
         } else {
             self.engine
@@ -97,7 +99,8 @@ impl ChunkSender<'_> {
         }
     }
 
-    /// Ends a failed transfer. The first hop is at fault unless it stored its copy; the other copies are sent again.
+    /// Ends a failed transfer. The first hop is at fault unless it stored its copy; the other copies are sent
+    /// again.
     pub(super) fn fail_transfer(&mut self, transfer: usize, refusal: &ChunkRejection) {
         while let Some(at) = self.pending.iter().position(|it| it.transfer == transfer) {
             let pending = self.pending.remove(at);
@@ -116,7 +119,8 @@ impl ChunkSender<'_> {
         }
     }
 
-    /// Aborts stalled transfers. The first hop without an outcome counts as failed, and the copies behind it are sent directly.
+    /// Aborts stalled transfers. The first hop without an outcome counts as failed, and the copies behind it
+    /// are sent directly.
     pub(super) fn fail_overdue(&mut self) {
         let now = self.now();
         let overdue: Vec<(usize, Duration)> = self

@@ -1,9 +1,10 @@
 //! Conditions on the KMS key of a write (`s3:x-amz-server-side-encryption-aws-kms-key-id`).
 //!
-//! Policies must see the key that is really used. That is not known when a request is admitted: it may be named by an alias,
-//! or come from the bucket's default, the multipart upload or the existing object. So a decision that depends on the key is
-//! provisionally allowed and recorded in [`Authorization`]. Every operation that stores data calls [`Call::check_kms_key`] once
-//! it has chosen the encryption, before it reads the body. Policies without such a condition record nothing and cost no lookup.
+//! Policies must see the key that is really used. That is not known when a request is admitted: it may be
+//! named by an alias, or come from the bucket's default, the multipart upload or the existing object. So a
+//! decision that depends on the key is provisionally allowed and recorded in [`Authorization`]. Every
+//! operation that stores data calls [`Call::check_kms_key`] once it has chosen the encryption, before it
+//! reads the body. Policies without such a condition record nothing and cost no lookup.
 
 use super::Caller;
 use super::evaluate::{AccessCheck, Verdict};

@@ -333,8 +333,8 @@ impl Call<'_> {
         if !absent.contains(&error.code()) {
             return error;
         }
-        // A copy or a rename names two objects. Its error is about the source if it names a key or a version, and otherwise
-        // about an If-Match on the destination.
+        // A copy or a rename names two objects. Its error is about the source if it names a key or a version,
+        // and otherwise about an If-Match on the destination.
         let is_about_source = error.code() != ErrorCode::NoSuchKey || error.detail("Key").is_some();
         let has_both = needs.iter().any(|it| it.of_existing) && needs.iter().any(|it| !it.of_existing);
         for need in needs {
@@ -347,8 +347,8 @@ impl Call<'_> {
         error
     }
 
-    /// Requires that the caller may learn whether the object of `need` exists: it could list the bucket with that key as the
-    /// prefix.
+    /// Requires that the caller may learn whether the object of `need` exists: it could list the bucket with
+    /// that key as the prefix.
     ///
     /// # Errors
     /// NoSuchBucket; AccessDenied.
