@@ -131,11 +131,11 @@ async fn files_of_all_sizes_round_trip_across_gateways() -> anyhow::Result<()> {
     one.run(work.path(), &["s3", "rb", &format!("s3://{BUCKET}")])?;
     assert_eq!(other.run(work.path(), &["s3", "ls"])?, "");
     settle::until(settle::deadline(), async || {
-        let used = cluster.admin(1).status()?.space.used;
+        let used = cluster.admin(1).status()?.room.used;
         ensure!(
-            used == before.space.used,
+            used == before.room.used,
             "{used} bytes used, {} before",
-            before.space.used
+            before.room.used
         );
         Ok(())
     })

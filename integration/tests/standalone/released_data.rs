@@ -55,6 +55,16 @@ fn run_upgrade(admin: &Admin, command: &str) -> anyhow::Result<Upgrade> {
     Ok(serde_json::from_str(&output)?)
 }
 
+fn expect_class_rejection(admin: &Admin, expected: &str) -> anyhow::Result<()> {
+    let output = admin.output(&["class", "set", "INVALID", "--copies", "1", "--zones", "2"])?;
+    let message = String::from_utf8(output.stderr)?;
+    ensure!(
+        !output.status.success() && message.contains(expected),
+        "{message}"
+    );
+    Ok(())
+}
+
 /// The binary of an earlier release.
 struct ReleasedBinary {
     binary: PathBuf,
@@ -310,7 +320,10 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
         upgrade.format_level == golden.format_level,
         "the format level was raised without `upgrade finalize`"
     );
+    // Replicas of two releases must store the same text. From level 7 on, they store a typed reason instead.
+    expect_class_rejection(&admin, ": more zones than copies")?;
     let finalized = run_upgrade(&admin, "finalize")?;
+    expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
     ensure!(
         finalized.format_level == upgrade.known_by_all,
         "`upgrade finalize` did not raise the format level"

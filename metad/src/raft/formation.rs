@@ -198,7 +198,7 @@ async fn join(core: &Core, link: &Link, peer: &PeerInfo) -> Result<FormationStat
         ));
     }
     let Some((leader, address)) = &peer.leader else {
-        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, empty the data directories of the remaining nodes too";
+        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, run `ullage metad --recover-alone` on a remaining node, or move their data directories away and restore a backup";
         return Ok(FormationStatus::Waiting(message.to_owned()));
     };
     send_address(core, link, peer.cluster, *leader, address).await?;

@@ -1,4 +1,4 @@
-//! The placement history, which records what happened to copies. `support::past` checks after every command
+//! The placement history, which records what happened to copies. `support::placement_history` checks after every command
 //! that the copies at any earlier time can be reconstructed.
 
 use crate::fixture::{ClusterFixture, raise_to};

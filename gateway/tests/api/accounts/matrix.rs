@@ -134,7 +134,7 @@ const ACCOUNT_OPERATIONS: [(&str, &str); 10] = [
 ];
 
 /// Operations without a row. A release requires a prior offer to the same caller, and is tested in
-/// `releases.rs`. A preflight request has no caller.
+/// `checkout.rs`. A preflight request has no caller.
 const EXCLUDED_OPERATIONS: [&str; 4] = [
     "ReleaseObject",
     "GetReleaseReceipts",

@@ -1,5 +1,5 @@
 //! XML input and output: a size-limited reader that supports no custom entities, and a writer. The documents
-//! themselves are defined in [`super::request_xml`] and [`super::answer`].
+//! themselves are defined in [`super::request_xml`] and [`super::responses`].
 
 mod element;
 mod reader;
