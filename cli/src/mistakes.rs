@@ -50,6 +50,9 @@ fn known_command(path: &str, unknown: &str, after: &[String]) -> Option<String> 
             "manage buckets and objects with an S3 client, for example `aws --endpoint-url http://127.0.0.1:9000 s3 mb s3://BUCKET`"
         }
         ("ullage admin", "info") => "run `ullage admin status` or `ullage admin vendor list`",
+        ("ullage admin", "node" | "nodes") => {
+            "run `ullage admin vendor list` for the storage nodes, or `ullage admin metad list` for the metadata nodes"
+        }
         ("ullage admin", "heal") => {
             "repair is automatic, and `ullage admin status` shows its progress. To verify a vendor's copies now, \
              run `ullage admin vendor scrub VENDOR`"

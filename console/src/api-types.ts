@@ -53,19 +53,19 @@ export interface AccountUsage {
 
 /** The price to approve. */
 export interface Approval {
-  /** The price that the vendor requests. It is required if the vendor has raised its request. */
+  /** The price that the vendor has requested. Required if the vendor has raised its requested price. */
   price?: number | null;
 }
 
 /** The result of approving a price. */
 export interface ApprovedPrice {
-  /** The approved price in millionths of the cluster's currency per GiB and month. */
+  /** The approved price, in millionths of the cluster's currency per GiB-month. */
   price: number;
   /** The vendor's ID. */
   vendor: Id;
 }
 
-/** The numbers of storage audits by result. */
+/** Storage audit counts by result. */
 export interface AuditCounts {
   /** Audits that were inconclusive. */
   cannot_tell: number;
@@ -153,11 +153,49 @@ export interface BucketQuota {
   objects?: number | null;
 }
 
-/** The numbers of chunks by redundancy. */
+/** The settings to apply to a bucket. Settings that are omitted keep their values. */
+export interface BucketSettingsUpdate {
+  /** The new bucket policy document. */
+  policy?: unknown;
+  /** The new versioning state. */
+  versioning?: VersioningUpdate | null;
+}
+
+/** A vendor that was evaluated in a selection. */
+export interface CandidateExplanation {
+  /** The value behind the verdict. Depending on the verdict, it is a time, a size, a price or a count. */
+  figure: number;
+  /** The vendor's name. */
+  name: string;
+  /** The vendor's score at that time. */
+  score: number;
+  /** The vendor's ID. */
+  vendor: Id;
+  /** The outcome, such as `selected`, `spare`, `slow` or `no-room`. */
+  verdict: string;
+  /** The verdict in human-readable form. */
+  why: string;
+}
+
+/** The selections of vendors for one chunk. */
+export interface ChunkExplanation {
+  /** The chunk's ID, as `LEASE.COUNTER`. */
+  chunk: string;
+  /** The chunk's plaintext size in bytes. */
+  length: number;
+  /** The position of its first byte in the object. */
+  offset: number;
+  /** The selection for the write, then those for moves. Empty if none was recorded. */
+  selections: SelectionExplanation[];
+  /** The names of the vendors that store a copy now. */
+  vendors: string[];
+}
+
+/** Chunk counts by redundancy. */
 export interface ChunkHealth {
-  /** Chunks that lack a copy and have more than one left. */
+  /** Under-replicated chunks that have more than one copy left. */
   degraded: number;
-  /** Chunks with all their copies, including `moving` ones. */
+  /** Fully replicated chunks, including `moving` ones. */
   full: number;
   /** Chunks with only one of several copies left. */
   last: number;
@@ -165,7 +203,7 @@ export interface ChunkHealth {
   lost: number;
   /** Chunks with a copy that must move to another vendor. */
   moving: number;
-  /** Chunks whose copies are all offline but not declared lost. They are also in the other counts. */
+  /** Chunks whose copies are all offline but not declared lost. They are also included in the other counts. */
   unreadable: number;
   /** The leader is still counting `unreadable`, or its release does not count it. */
   unreadable_is_lower_bound: boolean;
@@ -181,15 +219,15 @@ export interface Class {
   device_class: string | null;
   /** The write quorum. */
   least: number;
-  /** The most copies of a chunk at vendors of one owner. Gateways without this feature omit the field. */
+  /** The maximum number of copies of a chunk on vendors with the same owner. Gateways without this feature omit the field. */
   max_copies_per_owner: number | null;
-  /** The highest round-trip time from the writing gateway to a vendor, in milliseconds. */
+  /** The maximum round-trip time from the writing gateway to a vendor, in milliseconds. */
   max_latency_ms: number | null;
-  /** The highest vendor price, in millionths of the cluster's currency per GiB and month. */
+  /** The maximum vendor price, in millionths of the cluster's currency per GiB-month. */
   max_price: number | null;
-  /** The lowest recent availability of a vendor, from 0 to 1. */
+  /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability: number | null;
-  /** The name that S3 clients give as the storage class. */
+  /** The name that S3 clients specify as the storage class. */
   name: string;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces: number;
@@ -211,13 +249,13 @@ export interface ClassRule {
   device_class?: string | null;
   /** The write quorum. The default is more than half of `copies`. */
   least?: number | null;
-  /** The most copies of a chunk at vendors of one owner. Null removes the limit, and omitting the field keeps it. */
+  /** The maximum number of copies of a chunk on vendors with the same owner. Null removes the limit, and omitting the field keeps it. */
   max_copies_per_owner?: number | null;
-  /** The highest round-trip time from the writing gateway to a vendor, in milliseconds. */
+  /** The maximum round-trip time from the writing gateway to a vendor, in milliseconds. */
   max_latency_ms?: Quantity | null;
-  /** The highest vendor price, in millionths of the cluster's currency per GiB and month. */
+  /** The maximum vendor price, in millionths of the cluster's currency per GiB-month. */
   max_price?: number | null;
-  /** The lowest recent availability of a vendor, from 0 to 1. */
+  /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability?: Share | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces: number;
@@ -239,13 +277,13 @@ export interface ClassUpdate {
   device_class?: string | null;
   /** The write quorum. */
   least?: number | null;
-  /** The most copies of a chunk at vendors of one owner. */
+  /** The maximum number of copies of a chunk on vendors with the same owner. */
   max_copies_per_owner?: number | null;
-  /** The highest round-trip time from the writing gateway to a vendor, in milliseconds. */
+  /** The maximum round-trip time from the writing gateway to a vendor, in milliseconds. */
   max_latency_ms?: Quantity | null;
-  /** The highest vendor price, in millionths of the cluster's currency per GiB and month. */
+  /** The maximum vendor price, in millionths of the cluster's currency per GiB-month. */
   max_price?: number | null;
-  /** The lowest recent availability of a vendor, from 0 to 1. */
+  /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability?: Share | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces?: number | null;
@@ -311,7 +349,7 @@ export interface DeviceClassSpace {
   capacity: number;
   /** The device class, such as `hdd`. */
   device_class: string;
-  /** Bytes of copies that wait for deletion. */
+  /** Bytes of copies that are awaiting deletion. */
   erasing: number;
   /** Bytes that are available. */
   free: number;
@@ -331,13 +369,13 @@ export interface EndedQuarantine {
 
 /** The body of every response whose status is not 200. */
 export interface ErrorBody {
-  /** A stable identifier for programs, such as `NotFound`. */
+  /** A stable, machine-readable identifier, such as `NotFound`. */
   code: string;
   /** The finding `metadata_no_quorum`. Present only if no metadata leader responds. */
   findings?: Finding[];
   /** Always false. Present only if no metadata leader responds. */
   healthy?: boolean | null;
-  /** An explanation for people. Its wording may change. */
+  /** A human-readable explanation. Its wording may change. */
   message: string;
   /** The cluster's state in one sentence. Present only if no metadata leader responds. */
   summary?: string | null;
@@ -353,11 +391,11 @@ export interface Estimate {
   month_micro: number;
   /** The moves of existing copies that the change would cause. */
   moves: EstimatedMoves;
-  /** The bytes that all copies would occupy. */
+  /** The disk space that all copies would occupy, in bytes. */
   room: number;
   /** The part of `bytes` for which there is no space. */
   short_bytes: number;
-  /** The estimate in sentences. */
+  /** The estimate as human-readable sentences. */
   summary: string[];
   /** All vendors, with what they would store or why they are not eligible. */
   vendors: EstimatedVendor[];
@@ -377,7 +415,7 @@ export interface EstimatedMoves {
   looked_at: number;
   /** How long the moves would take, or null if no rate is known. */
   seconds: number | null;
-  /** The numbers of chunks that could not get a required copy, by reason. */
+  /** The number of chunks for which a required copy could not be placed, by reason. */
   short: Record<string, number>;
   /** Chunks that would be lost if the vendors disappeared without a drain. */
   sole: number;
@@ -387,17 +425,17 @@ export interface EstimatedMoves {
 export interface EstimatedVendor {
   /** Their cost for 30 days, in millionths of the cluster's currency. */
   month_micro: number;
-  /** The bytes of existing copies that would move there. */
+  /** The bytes of existing copies that would move to this vendor. */
   moved: number;
   /** The vendor's name. */
   name: string;
-  /** Its price in millionths of the cluster's currency per GiB and month. */
+  /** Its price, in millionths of the cluster's currency per GiB-month. */
   price: number;
   /** Why the vendor is not eligible, or null if it is. */
   refused: string | null;
   /** Its region. */
   region: string;
-  /** The bytes that copies of the new data would occupy there. */
+  /** The disk space that copies of the new data would occupy on this vendor, in bytes. */
   room: number;
   /** The vendor's ID. */
   vendor: Id;
@@ -433,7 +471,7 @@ export interface FatCopy {
   pieces: number;
   /** The vendor's score when it was selected. */
   score: number;
-  /** `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor is lost). */
+  /** `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor was declared lost). */
   state: string;
   /** The ID of the vendor that stores it. */
   vendor: Id;
@@ -459,7 +497,7 @@ export interface FatObject {
   class: string;
   /** Its entity tag. */
   etag: string;
-  /** Whether the object is so small that it is stored in the metadata. */
+  /** Whether the object is small enough to be stored inline in the metadata. */
   inline: boolean;
   /** The object's key. */
   key: string;
@@ -515,7 +553,7 @@ export interface HistoryEntry {
   at: string;
   /** The chunk's ID, as `LEASE.COUNTER`. */
   chunk: string;
-  /** What happened, such as `copied`, `damaged` or `erased`. See docs/using-s3/history.md. */
+  /** The type of event, such as `copied`, `damaged` or `erased` (deleted). See docs/using-s3/history.md. */
   event: string;
   /** The name of the vendor whose copy was affected or read, or empty. */
   from: string;
@@ -533,13 +571,13 @@ export interface InventoryStatus {
   failures: Record<string, string>;
   /** Reports that are being generated. */
   running: number;
-  /** Reports that are due and wait for a gateway. */
+  /** Reports that are due and are waiting for a gateway. */
   waiting: number;
 }
 
 /** An invitation for one vendor. */
 export interface Invitation {
-  /** How long the token is valid, in milliseconds. */
+  /** The token's TTL in milliseconds. */
   life_ms: number;
   /** The owner that is assigned to the vendor. */
   owner: string | null;
@@ -606,7 +644,7 @@ export interface Lease {
   lease: Id;
   /** Milliseconds until it expires. */
   left_ms: number;
-  /** Whether the leader has requested its return. */
+  /** Whether the leader has recalled the lease. */
   recalled: boolean;
   /** Its space at each vendor. */
   rows: LeaseVendor[];
@@ -680,7 +718,7 @@ export interface ListedObject {
   key: string;
   /** The object's size in bytes. */
   length: number;
-  /** How it is stored, in words, such as `inline` or `3 chunks`. */
+  /** A description of how it is stored, such as `inline` or `3 chunks`. */
   place: string;
   /** `lost` or `unreadable`. Present only in the listing of lost objects. */
   state?: string | null;
@@ -718,7 +756,7 @@ export interface Member {
   address: string;
   /** Whether it is the leader. */
   leads: boolean;
-  /** The index of the last log entry that it is known to have. */
+  /** The Raft match index: the last log entry that is known to be replicated to this node. */
   matched_index: number | null;
   /** The node's ID: 16 hexadecimal digits, as in its certificate. */
   node: string;
@@ -808,7 +846,7 @@ export interface NewAccount {
 
 /** The conditions of an invitation. */
 export interface NewInvitation {
-  /** How long the token is valid, in milliseconds. */
+  /** The token's TTL in milliseconds. */
   life_ms?: Quantity | null;
   /** The owner to assign to the vendor. */
   owner?: string | null;
@@ -872,7 +910,7 @@ export interface NewReservation {
   bytes: Quantity;
   /** The storage class. The default is `STANDARD`. */
   class?: string | null;
-  /** The highest vendor price, in millionths of the cluster's currency per GiB and month. */
+  /** The maximum vendor price, in millionths of the cluster's currency per GiB-month. */
   max_price?: number | null;
   /** How long the reservation lasts, in seconds. */
   seconds: Quantity;
@@ -904,7 +942,7 @@ export interface NewTarget {
   jetstream?: boolean;
   /** The target's protocol. */
   kind: TargetKind;
-  /** The most entries that may be queued. The default is 1,000,000. */
+  /** The maximum number of queued entries. The default is 1,000,000. */
   queue_limit?: number | null;
   /** For S3: the destination's region. The default is `us-east-1`. */
   region?: string | null;
@@ -942,7 +980,7 @@ export interface ObjectPage {
   objects: ListedObject[];
 }
 
-/** The queues of all targets together. */
+/** Totals for the queues of all targets. */
 export interface OutboxStatus {
   /** The number of entries that failed permanently. */
   failed: number;
@@ -958,6 +996,28 @@ export interface OutboxStatus {
   waiting: number;
 }
 
+/** The reasons for the placement of an object. */
+export interface PlacementExplanation {
+  /** The object's bucket. */
+  bucket: string;
+  /** The selections for each chunk. */
+  chunks: ChunkExplanation[];
+  /** Its storage class. */
+  class: string;
+  /** The object's key. */
+  key: string;
+  /** The object's size in bytes. */
+  length: number;
+  /** Descriptions of the vendors that were recorded only as a count, for the chunk that has the most of them. */
+  others: string[];
+  /** The object and the rule of its class in one sentence. */
+  summary: string;
+  /** The vendors that were evaluated for any chunk, in descending order of copies stored. */
+  vendors: VendorExplanation[];
+  /** The version ID. */
+  version: string;
+}
+
 /** The policy for price increases. */
 export interface PriceApproval {
   /** Whether increases wait for the operator's approval. */
@@ -966,7 +1026,7 @@ export interface PriceApproval {
 
 /** A vendor's progress on probation. */
 export interface Probation {
-  /** Audits passed since the probation began or a response was last wrong. */
+  /** Audits passed since the probation began or since the last wrong response. */
   passed: number;
   /** The number of passed audits that ends the probation. */
   required: number;
@@ -991,6 +1051,40 @@ export type Quantity = number | string;
 export interface RecordedBackup {
   /** False if the cluster's format level is too old to record backups. */
   noted: boolean;
+}
+
+/** The health of the cluster and the progress of repair and rebalancing. */
+export interface RepairOverview {
+  /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
+  checking: boolean;
+  /** Chunk counts by redundancy, or null at format levels that do not count chunks. */
+  chunks: ChunkHealth | null;
+  /** The names of vendors that failed repeated audits. Absent if there are none. */
+  distrusted?: string[];
+  /** The health findings, most severe first. */
+  findings: Finding[];
+  /** True if no finding makes the cluster unhealthy and `checking` is false. */
+  healthy: boolean;
+  /** When the last metadata backup began (RFC 3339). Absent if there never was one. */
+  last_backup?: string | null;
+  /** The names of vendors that are shutting down. Absent if there are none. */
+  leaving?: string[];
+  /** The moves since the current leader was elected, by reason. */
+  moves: MoveTotals[];
+  /** The age of the oldest under-replicated chunk, in milliseconds. */
+  oldest_ms: number | null;
+  /** The bytes that those copies occupy. */
+  quarantined_bytes?: number | null;
+  /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
+  quarantined_copies?: number | null;
+  /** The cluster's state in one sentence. */
+  summary: string;
+  /** Whether a placement scan of all chunks is running. */
+  surveying: boolean;
+  /** The plan and progress of each vendor. */
+  vendors: VendorPlanStatus[];
+  /** The chunks that cannot be moved now, by reason. */
+  waiting: WaitingChunks[];
 }
 
 /** The state of a bucket's replication. */
@@ -1029,13 +1123,13 @@ export interface Reservation {
   created: string;
   /** The bytes that can still be stored. */
   left: number;
-  /** The highest vendor price, in millionths of the cluster's currency per GiB and month. */
+  /** The maximum vendor price, in millionths of the cluster's currency per GiB-month. */
   max_price: number | null;
   /** The name of the user who owns it. */
   owner: string;
   /** Its name, such as `reservation-12`. */
   reservation: string;
-  /** The bytes for which no vendor has space now. */
+  /** The shortfall: bytes for which no vendor currently has space. */
   short: number;
   /** `active`, `short` (of space), `used up`, `expired` or `returned`. */
   state: string;
@@ -1053,13 +1147,13 @@ export interface Reservation {
 export interface ReservationLimit {
   /** The limit in bytes, if it is a size. */
   bytes: number | null;
-  /** The limit in words. */
+  /** The limit in human-readable form. */
   limit: string;
   /** The name of the account or user. */
   name: string | null;
   /** `default`, `account` or `user`. */
   scope: string;
-  /** The limit from 0 to 1, if it is a share of the free space. */
+  /** The limit from 0 to 1, if it is a fraction of the free space. */
   share: number | null;
 }
 
@@ -1099,22 +1193,6 @@ export interface RevokedVendor {
   revoked: Id;
 }
 
-/** Storage space by state. */
-export interface SpaceByState {
-  /** The total in bytes. */
-  capacity: number;
-  /** Bytes of copies that wait for deletion. */
-  erasing: number;
-  /** Bytes that are available. */
-  free: number;
-  /** Bytes that gateways have leased for writes. */
-  leased: number;
-  /** Bytes that users have reserved and not leased yet. */
-  reserved: number;
-  /** Bytes that copies occupy. */
-  used: number;
-}
-
 /** The last scrub that an operator requested. */
 export interface Scrub {
   /** The devices that store copies. */
@@ -1147,6 +1225,16 @@ export interface ScrubbedDevice {
   total_bytes: number;
 }
 
+/** One selection of vendors, for a write or a move. */
+export interface SelectionExplanation {
+  /** The name of the move's destination, or null for the write. */
+  moved_to: string | null;
+  /** The number of other vendors, by verdict. */
+  others: Record<string, number>;
+  /** The candidate vendors whose evaluation was recorded. */
+  weighed: CandidateExplanation[];
+}
+
 /** A vendor's usage of one device class on one day, or in the part of a day with one price and one owner. */
 export interface SettlementLine {
   /** The amount owed, in millionths of the cluster's currency. */
@@ -1175,7 +1263,7 @@ export interface SettlementLine {
   of_ms: number;
   /** The vendor's owner. */
   owner: string;
-  /** The price in millionths of the cluster's currency per GiB and month. */
+  /** The price, in millionths of the cluster's currency per GiB-month. */
   price_micro: number;
   /** Bytes that clients read from the vendor. */
   read_bytes: number;
@@ -1189,16 +1277,32 @@ export interface SettlementLine {
   written_bytes: number;
 }
 
-/** A page of vendors' accounts. */
+/** A page of vendor ledger entries. */
 export interface SettlementPage {
-  /** The accounts on this page. */
+  /** The ledger entries on this page. */
   accounts: SettlementLine[];
   /** The cursor of the next page, or null on the last page. */
   next: string | null;
 }
 
-/** A share in a request: a number from 0 to 1, or a percentage such as `99.9%`. */
+/** A fraction in a request: a number from 0 to 1, or a percentage such as `99.9%`. */
 export type Share = number | string;
+
+/** Storage space by state. */
+export interface SpaceByState {
+  /** The total in bytes. */
+  capacity: number;
+  /** Bytes of copies that are awaiting deletion. */
+  erasing: number;
+  /** Bytes that are available. */
+  free: number;
+  /** Bytes that gateways have leased for writes. */
+  leased: number;
+  /** Bytes that users have reserved and not leased yet. */
+  reserved: number;
+  /** Bytes that copies occupy. */
+  used: number;
+}
 
 /** A scrub that was just requested. */
 export interface StartedScrub {
@@ -1216,7 +1320,7 @@ export interface Status {
   applied_index: number;
   /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
   checking?: boolean;
-  /** The chunks by redundancy, or null at format levels that do not count them. */
+  /** Chunk counts by redundancy, or null at format levels that do not count chunks. */
   chunks?: ChunkHealth | null;
   /** The cluster's ID. */
   cluster: string;
@@ -1228,7 +1332,7 @@ export interface Status {
   epoch: number;
   /** Deletion orders that vendors have not acknowledged, counted up to 10,000. */
   erase_backlog: number;
-  /** The health findings, the most severe first. */
+  /** The health findings, most severe first. */
   findings?: Finding[];
   /** True if no finding makes the cluster unhealthy and `checking` is false. */
   healthy?: boolean;
@@ -1248,7 +1352,7 @@ export interface Status {
   moves?: MoveTotals[];
   /** The ID of the metadata node that responded. */
   node: string;
-  /** The age of the oldest chunk that lacks a copy, in milliseconds. */
+  /** The age of the oldest under-replicated chunk, in milliseconds. */
   oldest_ms?: number | null;
   /** The notification and replication queues. Absent if there are no targets. */
   outbox?: OutboxStatus | null;
@@ -1256,11 +1360,11 @@ export interface Status {
   quarantined_bytes?: number | null;
   /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
   quarantined_copies?: number | null;
-  /** The pause and rate limit of rebalancing. */
+  /** The pause state and rate limit of rebalancing. */
   rebalance: MoveControl;
   /** Entries in the garbage collection queue, counted up to 10,000. */
   release_queue: number;
-  /** The pause and rate limit of repair. */
+  /** The pause state and rate limit of repair. */
   repair: MoveControl;
   /** The space of all vendors that have not been removed. */
   room: SpaceByState;
@@ -1302,7 +1406,7 @@ export interface Target {
   last_failure: string | null;
   /** The target's name. */
   name: string;
-  /** The most entries that may be queued. */
+  /** The maximum number of queued entries. */
   queue_limit: number;
   /** `idle`, `delivering`, `failing`, `full` or `removed`. */
   state: string;
@@ -1315,14 +1419,6 @@ export interface Target {
 /** The protocol of a target. */
 export type TargetKind = "webhook" | "nats" | "s3";
 
-/** The options of a change to a vendor's plan. */
-export interface VendorPlanOptions {
-  /** The length of the maintenance or the timeout, in milliseconds. */
-  for_ms?: Quantity | null;
-  /** Skips the safety checks of a drain or a removal. */
-  forced?: boolean;
-}
-
 /** The result of a successful test. */
 export interface TestedTarget {
   /** The target's name. */
@@ -1333,9 +1429,9 @@ export interface TestedTarget {
 
 /** The network limits that a vendor's owner has set, and their usage. */
 export interface Traffic {
-  /** The most bytes per second that the vendor receives, or null for no limit. */
+  /** The download limit in bytes per second, or null for no limit. */
   download_rate: number | null;
-  /** The most bytes that it sends and receives per calendar month, or null for no limit. */
+  /** The limit on bytes sent and received per calendar month, or null for no limit. */
   monthly_limit: number | null;
   /** Bytes received in this calendar month. */
   received_bytes: number;
@@ -1343,7 +1439,7 @@ export interface Traffic {
   sent_bytes: number;
   /** `normal`, `near_limit`, `at_limit` or `exhausted`. */
   state: string;
-  /** The most bytes per second that the vendor sends, or null for no limit. */
+  /** The upload limit in bytes per second, or null for no limit. */
   upload_rate: number | null;
 }
 
@@ -1355,40 +1451,6 @@ export interface Upgrade {
   known_by_all: number;
   /** The metadata nodes. */
   members: MemberRelease[];
-}
-
-/** The health of the cluster and the progress of repair and rebalancing. */
-export interface RepairOverview {
-  /** No problem is known, but a placement scan is running, so the chunk counts are incomplete. */
-  checking: boolean;
-  /** The chunks by redundancy, or null at format levels that do not count them. */
-  chunks: ChunkHealth | null;
-  /** The names of vendors that failed repeated audits. Absent if there are none. */
-  distrusted?: string[];
-  /** The health findings, the most severe first. */
-  findings: Finding[];
-  /** True if no finding makes the cluster unhealthy and `checking` is false. */
-  healthy: boolean;
-  /** When the last metadata backup began (RFC 3339). Absent if there never was one. */
-  last_backup?: string | null;
-  /** The names of vendors that are shutting down. Absent if there are none. */
-  leaving?: string[];
-  /** The moves since the current leader was elected, by reason. */
-  moves: MoveTotals[];
-  /** The age of the oldest chunk that lacks a copy, in milliseconds. */
-  oldest_ms: number | null;
-  /** The bytes that those copies occupy. */
-  quarantined_bytes?: number | null;
-  /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
-  quarantined_copies?: number | null;
-  /** The cluster's state in one sentence. */
-  summary: string;
-  /** Whether a placement scan of all chunks is running. */
-  surveying: boolean;
-  /** The plan and progress of each vendor. */
-  vendors: VendorPlanStatus[];
-  /** The chunks that cannot be moved now, by reason. */
-  waiting: WaitingChunks[];
 }
 
 /** A user. */
@@ -1421,7 +1483,7 @@ export interface Vendor {
   leaving: string | null;
   /** Its own timeout before it is declared lost, in milliseconds. Absent if it uses the cluster's. */
   lost_after_ms?: number | null;
-  /** The rest of that timeout in milliseconds. Present only while the vendor is dead. */
+  /** The remainder of that timeout in milliseconds. Present only while the vendor is dead. */
   lost_in_ms?: number | null;
   /** The vendor's name. */
   name: string;
@@ -1433,7 +1495,7 @@ export interface Vendor {
   plan: string;
   /** The price before a recent increase that was accepted automatically. */
   previous_price: number | null;
-  /** Its price in millionths of the cluster's currency per GiB and month. */
+  /** Its price, in millionths of the cluster's currency per GiB-month. */
   price: number;
   /** Its progress on probation, or null if it is not on probation. */
   probation: Probation | null;
@@ -1445,7 +1507,7 @@ export interface Vendor {
   rack: string;
   /** Its region. */
   region: string;
-  /** A higher price that waits for the operator's approval. */
+  /** A higher price that is awaiting the operator's approval. */
   requested_price: number | null;
   /** Its space on all devices. */
   room: SpaceByState;
@@ -1491,6 +1553,18 @@ export interface VendorAudits {
   wrong: number;
 }
 
+/** How a vendor was evaluated across all chunks of an object. */
+export interface VendorExplanation {
+  /** The number of chunks of which it stores a copy now. */
+  copies: number;
+  /** The vendor's name. */
+  name: string;
+  /** The vendor's ID. */
+  vendor: Id;
+  /** Human-readable reasons, most frequent first. */
+  why: string[];
+}
+
 /** A gateway's measurements of its network path to one vendor. */
 export interface VendorPath {
   /** The write throughput in bytes per second. */
@@ -1499,7 +1573,7 @@ export interface VendorPath {
   direct: boolean;
   /** Why writes avoid the vendor while others are available, or null if they do not. */
   discarded: string | null;
-  /** The recent share of failed transfers, from 0 to 1. */
+  /** The recent fraction of transfers that failed, from 0 to 1. */
   failure_rate: number;
   /** The number of network hops, if the last probe reported it. */
   hops: number | null;
@@ -1507,7 +1581,7 @@ export interface VendorPath {
   in_flight: number;
   /** The mean time from the first byte of a write to its receipt, in microseconds. */
   latency_us: number;
-  /** The recent share of lost probes, from 0 to 1. */
+  /** The recent fraction of probes that were lost, from 0 to 1. */
   loss: number;
   /** The read throughput in bytes per second. */
   read_bytes_per_second: number;
@@ -1517,6 +1591,48 @@ export interface VendorPath {
   rtt_us: number | null;
   /** The score by which vendors are selected. Higher is better. */
   score: number;
+  /** The vendor's ID. */
+  vendor: Id;
+}
+
+/** The options of a change to a vendor's plan. */
+export interface VendorPlanOptions {
+  /** The length of the maintenance or the timeout, in milliseconds. */
+  for_ms?: Quantity | null;
+  /** Skips the safety checks of a drain or a removal. */
+  forced?: boolean;
+}
+
+/** The plan for a vendor and its progress. */
+export interface VendorPlanStatus {
+  /** The recent rate at which copies moved off it. */
+  bytes_per_second: number;
+  /** Copies that are being moved off it. */
+  in_flight: number;
+  /** Its own timeout before it is declared lost, in milliseconds. Absent if it uses the cluster's. */
+  lost_after_ms?: number | null;
+  /** The remainder of that timeout in milliseconds. Present only while the vendor is dead. */
+  lost_in_ms?: number | null;
+  /** When its maintenance ends (RFC 3339). Absent outside maintenance. */
+  maintenance_until?: string | null;
+  /** The vendor's name. */
+  name: string;
+  /** Human-readable details, or empty. */
+  note: string;
+  /** `stay`, `drain`, `maintenance`, `given up` (declared lost) or `removed`. */
+  plan: string;
+  /** The bytes that those copies occupy. */
+  quarantined_bytes: number;
+  /** Copies from earlier epochs that it stores and that are not in the metadata. */
+  quarantined_copies: number;
+  /** Seconds since its last complete scrub, or null if none has completed since its agent started. */
+  scrubbed_ago_s: number | null;
+  /** The kind of pressure for which the vendor requests offloading: `full`, `device` or `queue`. Null if there is none. */
+  strain: string | null;
+  /** The estimated time until a drain completes, in human-readable form, or null if there is no estimate. */
+  time_left: string | null;
+  /** Bytes of the copies that it still stores. */
+  used: number;
   /** The vendor's ID. */
   vendor: Id;
 }
@@ -1535,131 +1651,15 @@ export interface VendorTrust {
   vendor: Id;
 }
 
-/** The plan for a vendor and its progress. */
-export interface VendorPlanStatus {
-  /** The recent rate at which copies moved off it. */
-  bytes_per_second: number;
-  /** Copies that are being moved off it. */
-  in_flight: number;
-  /** Its own timeout before it is declared lost, in milliseconds. Absent if it uses the cluster's. */
-  lost_after_ms?: number | null;
-  /** The rest of that timeout in milliseconds. Present only while the vendor is dead. */
-  lost_in_ms?: number | null;
-  /** When its maintenance ends (RFC 3339). Absent outside maintenance. */
-  maintenance_until?: string | null;
-  /** The vendor's name. */
-  name: string;
-  /** Further details in words, or empty. */
-  note: string;
-  /** `stay`, `drain`, `maintenance`, `given up` (declared lost) or `removed`. */
-  plan: string;
-  /** The bytes that those copies occupy. */
-  quarantined_bytes: number;
-  /** Copies from earlier epochs that it stores and that are not in the metadata. */
-  quarantined_copies: number;
-  /** Seconds since its last complete scrub, or null if none has completed since its agent started. */
-  scrubbed_ago_s: number | null;
-  /** Why the vendor requests offloading: `full`, `device` or `queue`. Null if it does not. */
-  strain: string | null;
-  /** The estimated time until a drain completes, in words, or null if there is no estimate. */
-  time_left: string | null;
-  /** Bytes of the copies that it still stores. */
-  used: number;
-  /** The vendor's ID. */
-  vendor: Id;
-}
-
-/** Chunks that cannot be moved for the same reason. */
-export interface WaitingChunks {
-  /** The number of such chunks among those that were examined last. */
-  chunks: number;
-  /** What prevents the move. */
-  reason: string;
-}
-
-/** The settings to apply to a bucket. Settings that are omitted keep their values. */
-export interface BucketSettingsUpdate {
-  /** The new bucket policy document. */
-  policy?: unknown;
-  /** The new versioning state. */
-  versioning?: VersioningUpdate | null;
-}
-
 /** A versioning state that a bucket can be given. */
 export type VersioningUpdate = "enabled" | "suspended";
 
-/** The reasons for the placement of an object. */
-export interface PlacementExplanation {
-  /** The object's bucket. */
-  bucket: string;
-  /** The selections for each chunk. */
-  chunks: ChunkExplanation[];
-  /** Its storage class. */
-  class: string;
-  /** The object's key. */
-  key: string;
-  /** The object's size in bytes. */
-  length: number;
-  /** The vendors that were only counted, in words, for the chunk that has the most of them. */
-  others: string[];
-  /** The object and the rule of its class in one sentence. */
-  summary: string;
-  /** The vendors that were evaluated for any chunk, those with the most copies first. */
-  vendors: VendorExplanation[];
-  /** The version ID. */
-  version: string;
-}
-
-/** A vendor that was evaluated in a selection. */
-export interface CandidateExplanation {
-  /** The value behind the verdict. Depending on the verdict, it is a time, a size, a price or a count. */
-  figure: number;
-  /** The vendor's name. */
-  name: string;
-  /** The vendor's score at that time. */
-  score: number;
-  /** The vendor's ID. */
-  vendor: Id;
-  /** The outcome, such as `selected`, `spare`, `slow` or `no-room`. */
-  verdict: string;
-  /** The verdict in words. */
-  why: string;
-}
-
-/** The selections of vendors for one chunk. */
-export interface ChunkExplanation {
-  /** The chunk's ID, as `LEASE.COUNTER`. */
-  chunk: string;
-  /** The chunk's plaintext size in bytes. */
-  length: number;
-  /** The position of its first byte in the object. */
-  offset: number;
-  /** The selection for the write, then those for moves. Empty if none was recorded. */
-  selections: SelectionExplanation[];
-  /** The names of the vendors that store a copy now. */
-  vendors: string[];
-}
-
-/** One selection of vendors, for a write or a move. */
-export interface SelectionExplanation {
-  /** The name of the move's destination, or null for the write. */
-  moved_to: string | null;
-  /** The numbers of further vendors, by verdict. */
-  others: Record<string, number>;
-  /** The vendors whose evaluation was recorded. */
-  weighed: CandidateExplanation[];
-}
-
-/** How a vendor was evaluated across all chunks of an object. */
-export interface VendorExplanation {
-  /** The number of chunks of which it stores a copy now. */
-  copies: number;
-  /** The vendor's name. */
-  name: string;
-  /** The vendor's ID. */
-  vendor: Id;
-  /** The reasons in words, the most frequent first. */
-  why: string[];
+/** Chunks that cannot be moved for the same reason. */
+export interface WaitingChunks {
+  /** The number of such chunks among those most recently examined. */
+  chunks: number;
+  /** What prevents the move. */
+  reason: string;
 }
 
 /** The query, request body and response of each route. */
@@ -1742,7 +1742,7 @@ export interface Routes {
     body: ClassRule;
     response: Class;
   };
-  /** Lists what happened to an object's copies since it was stored, the oldest event first */
+  /** Lists the events that affected an object's copies since it was stored, oldest first */
   "GET /v1/fat/history": {
     query: {
       bucket: string;
@@ -1930,7 +1930,7 @@ export interface Routes {
     body: ResyncRequest;
     response: Replication;
   };
-  /** Lists the reservation limits, the default first */
+  /** Lists the reservation limits, starting with the default */
   "GET /v1/reservation-limits": {
     response: ReservationLimit[];
   };
@@ -1961,7 +1961,7 @@ export interface Routes {
     body: Extension;
     response: Reservation;
   };
-  /** Lists the daily accounts of vendors */
+  /** Lists the vendors' daily ledger entries */
   "GET /v1/settlement": {
     query: {
       from?: string;
@@ -2092,7 +2092,7 @@ export interface Routes {
   "POST /v1/vendors/{vendor}/revoke": {
     response: RevokedVendor;
   };
-  /** Returns the progress of the last scrub that an operator requested of a vendor */
+  /** Returns the progress of the last scrub that an operator requested on a vendor */
   "GET /v1/vendors/{vendor}/scrub": {
     response: Scrub;
   };

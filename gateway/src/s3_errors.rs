@@ -53,7 +53,10 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
         Error::BodyLength { .. } => ErrorCode::IncompleteBody.into(),
         Error::Unavailable(reason) => {
             warn!(reason, "the metadata service is unavailable");
-            ErrorCode::ServiceUnavailable.into()
+            S3Error::new(
+                ErrorCode::ServiceUnavailable,
+                "The store's metadata service is unavailable. Try again later.",
+            )
         }
         Error::NotStored(reason) => {
             warn!(reason, "write failed: too few vendors stored a chunk");

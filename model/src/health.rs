@@ -145,7 +145,7 @@ codes! {
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
     /// The last backup of the metadata is more than a day old.
     BackupOld = "backup_old", Warning, unhealthy: false;
-    /// The metadata have never been backed up.
+    /// The metadata has never been backed up.
     BackupMissing = "backup_missing", Info, unhealthy: false;
     /// Vendors keep copies that the FAT has not named since a restore.
     CopiesQuarantined = "copies_quarantined", Info, unhealthy: false;

@@ -21,6 +21,9 @@ fn remedy(error: &anyhow::Error) -> Option<&'static str> {
             true => {
                 "check that this is the admin port, and check the gateway's log. The change may still have been applied"
             }
+            false if unreachable.is_plain_http() => {
+                "this port serves plain HTTP: use http:// in the endpoint"
+            }
             false => {
                 "start the store, or specify its location with --data DIR (standalone store), --endpoint HOST:PORT or ULLAGE_ADMIN_ENDPOINT"
             }

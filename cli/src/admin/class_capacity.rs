@@ -55,7 +55,7 @@ pub(super) fn capacity_shortfall(class: &Class, vendors: &[Vendor]) -> Option<Fa
         return exceeds_limits(class, &eligible);
     };
     let remedy = format!(
-        "start or invite more vendors (`ullage admin vendor list` shows which are online), or relax the class with `ullage admin class set {name}`"
+        "start or invite more vendors (`ullage admin vendor list` shows which are online), or relax the class with `ullage admin class update {name}`"
     );
     Some(Fault { problem, remedy })
 }

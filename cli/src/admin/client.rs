@@ -65,6 +65,13 @@ pub struct GatewayUnreachable {
     pub connected: bool,
 }
 
+impl GatewayUnreachable {
+    /// Returns whether a TLS handshake received something other than TLS. The HTTP client reports this only as text.
+    pub fn is_plain_http(&self) -> bool {
+        self.cause.contains("InvalidContentType")
+    }
+}
+
 /// Parses `endpoint` as a URL. The scheme defaults to `http`.
 pub(super) fn url(endpoint: &str) -> Result<Url, String> {
     let endpoint = endpoint.trim();

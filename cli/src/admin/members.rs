@@ -224,7 +224,7 @@ pub(super) async fn invite(client: &Client, invitation: &Invitation, out: Printe
     eprintln!(
         "This token admits one vendor and can be used once. Save it on the vendor in a file that only \
          the agent can read,\nand set `join_token_file` in the agent's settings (or --join-token-file) \
-         to that file:\n"
+         to that file.\n"
     );
     println!("{token}");
     eprintln!("\nOr send this command to the owner of the disk, who then needs no settings file:\n");

@@ -113,7 +113,8 @@ enum Command {
     /// Run an end-to-end check: write objects through S3, read them back, compare and delete them. Reports
     /// each problem with a suggested fix, and exits with status 1 if a check fails.
     Doctor(Doctor),
-    /// Back up the metadata. A full restore needs this backup, the vendors and the key-encryption key.
+    /// Back up the metadata. A full restore needs this backup, the vendors, the key-encryption key and, in a
+    /// cluster, the cluster secret.
     Backup(Backup),
     /// Manage vendors (storage nodes), the servers that offer disk space.
     #[command(subcommand)]

@@ -27,7 +27,7 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
             }),
             ("FAILURES", |(path, _)| Cell::ratio(Some(path.failure_rate))),
             ("IN FLIGHT", |(path, _)| path.in_flight.cell()),
-            ("DISCARDED", |(path, _)| path.discarded.cell()),
+            ("EXCLUDED", |(path, _)| path.discarded.cell()),
             ("NAME", |(_, name)| name.cell()),
         ],
     );

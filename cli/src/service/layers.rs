@@ -97,10 +97,12 @@ pub fn missing_setting(file: Option<&Path>, name: &str) -> BadConfiguration {
     let flag = name.replace('_', "-");
     BadConfiguration(match file {
         Some(file) => format!(
-            "{name} is missing: specify --{flag}, or set it in {}",
+            "the setting `{name}` is required: specify --{flag}, or set it in {}",
             file.display()
         ),
-        None => format!("{name} is missing: specify --{flag}, or a settings file with --config"),
+        None => {
+            format!("the setting `{name}` is required: specify --{flag}, or a settings file with --config")
+        }
     })
 }
 
@@ -300,7 +302,7 @@ mod tests {
         assert!(refused.is::<crate::BadConfiguration>());
         let refused = refused.to_string();
         assert!(
-            refused.starts_with("data is missing: specify --data") && refused.contains(&name),
+            refused.starts_with("the setting `data` is required: specify --data") && refused.contains(&name),
             "{refused}"
         );
         let refused = load::<Config>(None, Table::new()).expect_err("no data");

@@ -39,7 +39,7 @@ settings! {
         #[setting(Count)]
         pub copies: u32 = 2,
         /// Space that each device may use, at least 256 MiB.
-        #[setting(Size, shown_default = "an equal share of 90% of the free space, or as much as the store has")]
+        #[setting(Size, shown_default = "an equal share of 90% of the free space, or the existing store's value")]
         pub device_capacity: Option<u64>,
     }
 }
@@ -181,10 +181,10 @@ fn shared<C: Declared>() -> Vec<Setting> {
 fn missing_data(file: Option<&Path>) -> BadConfiguration {
     BadConfiguration(match file {
         Some(file) => format!(
-            "data is missing: specify --data DIR, or set it in {}",
+            "the setting `data` is required: specify --data DIR, or set it in {}",
             file.display()
         ),
-        None => "data is missing: specify --data DIR".to_owned(),
+        None => "the setting `data` is required: specify --data DIR".to_owned(),
     })
 }
 

@@ -157,6 +157,15 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
             && String::from_utf8_lossy(&status.stdout).contains("critical metadata_no_quorum: "),
         "{status:?}"
     );
+    let survivor = &cluster.metads[(leader + 2) % cluster.metads.len()];
+    ullage_integration::settle::until(ullage_integration::daemon::ready_deadline(), async || {
+        ensure!(
+            survivor.log()?.contains("no Raft quorum"),
+            "the surviving node logged nothing"
+        );
+        Ok(())
+    })
+    .await?;
 
     for index in killed {
         cluster.metads[index].spawn()?;

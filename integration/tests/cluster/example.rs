@@ -239,7 +239,7 @@ fn readme_walkthrough_works() -> anyhow::Result<()> {
         2,
         "{text}"
     );
-    for row in ["vendor-1  alive", "vendor-4  alive", "units/ullage-metad.service"] {
+    for row in ["server-1  alive", "server-4  alive", "units/ullage-metad.service"] {
         assert!(text.contains(row), "{row} not found in:\n{text}");
     }
     Ok(())

@@ -173,7 +173,7 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
         "{found:#?}"
     );
     ensure!(
-        found[1].contains("store an object") && found[1].contains("not enough free space on 5 vendors"),
+        found[1].contains("store an object") && found[1].contains("cannot find 5 eligible vendors"),
         "{found:#?}"
     );
     assert_eq!(buckets(&store)?, [""; 0]);

@@ -132,6 +132,14 @@ async fn admin_needs_no_data_directory_if_endpoint_and_keys_are_given() -> anyho
     Ok(())
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn https_on_a_plain_http_port_is_explained() -> anyhow::Result<()> {
+    let store = Standalone::start(Options::single()).await?;
+    let line = format!("--endpoint https://{} class list", store.admin_address());
+    check(&mut admin(&store, &line)?, 1, &["this port serves plain HTTP"])?;
+    Ok(())
+}
+
 /// Sends an unsigned GET, and returns the status and the body.
 async fn get(address: SocketAddr, host: &str, path: &str, accept: &str) -> anyhow::Result<(u16, String)> {
     let mut connection = Connection::open(address).await?;
@@ -226,7 +234,7 @@ async fn fat_show_of_a_large_object_begins_with_a_summary() -> anyhow::Result<()
     let object: serde_json::Value = serde_json::from_str(&json)?;
     let chunks = object["chunks"].as_array().context("no chunks")?.len();
     let expected = format!(
-        "Size:     12.0 MiB (12582912 bytes)\nChunks:   {chunks}\n\
+        "Size:     12 MiB (12582912 bytes)\nChunks:   {chunks}\n\
          Copies:   {} readable; class STANDARD requires 2 per chunk\nHealth:   fully replicated\nVendors:  v",
         2 * chunks
     );

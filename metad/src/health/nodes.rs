@@ -48,9 +48,15 @@ pub(super) async fn watch_quorum(metad: Arc<Metad>) {
             progressed = Instant::now();
         }
         let stalled = progressed.elapsed();
-        metad
-            .lacks_quorum
-            .store(stalled >= NO_QUORUM_AFTER, Ordering::Relaxed);
+        let lacks_quorum = stalled >= NO_QUORUM_AFTER;
+        let has_changed = metad.lacks_quorum.swap(lacks_quorum, Ordering::Relaxed) != lacks_quorum;
+        if has_changed && lacks_quorum {
+            tracing::warn!(
+                "no Raft quorum: reads and writes fail until a majority of the metadata nodes is reachable"
+            );
+        } else if has_changed {
+            tracing::info!("Raft quorum is available again");
+        }
         metad
             .group
             .allow_elections(!metad.space().is_low() || stalled >= STALLED_AFTER);

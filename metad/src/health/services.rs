@@ -54,7 +54,7 @@ fn backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError>
     let (code, cause) = match query::backup_time(inputs.rows)?.map(|time| now.0.saturating_sub(time.0)) {
         None => (
             Code::BackupMissing,
-            "the metadata have never been backed up".to_owned(),
+            "the metadata has never been backed up".to_owned(),
         ),
         Some(age_ms) if age_ms > BACKUP_OLD_MS => {
             let age = duration(age_ms / 1000);

@@ -61,11 +61,7 @@ impl fmt::Display for Shortage {
                     let offline_count = count(excluded.offline, "vendor");
                     write!(f, "{offline_count} offline, too few left")?;
                 } else if *vendors < *required_vendors || limit.is_some() {
-                    write!(
-                        f,
-                        "not enough free space on {}",
-                        count(*required_vendors, "vendor")
-                    )?;
+                    write!(f, "cannot find {}", count(*required_vendors, "eligible vendor"))?;
                 } else {
                     write!(
                         f,

@@ -287,7 +287,7 @@ fn shortage_error_names_the_rule_that_cannot_be_met() {
     };
     let text = choose(&world, &narrow).unwrap_err().to_string();
     assert!(
-        text.starts_with("not enough free space on 2 vendors for class COLD"),
+        text.starts_with("cannot find 2 eligible vendors for class COLD"),
         "{text}"
     );
     assert!(text.ends_with("2 avoided by the gateway"), "{text}");

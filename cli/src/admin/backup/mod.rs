@@ -33,7 +33,7 @@ const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Printed below the description of a new backup.
 const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \
  be read without it. It is the file in the gateways' kek_file setting, or DIR/kek in a standalone \
- store.\n";
+ store. A cluster also needs its secret (cluster_secret_file) to be restored.\n";
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -152,8 +152,9 @@ async fn create_backup(
 ) -> anyhow::Result<(Value, BTreeMap<String, String>)> {
     let target = options.target.as_deref().unwrap_or_default();
     if options.keep.is_some() && !options.targets_other_store() && !Path::new(target).is_dir() {
-        let message =
-            format!("--keep requires a directory or an s3:// prefix, but {target} is not a directory");
+        let message = format!(
+            "--keep requires a directory or an s3:// prefix, but {target} is not a directory; create it first"
+        );
         return Err(crate::BadConfiguration(message).into());
     }
     let mut download = Download::from_response(client.stream(GetBackup {}.encode()?).await?);

@@ -32,6 +32,19 @@ enum PlanChange {
     Remove,
 }
 
+impl PlanChange {
+    /// Returns the message for the audit log.
+    fn event(&self) -> &'static str {
+        match self {
+            Self::Drain => "vendor drain requested",
+            Self::Cancel => "end of a vendor's drain or maintenance requested",
+            Self::Maintenance => "vendor maintenance requested",
+            Self::LostAfter => "change of a vendor's --lost-after time requested",
+            Self::Remove => "vendor removal requested",
+        }
+    }
+}
+
 async fn overview(call: &Call, _: GetRepairOverview) -> Result<RepairOverview> {
     let vendors = call.store.vendors().await?;
     let now = call.store.status().await?.cluster_time;
@@ -81,7 +94,7 @@ async fn change_plan(
     options: VendorPlanOptions,
 ) -> Result<VendorPlanStatus> {
     let line = AuditLine::new(|outcome| {
-        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, word = ?change, terms = ?options, outcome, "vendor plan change");
+        info!(target: AUDIT, user = call.name, vendor = vendor.0, of = %vendor, word = ?change, terms = ?options, outcome, "{}", change.event());
     });
     let apply = async {
         let store = &call.store;
