@@ -158,7 +158,7 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
         "{status:?}"
     );
     let survivor = &cluster.metads[(leader + 2) % cluster.metads.len()];
-    ullage_integration::settle::until(ullage_integration::daemon::ready_deadline(), async || {
+    settle::until(ready_deadline(), async || {
         ensure!(
             survivor.log()?.contains("no Raft quorum"),
             "the surviving node logged nothing"

@@ -213,7 +213,7 @@ async fn storage_proof_verifies_without_cluster() -> anyhow::Result<()> {
 
     for (key, proven) in [
         ("large", "26 copies of 13 chunks"),
-        ("small", "2 copies of 1 chunk,"),
+        ("small", "2 copies of 1 chunk "),
         ("inline", "Not proven"),
     ] {
         let printed = verify(&[&path_of(&format!("{key}.json")), &path_of(key)])?;
