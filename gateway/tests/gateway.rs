@@ -4,7 +4,7 @@
 
 #![allow(clippy::cast_possible_truncation, clippy::unwrap_used, missing_docs)]
 
-mod data_path;
 mod api;
+mod data_path;
 mod network;
 mod support;

@@ -63,7 +63,7 @@ fn render_result(mut result: SubmitResult) -> SubmitResult {
 mod tests {
     use super::{MetadError, REASONS_LEVEL, Reply, SubmitManyReply, SubmitReply, SubmitResult, encode};
     use ullage_model::codec::{Bytes, encode_at};
-    use ullage_model::rejection::{ClassReason, Rejection};
+    use ullage_model::rejection::{ClusterState, Rejection};
 
     fn messages(rejection: &Rejection, level: u32) -> [Bytes; 3] {
         let (reply, error) = (
@@ -92,8 +92,11 @@ mod tests {
 
     #[test]
     fn only_older_peers_receive_text_instead_of_typed_reasons() {
-        let typed = Rejection::from(ClassReason::Zones);
-        let text = messages(&Rejection::Invalid(typed.to_string()), REASONS_LEVEL);
+        let typed = Rejection::from(ClusterState::NotInitialised);
+        let text = messages(
+            &Rejection::Cluster("not initialised yet".to_owned()),
+            REASONS_LEVEL,
+        );
         assert_eq!(messages(&typed, REASONS_LEVEL - 1), text);
         for (typed, text) in messages(&typed, REASONS_LEVEL).iter().zip(&text) {
             assert_ne!(typed, text);

@@ -160,7 +160,7 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
     let survivor = &cluster.metads[(leader + 2) % cluster.metads.len()];
     settle::until(ready_deadline(), async || {
         ensure!(
-            survivor.log()?.contains("no Raft quorum"),
+            survivor.daemon.log()?.contains("no Raft quorum"),
             "the surviving node logged nothing"
         );
         Ok(())

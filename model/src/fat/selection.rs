@@ -13,7 +13,9 @@ use std::cmp::Reverse;
 impl From<&ExclusionReason> for (Verdict, u64) {
     fn from(unfit: &ExclusionReason) -> Self {
         match unfit {
-            ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => (Verdict::Offline, 0),
+            ExclusionReason::Stale | ExclusionReason::Dead | ExclusionReason::Revoked => {
+                (Verdict::Offline, 0)
+            }
             ExclusionReason::Price { price, .. } => (Verdict::TooExpensive, *price),
             ExclusionReason::Region { .. } => (Verdict::Region, 0),
             ExclusionReason::Availability { parts, .. } => (Verdict::Unreliable, u64::from(*parts)),
