@@ -1,4 +1,4 @@
-//! Formatting of times, IDs and counts in responses.
+//! Formatting of times and IDs in responses.
 
 use chrono::{DateTime, SecondsFormat};
 use ullage_model::ids::ChunkId;
@@ -20,11 +20,6 @@ pub(crate) fn chunk_name(chunk: ChunkId) -> String {
 /// Formats a metadata node's ID as its certificate does.
 pub(crate) fn node_name(node: u64) -> String {
     format!("{node:016x}")
-}
-
-/// Formats a number with a noun whose plural ends in `s`.
-pub(crate) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 #[cfg(test)]

@@ -1,10 +1,10 @@
 //! Summarizes the leader's health report in one sentence, and provides fallback findings for leaders of older
 //! releases, which report none.
 
-use crate::format::count;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::fat::rows::{ChunkCounts, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, HealthReport, Severity, Subject};
+use ullage_model::units::count;
 use ullage_model::units::format_bytes;
 
 /// The sentence quotes at most this many findings.

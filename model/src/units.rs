@@ -9,7 +9,7 @@ use crate::limits::{
     ALIGNED_RECORD_BYTES, BLOCK_BYTES, FRAME_BYTES, FRAME_CRC_BYTES, FRAME_TAG_BYTES, RECORD_HEADER_BYTES,
 };
 pub use human_readable::{
-    Amount, bytes, format_bytes, milliseconds, money, parse_bytes, parse_duration, parse_milliseconds,
+    Amount, bytes, count, format_bytes, milliseconds, money, parse_bytes, parse_duration, parse_milliseconds,
     parse_seconds, seconds,
 };
 pub use rate::{format_rate, parse_rate, rate};

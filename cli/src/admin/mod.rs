@@ -78,11 +78,11 @@ pub struct Options {
     /// none].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Access key [default: the first of AWS_ACCESS_KEY_ID, --data, a gateway's ULLAGE_ROOT_ACCESS_KEY or
+    /// Access key; requires --secret-key [default: the first of AWS_ACCESS_KEY_ID, --data, a gateway's ULLAGE_ROOT_ACCESS_KEY or
     /// ULLAGE_ROOT_ACCESS_KEY_FILE, and the profile AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE].
     #[arg(long, requires = "secret_key")]
     access_key: Option<String>,
-    /// Secret key [default: the first of AWS_SECRET_ACCESS_KEY, --data, a gateway's ULLAGE_ROOT_SECRET_KEY or
+    /// Secret key; requires --access-key [default: the first of AWS_SECRET_ACCESS_KEY, --data, a gateway's ULLAGE_ROOT_SECRET_KEY or
     /// ULLAGE_ROOT_SECRET_KEY_FILE, and the profile AWS_PROFILE in AWS_SHARED_CREDENTIALS_FILE].
     #[arg(long, requires = "access_key")]
     secret_key: Option<String>,

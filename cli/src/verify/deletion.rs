@@ -2,11 +2,12 @@
 //! the document.
 
 use super::signed;
-use super::storage::{Proof, count};
+use super::storage::Proof;
 use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::units::count;
 use ullage_protocol::agent::{DELETION_CONTEXT, DeletedCopies};
 
 /// Explains what a vendor's signature guarantees.

@@ -20,6 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::INLINE_BYTES_MAX;
+use ullage_model::units::count;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::proof::{STORAGE_CONTEXT, StorageList};
 use ullage_protocol::proof_document::{Object, Page, ProvenPage, Span};
@@ -344,14 +345,6 @@ impl ProofEvidence {
             "Not verified: that these keys belong to the vendors, and that the cluster stores these bytes under this name.",
         );
         summary
-    }
-}
-
-pub(super) fn count(number: u64, noun: &str) -> String {
-    match (number, noun) {
-        (1, _) => format!("1 {noun}"),
-        (_, "copy") => format!("{number} copies"),
-        _ => format!("{number} {noun}s"),
     }
 }
 

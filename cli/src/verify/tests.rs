@@ -294,7 +294,7 @@ fn signed_chunk_cannot_vouch_for_other_bytes() -> anyhow::Result<()> {
     };
     // An object may legitimately contain the same chunk twice.
     let twice = Proof::verify(first_chunk_proof(vec![first.clone(), second.clone()])?, None)?.summary();
-    assert!(twice.contains("2 copies of 1 chunk,"), "{twice}");
+    assert!(twice.contains("2 copies of 1 chunk at"), "{twice}");
     let other = digest_to_hex(&Digest::of(b"any file"));
     let forged: [Forgery; 5] = [
         (|span, other| span.digest = other, "conflicting descriptions"),

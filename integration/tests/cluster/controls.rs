@@ -118,7 +118,7 @@ async fn deletes_users(cluster: &Cluster) -> anyhow::Result<()> {
         let reservation = reserved["reservation"].as_str().context("no reservation")?;
 
         let delete = format!("user delete {name}");
-        expect_rejection(&admin, &delete, "owns 1 bucket(s), such as hers").await?;
+        expect_rejection(&admin, &delete, "owns 1 bucket, such as hers").await?;
         send(&ann, &Request::object("DELETE", "hers", ""))
             .await?
             .expect(204)?;

@@ -16,7 +16,7 @@ pub fn is_lost_device(plan: &Plan, error: &LoggedError) -> bool {
     // The simulation always removes the first device.
     error
         .text
-        .contains("reporting their copies as lost devices={DeviceId(1)} ")
+        .contains(r#"mount or replace the devices devices="device-1" "#)
         && plan.events.iter().any(hit_this_host)
 }
 
@@ -86,7 +86,7 @@ fn errors_are_expected_only_on_the_affected_host_during_the_fault() {
     assert!(!is_expected("gateway-0", 60, unreadable));
     assert!(!is_expected("gateway-0", 8, "cannot unwrap a stored key"));
 
-    let lost = "reporting their copies as lost devices={DeviceId(1)} ";
+    let lost = r#"mount or replace the devices devices="device-1" "#;
     assert!(is_lost_device(&plan, &error("vendor-2", 9, lost)));
     assert!(!is_lost_device(&plan, &error("vendor-1", 9, lost)));
 }

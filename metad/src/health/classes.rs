@@ -1,7 +1,6 @@
 //! Findings about new writes: whether the classes in use can be written, and how much space is left.
 
 use super::Inputs;
-use super::text::count;
 use crate::leader::leadership::Leadership;
 use crate::node::DEFAULT_CLASS;
 use ullage_model::fat::choice;
@@ -12,7 +11,7 @@ use ullage_model::fat::trust::Limit;
 use ullage_model::fat::{placement, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
-use ullage_model::units::format_bytes;
+use ullage_model::units::{count, format_bytes};
 
 const FREE_PERCENT_LOW: u128 = 15;
 
@@ -65,6 +64,9 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
     );
     if let Some(limit) = outlook.limit {
         cause = format!("{cause}, but {limit}");
+    }
+    if !outlook.is_writable && class.write_quorum < class.copies {
+        cause = format!("{cause}; its write quorum is {}", class.write_quorum);
     }
     let next_step = match outlook.limit {
         Some(Limit::Owner(_)) => format!(
@@ -178,7 +180,8 @@ mod tests {
         assert!(unwritable.is(Code::ClassUnwritable));
         assert_eq!(
             unwritable.cause,
-            "class WIDE cannot be written: it needs 3 vendors in 3 zones, and 1 vendor in 1 zone can accept its data (2 full)"
+            "class WIDE cannot be written: it needs 3 vendors in 3 zones, and 1 vendor in 1 zone can accept its data (2 full); \
+             its write quorum is 2"
         );
     }
 }

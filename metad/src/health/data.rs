@@ -1,13 +1,14 @@
 //! Findings about the redundancy of stored chunks, and about the progress of repair.
 
 use super::Inputs;
-use super::text::{chunks_have, count, time_left};
+use super::text::{chunks_have, time_left};
 use ullage_model::fat::move_controls;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, MoveReason};
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::store::{Read, StoreError};
+use ullage_model::units::count;
 
 const RESTORE_ACCESS: &str = "Bring the offline vendors and devices back (`ullage admin vendor list` shows them), and \
     remove none of them, because they may hold the last copies. `ullage admin fat lost` lists the affected objects.";

@@ -2,11 +2,11 @@
 //! [`super::nodes`].
 
 use super::Inputs;
-use super::text::count;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
+use ullage_model::units::count;
 
 /// About thirty Raft heartbeats. The metric `ullage_metad_raft_spare_voters` uses the same timeout.
 const OFFLINE_AFTER_MS: u64 = 5000;

@@ -1,12 +1,12 @@
 //! Findings about outbound-only vendors that have no connection to some or all of the gateways.
 
 use super::Inputs;
-use super::text::count;
 use crate::leader::reachability::MissingVendors;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
+use ullage_model::units::count;
 
 /// The maximum number of addresses that one finding lists.
 const PORTS_LISTED_MAX: usize = 3;

@@ -25,7 +25,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             Subject::Cluster,
             format!(
                 "{} cannot connect to any vendor, for example to {}: {}",
-                super::text::count(isolated.len() as u64, "gateway"),
+                ullage_model::units::count(isolated.len(), "gateway"),
                 example.address,
                 example.error
             ),

@@ -1,9 +1,6 @@
 //! Phrases that several findings use.
 
-/// "1 chunk", "2 chunks".
-pub(super) fn count(number: u64, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
-}
+use ullage_model::units::count;
 
 /// "1 chunk has", "2 chunks have".
 pub(super) fn chunks_have(number: u64) -> String {

@@ -3,7 +3,7 @@
 use crate::fat::placement::ExclusionReason;
 use crate::fat::rows::ClassRow;
 use crate::fat::trust::Limit;
-use crate::units::{format_bytes, percent};
+use crate::units::{count, format_bytes, percent};
 use std::fmt;
 
 /// Why a provisional FAT cannot be allocated at the moment.
@@ -75,6 +75,9 @@ impl fmt::Display for Shortage {
                     class.name,
                     describe_requirements(class, *min_bytes)
                 )?;
+                if *vendors == 0 && *excluded == ExcludedVendors::default() {
+                    return f.write_str(": no vendors are registered");
+                }
                 write!(f, ": {}", count(*vendors, "vendor"))?;
                 write!(f, " in {} found, {excluded}", count(*zones, "zone"))?;
                 limit.map_or(Ok(()), |limit| write!(f, "; {limit}"))
@@ -105,10 +108,6 @@ fn describe_requirements(class: &ClassRow, min_bytes: u64) -> String {
         ));
     }
     text
-}
-
-fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 /// The numbers of excluded vendors. Each vendor is counted under the first rule that it fails.

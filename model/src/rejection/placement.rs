@@ -2,7 +2,7 @@
 
 use crate::ids::{ChunkId, CopyId, LeaseId, VendorId};
 use crate::limits::{COPIES_MAX, PIECES_MAX, VENDORS_PER_LEASE, VENDORS_PER_RESERVATION};
-use crate::units::percent;
+use crate::units::{count, percent};
 use serde::{Deserialize, Serialize};
 
 /// Why space cannot be locked, or a copy cannot be added or deleted, whatever the storage class.
@@ -78,7 +78,12 @@ pub enum Violation {
     },
     #[error("{lease} was allocated for class {class}")]
     LeaseClass { lease: LeaseId, class: String },
-    #[error("without {name}, only {vendors} vendor(s) in {zones} zone(s) would remain for {copies} copies")]
+    #[error(
+        "without {name}, only {} in {} would remain for {}",
+        count(*.vendors, "vendor"),
+        count(*.zones, "zone"),
+        count(*.copies, "copy")
+    )]
     VendorNeeded {
         name: String,
         vendors: usize,
@@ -121,7 +126,7 @@ pub enum ExclusionReason {
     #[error("the class requires {required:?} devices")]
     DeviceClass { required: String },
     /// Each piece of a chunk needs its own device.
-    #[error("it has {working} working device(s), but {pieces} pieces need one each")]
+    #[error("it has {}, but {pieces} pieces need one each", count(*.working, "working device"))]
     Devices { working: u32, pieces: u32 },
 }
 

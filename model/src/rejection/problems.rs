@@ -6,7 +6,7 @@ use crate::cluster_time::WallTime;
 use crate::ids::{KmsKeyId, ReservationId, VendorId};
 use crate::limits::{CONFIGURATIONS_MAX, NEWER_VERSIONS_MAX, RULES_BYTES_MAX, RULES_MAX};
 use crate::retention::Mode;
-use crate::units::{format_bytes, percent};
+use crate::units::{self, format_bytes, percent};
 use serde::{Deserialize, Serialize};
 
 /// Why object lock rejects a command.
@@ -227,7 +227,8 @@ pub enum AdminProblem {
     RootUser,
     /// The user created buckets that still exist.
     #[error(
-        "the user cannot be deleted: it owns {count} bucket(s), such as {example}. Delete its buckets first"
+        "the user cannot be deleted: it owns {}, such as {example}. Delete its buckets first",
+        units::count(*.count, "bucket")
     )]
     UserOwnsBuckets {
         count: u64,
@@ -236,7 +237,8 @@ pub enum AdminProblem {
     },
     /// The user has this many active reservations.
     #[error(
-        "the user cannot be deleted: it owns {0} active reservation(s). Return them first (`ullage admin reserve list`)"
+        "the user cannot be deleted: it owns {}. Return its reservations first (`ullage admin reserve list`)",
+        units::count(*.0, "active reservation")
     )]
     UserOwnsReservations(u64),
 }

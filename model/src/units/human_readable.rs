@@ -260,6 +260,16 @@ pub fn format_bytes(bytes: u64) -> String {
     }
 }
 
+/// Formats a number with a noun: "1 chunk", "2 chunks", "2 copies".
+#[must_use]
+pub fn count<N: std::fmt::Display + PartialEq + From<u8>>(number: N, noun: &str) -> String {
+    match noun {
+        _ if number == N::from(1) => format!("1 {noun}"),
+        "copy" => format!("{number} copies"),
+        _ => format!("{number} {noun}s"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::{

@@ -87,7 +87,11 @@ impl LostDevices {
                 copies += 1;
             }
         }
-        tracing::error!(devices = ?lost, copies, "devices are offline; reporting their copies as lost");
+        tracing::error!(
+            devices = names(lost),
+            copies,
+            "devices stayed offline, so their copies will be re-replicated from other vendors; mount or replace the devices"
+        );
         Ok(())
     }
 
@@ -120,7 +124,11 @@ impl LostDevices {
             sleep(POLL_INTERVAL).await;
         }
         self.save_lost_devices(&BTreeSet::new(), back).await?;
-        tracing::info!(devices = ?back, copies, "devices are back online; their copies were verified and reported as found");
+        tracing::info!(
+            devices = names(back),
+            copies,
+            "devices are back online; their copies were verified and reported as found"
+        );
         Ok(())
     }
 
@@ -158,4 +166,9 @@ impl LostDevices {
             .save(move |data_dir| data_dir.save_lost(&lost, &found))
             .await
     }
+}
+
+fn names(devices: &BTreeSet<DeviceId>) -> String {
+    let names: Vec<String> = devices.iter().map(DeviceId::to_string).collect();
+    names.join(", ")
 }
