@@ -126,8 +126,9 @@ async fn starting_a_running_store_again_reports_the_directory_and_not_its_ports(
 async fn admin_needs_no_data_directory_if_endpoint_and_keys_are_given() -> anyhow::Result<()> {
     let store = Standalone::start(Options::single()).await?;
     let (address, keys) = (store.admin_address(), store.credentials()?);
-    let mut admin = command(&format!("admin --data missing --endpoint {address} class list"))?;
+    let mut admin = command(&format!("admin --data missing --endpoint {address}"))?;
     admin.args(["--access-key", &keys.access_key, "--secret-key", &keys.secret_key]);
+    admin.args(["class", "list"]);
     check(admin.current_dir(store.data()), 0, &["STANDARD"])?;
     Ok(())
 }

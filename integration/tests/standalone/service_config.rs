@@ -77,7 +77,7 @@ fn invalid_settings_are_reported_with_their_file_and_create_nothing() -> anyhow:
         std::fs::write(&path, "")?;
         let incomplete = run(&[service, "--check-config", "--config", &path], &[])?;
         let first = if service == "gateway" { "--metad" } else { "--data" };
-        assert_rejected(&incomplete, &["missing", first, &path]);
+        assert_rejected(&incomplete, &["is required", first, &path]);
     }
     assert!(
         !directory.path().join("data").exists(),
