@@ -148,6 +148,7 @@ impl ClassRule {
                 min_availability: self.min_availability.and_then(parts_per_million),
                 max_copies_per_owner: self.max_copies_per_owner.flatten(),
             },
+            data_shards: None,
         }
     }
 }

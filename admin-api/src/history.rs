@@ -190,6 +190,7 @@ fn describe_change(event: &EventRow, change: &PlacementChange) -> Option<History
             };
             new_event(label, Some(copy.vendor), None, "")
         }
+        PlacementChange::Recoded(_) => new_event("converted", None, None, ""),
         PlacementChange::Counts { was, is } => {
             let label = match (was, is) {
                 (_, CopyState::Leaving) => "leaving",
@@ -244,7 +245,9 @@ fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
                         to: event.at,
                     }))
                 }
-                PlacementChange::Turned { .. } | PlacementChange::Counts { .. } => {}
+                PlacementChange::Turned { .. }
+                | PlacementChange::Counts { .. }
+                | PlacementChange::Recoded(_) => {}
             }
         }
     }
@@ -284,7 +287,7 @@ mod tests {
     use super::{Residency, residencies};
     use ullage_model::cluster_time::{ClusterTime, WallTime};
     use ullage_model::fat::history::HistoryPage;
-    use ullage_model::fat::rows::{CopyRow, CopyState, EventRow, PlacementChange};
+    use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState, EventRow, PlacementChange};
     use ullage_model::ids::{LeaseId, VendorId};
 
     #[test]
@@ -297,6 +300,7 @@ mod tests {
             pieces: 1,
             score: 0,
             state,
+            kind: CopyKind::Whole,
         };
         // Additions are recorded before removals.
         let changes = vec![

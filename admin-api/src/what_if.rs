@@ -66,6 +66,7 @@ impl GetWhatIf {
             pieces: 1,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         })
     }
 

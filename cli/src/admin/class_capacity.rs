@@ -77,6 +77,7 @@ fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
             "assign owners with `ullage admin vendor set-owner`, or invite vendors of other owners with \
              `ullage admin invite vendor --owner NAME`"
         }
+        Limit::Zone(_) => "add vendors in other zones",
         Limit::Probation => {
             "add vendors that are not on probation, or end a probation with `ullage admin vendor probation NAME --end`"
         }

@@ -79,6 +79,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
             `ullage admin vendor probation NAME --end`."
                 .to_owned()
         }
+        Some(Limit::Zone(_)) => "Bring back or add vendors in other zones.".to_owned(),
         None => format!(
             "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
              relax the class with `ullage admin class update {name}`."
@@ -159,6 +160,7 @@ mod tests {
             pieces: 1,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         };
         let outlook = |is_writable, vendors, zones| Outlook {
             is_writable,

@@ -413,6 +413,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::AllocateReserved { .. }
         | SessionCommand::Reserve { .. }
         | SessionCommand::Edit(_)
+        | SessionCommand::Conversion(_)
         | SessionCommand::Slice(_)
         | SessionCommand::NotedSlice { .. }
         | SessionCommand::FinalizeObject(_)

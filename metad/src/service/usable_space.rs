@@ -76,6 +76,7 @@ mod tests {
             pieces: 1,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         }
     }
 

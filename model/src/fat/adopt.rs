@@ -82,6 +82,7 @@ pub fn adopt(
             pieces: offer.pieces,
             score: 0,
             state,
+            kind: crate::fat::rows::CopyKind::Whole,
         });
         chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
     }

@@ -129,6 +129,16 @@ pub(crate) fn record_chunk_change(
     Ok(())
 }
 
+/// Records that `chunk` is about to be converted, and returns the log index of its newest event.
+pub(crate) fn record_conversion(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    chunk: &StoredChunk,
+) -> Result<Option<u64>, StoreError> {
+    let changes = vec![PlacementChange::Recoded(Box::new(chunk.row.clone()))];
+    write(step, HistorySubject::Chunk(place), chunk.event, changes)
+}
+
 /// Returns the changes that turn the copies `before` into the copies `now`.
 fn changes(
     before: &[CopyRow],
@@ -136,7 +146,9 @@ fn changes(
     moved: Option<&MoveRecord>,
     lost: bool,
 ) -> Vec<PlacementChange> {
-    let same = |one: &CopyRow, other: &CopyRow| one.vendor == other.vendor && one.lease == other.lease;
+    let same = |one: &CopyRow, other: &CopyRow| {
+        (one.vendor, one.lease, &one.kind) == (other.vendor, other.lease, &other.kind)
+    };
     let new = now.iter().filter(|is| !before.iter().any(|was| same(was, is)));
     let added = new.map(|is| PlacementChange::Came {
         vendor: is.vendor,
@@ -320,17 +332,18 @@ pub fn undo(copies: &mut Vec<CopyRow>, event: &EventRow) {
     for change in event.changes.iter().rev() {
         match change {
             PlacementChange::Came { vendor, lease, .. } => {
-                copies.retain(|copy| copy.vendor != *vendor || copy.lease != *lease);
+                copies.retain(|copy| copy.vendor != *vendor || copy.lease != *lease || copy.is_superseded());
             }
             PlacementChange::Turned {
                 vendor, lease, was, ..
             } => {
-                let mut copies = copies.iter_mut();
+                let mut copies = copies.iter_mut().filter(|copy| !copy.is_superseded());
                 if let Some(copy) = copies.find(|copy| copy.vendor == *vendor && copy.lease == *lease) {
                     copy.state = *was;
                 }
             }
             PlacementChange::Gone(copy) => copies.push(copy.clone()),
+            PlacementChange::Recoded(before) => copies.clone_from(&before.copies),
             PlacementChange::Counts { .. } => {}
         }
     }

@@ -298,8 +298,8 @@ pub(crate) fn scan_step(
     let now = plan.copy_state(&row);
     for (name, place) in &copies {
         let mut chunk = chunks::require(step, *place)?;
-        let here = |copy: &&mut crate::fat::rows::CopyRow| copy.vendor == id && copy.lease == name.lease;
-        if let Some(copy) = chunk.row.copies.iter_mut().find(here) {
+        if let Some(at) = chunk.row.position(id, *name) {
+            let copy = &mut chunk.row.copies[at];
             let needs_update = match copy.state {
                 CopyState::Good | CopyState::Leaving | CopyState::Offline => true,
                 // A damaged copy on a vendor that will never return is the same as a missing one.

@@ -297,7 +297,7 @@ impl SampleTotals {
         let class = query::class(step, &chunk.class)?.unwrap_or_else(|| scenario.class.clone());
         for _ in 0..COPIES_MAX {
             let target = match moves::next_step(step, vendors, &chunk)? {
-                Need::Copy { targets, .. } => targets.first().copied(),
+                Need::Copy { targets, .. } | Need::Rebuild { targets, .. } => targets.first().copied(),
                 Need::Blocked(obstacle) => {
                     *self.short.entry(obstacle.to_string()).or_default() += 1;
                     None

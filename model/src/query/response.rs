@@ -130,6 +130,7 @@ pub enum QueryResponse {
     Prices(Prices),
     /// The vendors that have an assigned owner or are on probation, by id.
     Trust(Vec<(VendorId, TrustRow)>),
+    Conversions(Box<fat::conversion::ConversionPage>),
 }
 
 /// Evaluates `query`.
@@ -218,6 +219,9 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             QueryResponse::WhatIf(fat::what_if::evaluate_before_level_7(rows, subquery)?.map(Box::new))
         }
         Query::Selections(places) => QueryResponse::Selections(selections_before_level_7(rows, places)?),
+        Query::Conversions { after, limit } => {
+            QueryResponse::Conversions(Box::new(fat::conversion::page(rows, *after, *limit)?))
+        }
         Query::Trust(subquery) => trust(rows, subquery)?,
         Query::SoleCopies { vendor, after } => {
             let (sole, next) = fat::moves::sole_copies(rows, *vendor, *after)?;

@@ -443,6 +443,7 @@ mod tests {
             pieces: 1,
             settings_version: 1,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         }
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use ullage_model::codec;
-use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyRow, CopyState};
+use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyKind, CopyRow, CopyState};
 use ullage_model::ids::{ChunkId, ClusterId, CopyId, Digest, SessionId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_model::units::disk_space;
@@ -93,12 +93,14 @@ impl ValidatedChunk {
             pieces: copy.pieces,
             score: copy.placement.score,
             state: CopyState::Good,
+            kind: CopyKind::Whole,
         };
         let row = ChunkRow {
             chunk,
             plaintext_bytes,
             digest,
             copies: copies.iter().map(copy_row).collect(),
+            stripe: None,
         };
         Some(Self { row, note, copies })
     }

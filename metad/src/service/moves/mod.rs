@@ -15,7 +15,7 @@ use crate::leader::moves::{InFlight, Moves};
 use crate::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::copies::AddCopy;
-use ullage_model::fat::rows::{CopyRow, CopyState};
+use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::namespace::request::NOTES_LEVEL;
@@ -119,6 +119,7 @@ impl Metad {
                 pieces,
                 score: 0,
                 state: CopyState::Good,
+                kind: CopyKind::Whole,
             },
             reason: copy.reason,
             instead_of: copy.instead_of,

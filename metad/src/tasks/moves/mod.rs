@@ -413,10 +413,12 @@ impl MovePlanner {
                         return Ok(PlanOutcome::Command(Box::new(command), PendingMoveCommand::Other));
                     }
                     Need::Blocked(obstacle) => self.count_waiting(&obstacle.to_string()),
+                    Need::Rebuild { .. } => self.count_waiting("shards cannot be rebuilt"),
                     Need::Copy {
                         sources,
                         targets,
                         reason,
+                        ..
                     } => {
                         let route = MoveRoute {
                             sources,

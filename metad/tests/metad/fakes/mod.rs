@@ -23,7 +23,7 @@ use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
-use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, SpaceRow};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, SpaceRow};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{
     BlobId, ChunkId, CopyId, DeviceId, Digest, KekId, LeaseId, SessionId, UserId, VendorId,
@@ -555,6 +555,7 @@ impl Gateway {
                 pieces: 1,
                 score: 500,
                 state: CopyState::Good,
+                kind: CopyKind::Whole,
             }
         };
         ChunkRow {
@@ -562,6 +563,7 @@ impl Gateway {
             plaintext_bytes,
             digest: Digest::of(&counter.to_be_bytes()),
             copies: vendors.iter().map(copy).collect(),
+            stripe: None,
         }
     }
 

@@ -93,6 +93,11 @@ pub fn chunk_counts(rows: &dyn Read) -> Result<ChunkCounts, StoreError> {
     Ok(rows.row(Column::System, keys::CHUNK_COUNTS)?.unwrap_or_default())
 }
 
+/// Returns the number of chunks whose layout differs from that of their class.
+pub fn unconverted_count(rows: &dyn Read) -> Result<u64, StoreError> {
+    Ok(crate::fat::conversion::state(rows)?.queued)
+}
+
 /// Returns the placement scan in progress, if any.
 pub fn placement_scan(rows: &dyn Read) -> Result<Option<PlacementScanRow>, StoreError> {
     rows.row(Column::System, keys::PLACEMENT_SCAN)

@@ -81,6 +81,7 @@ impl Rule {
             pieces: self.pieces,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         }
     }
 }

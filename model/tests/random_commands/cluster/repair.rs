@@ -87,10 +87,12 @@ impl Cluster {
                 assert_eq!(self.world.decide(&command), Reply::Done);
                 true
             }
+            Need::Rebuild { .. } => unreachable!("no class is erasure-coded"),
             Need::Copy {
                 sources,
                 targets,
                 reason: why,
+                ..
             } => {
                 let (source, to) = (sources[0], targets[0]);
                 let Some(copy) = self.send_copy(&stored, to, crashes) else {
