@@ -194,6 +194,11 @@ enum Command {
 enum ClassCommand {
     /// List all classes.
     List,
+    /// Show a class's rule, its storage overhead and the number of vendor losses that it survives.
+    Show {
+        /// The name of the class.
+        name: String,
+    },
     /// Create a class, or replace its entire rule.
     Set(classes::ClassRule),
     /// Change the given settings of a class, and keep all others.
@@ -278,6 +283,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Release(command) => checkout::status(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,
         Command::Class(ClassCommand::List) => classes::list(client, out).await,
+        Command::Class(ClassCommand::Show { name }) => classes::show(client, name, out).await,
         Command::Class(ClassCommand::Set(rule)) => classes::set(client, rule, out).await,
         Command::Class(ClassCommand::Update(update)) => classes::update(client, update, out).await,
         Command::Class(ClassCommand::Delete { name }) => classes::delete(client, name, out).await,
