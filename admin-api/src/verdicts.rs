@@ -1,5 +1,6 @@
 //! Text that explains placement decisions: why a vendor was or was not selected, and what a class requires.
 
+use crate::redundancy::Redundancy;
 use ullage_model::fat::rows::{ClassRow, Verdict};
 use ullage_model::units::{format_bytes, percent};
 
@@ -116,10 +117,7 @@ pub(crate) fn describe_others(verdict: Verdict, vendors: u32, class: Option<&Cla
 
 /// Describes the placement rule of a class.
 pub(crate) fn describe_rule(class: &ClassRow) -> String {
-    let mut parts = vec![match class.copies {
-        1 => "1 copy".to_owned(),
-        copies => format!("{copies} copies"),
-    }];
+    let mut parts = vec![Redundancy::of(class).to_string()];
     if class.zones > 1 {
         parts.push(format!("in {} zones", class.zones));
     }
