@@ -40,7 +40,8 @@ export async function forecast(name: string, rule: ClassRule, before?: ClassRule
     );
   }
   if (before && needsConversion(before, rule)) {
-    const weaker = lossesSurvived(rule) < lossesSurvived(before) ? " They will survive fewer lost vendors." : "";
+    const weaker =
+      lossesSurvived(rule) < lossesSurvived(before) ? " They will survive fewer lost vendors." : "";
     warnings.push(
       `Existing objects are converted from ${describeLayout(before)} to ${describeLayout(rule)} in the background.${weaker}`,
     );

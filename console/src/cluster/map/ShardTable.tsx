@@ -12,7 +12,12 @@ interface Row {
   copy?: FatCopy;
 }
 
-const KINDS: Record<string, string> = { whole: "Whole copy", data: "Data", parity: "Parity", superseded: "Superseded copy" };
+const KINDS: Record<string, string> = {
+  whole: "Whole copy",
+  data: "Data",
+  parity: "Parity",
+  superseded: "Superseded copy",
+};
 const STATES: Record<string, [string, Tone]> = {
   good: ["Good", "good"],
   leaving: ["Moving", "info"],
@@ -40,7 +45,10 @@ export function ShardTable({ chunk, vendors }: { chunk: FatChunk; vendors: Vendo
       columns={[
         { title: "Shard", cell: ({ shard }) => (shard == null ? "–" : `Shard ${shard}`) },
         { title: "Kind", cell: ({ kind }) => KINDS[kind] ?? kind },
-        { title: "Vendor", cell: ({ copy }) => (copy ? <Name value={vendorOf(copy)?.name ?? String(copy.vendor)} /> : "–") },
+        {
+          title: "Vendor",
+          cell: ({ copy }) => (copy ? <Name value={vendorOf(copy)?.name ?? String(copy.vendor)} /> : "–"),
+        },
         { title: "Size", kind: "number", cell: ({ copy }) => (copy ? formatBytes(copy.length) : "–") },
         { title: "Space", kind: "number", cell: ({ copy }) => (copy ? formatBytes(copy.space) : "–") },
         { title: "State", cell: badge },

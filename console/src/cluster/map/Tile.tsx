@@ -102,7 +102,8 @@ export function describeOverlay(vendor: Vendor, overlay: Overlay): string[] {
   const stored = storedChunksOf(vendor, overlay);
   const incoming = overlay.incomingBytes.get(vendor.vendor);
   const phrases = [];
-  if (stored && overlay.chunk) phrases.push(overlay.chunk.isCoded ? "Stores a shard of this chunk" : "Stores this chunk");
+  if (stored && overlay.chunk)
+    phrases.push(overlay.chunk.isCoded ? "Stores a shard of this chunk" : "Stores this chunk");
   else if (stored) phrases.push(`Stores ${describeStored(stored)}`);
   if (stored?.unreadable) phrases.push(`${plural(stored.unreadable, "copy", "copies")} unreadable here`);
   if (isSending(vendor)) phrases.push(describeTransfer(vendor));

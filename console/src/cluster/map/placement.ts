@@ -40,7 +40,12 @@ export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: S
     const readable = new Map<number, ChunkStatus>();
     for (const [position, { vendor, state, shard }] of liveCopies(chunk).entries()) {
       const status = alive.has(vendor) && (state === "good" || state === "leaving") ? state : "unreadable";
-      const stored = placement.byVendor.get(vendor) ?? { copies: 0, shards: 0, unreadable: 0, cells: blank() };
+      const stored = placement.byVendor.get(vendor) ?? {
+        copies: 0,
+        shards: 0,
+        unreadable: 0,
+        cells: blank(),
+      };
       placement.byVendor.set(vendor, stored);
       stored.copies++;
       if (shard != null) stored.shards++;
@@ -67,7 +72,8 @@ export function cellOf(index: number, count: number): number {
 
 function statusOfChunk({ stripe }: FatChunk, readable: ChunkStatus[], requiredCopies: number): ChunkStatus {
   if (readable.length < (stripe?.data_shards ?? 1)) return "unreadable";
-  if (readable.length < (stripe ? stripe.data_shards + stripe.parity_shards : requiredCopies)) return "degraded";
+  if (readable.length < (stripe ? stripe.data_shards + stripe.parity_shards : requiredCopies))
+    return "degraded";
   return readable.includes("leaving") ? "leaving" : "good";
 }
 

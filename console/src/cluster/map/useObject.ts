@@ -55,7 +55,16 @@ export function useObject(name: ObjectName | undefined, vendors: Vendor[]) {
     [history.data, chunk],
   );
   const choose = (index?: number) => setSelection({ firstChunk: first, index });
-  return { resource: { ...resource, data: object }, vendors, placement, index, chunk, choose, history, eventGroups };
+  return {
+    resource: { ...resource, data: object },
+    vendors,
+    placement,
+    index,
+    chunk,
+    choose,
+    history,
+    eventGroups,
+  };
 }
 
 /** Reloads an expensive resource when the object's copies change, and retries periodically after a failure. */
