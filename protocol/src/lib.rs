@@ -11,6 +11,7 @@ pub mod audit;
 pub mod chunk;
 pub mod disks;
 pub mod enrol;
+pub mod erasure;
 pub mod frames;
 pub mod leader;
 pub mod link;
