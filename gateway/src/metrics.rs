@@ -56,6 +56,10 @@ pub struct Metrics {
     pub reads: IntCounterVec,
     /// Reads that were hedged at a second copy because the first was slow.
     pub hedges: IntCounter,
+    /// Plaintext bytes that reads decoded from other shards.
+    pub decoded_bytes: IntCounter,
+    /// Decoded frames that failed authentication.
+    pub decode_mismatches: IntCounter,
     /// Requests for provisional FATs, by outcome.
     pub leases: IntCounterVec,
     /// Open provisional FATs of this gateway.
@@ -204,6 +208,16 @@ impl Metrics {
                 registry,
                 "ullage_gateway_read_hedges_total",
                 "Reads hedged at a second copy because the first was slow.",
+            )?,
+            decoded_bytes: counter(
+                registry,
+                "ullage_gateway_read_decoded_bytes_total",
+                "Plaintext bytes that reads decoded from other shards.",
+            )?,
+            decode_mismatches: counter(
+                registry,
+                "ullage_gateway_read_decode_mismatches_total",
+                "Decoded frames that failed authentication because a source shard was wrong.",
             )?,
             leases: counters(
                 registry,

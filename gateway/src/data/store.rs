@@ -76,7 +76,7 @@ use crate::config::GatewayConfig;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
-use crate::limits::READ_MEMORY;
+use crate::limits::{DECODE_MEMORY, READ_MEMORY};
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -151,6 +151,7 @@ impl Store {
                     "the gateway's upload memory is exhausted",
                 ),
                 read_memory: Budget::new(READ_MEMORY, "the gateway's read memory is exhausted"),
+                decode_memory: Budget::new(DECODE_MEMORY, "the gateway's decoding memory is exhausted"),
                 hedge_budget: HedgeBudget::default(),
                 windows: Arc::default(),
                 pool: Arc::new(BufferPool::default()),
