@@ -38,6 +38,8 @@ pub struct Metrics {
     pub chunks_failed: IntCounter,
     /// Chunks stored with fewer copies than their class requires, because vendors were offline or slow.
     pub chunks_under_replicated: IntCounter,
+    pub converted_bytes: IntCounter,
+    pub conversions_failed: IntCounter,
     /// Slow copies that were left to repair after the write quorum and the grace period.
     pub copies_abandoned: IntCounter,
     /// Chunk transfers that are waiting for capacity on a vendor's link.
@@ -155,6 +157,16 @@ impl Metrics {
                 registry,
                 "ullage_gateway_chunks_short_total",
                 "Chunks stored under-replicated (with fewer copies than their class requires) because vendors were offline or slow.",
+            )?,
+            converted_bytes: counter(
+                registry,
+                "ullage_gateway_converted_bytes_total",
+                "Plaintext bytes of the chunks that this gateway converted between whole copies and shards.",
+            )?,
+            conversions_failed: counter(
+                registry,
+                "ullage_gateway_conversions_failed_total",
+                "Attempts to convert a chunk that failed. The chunk keeps its layout and is retried.",
             )?,
             copies_abandoned: counter(
                 registry,

@@ -126,6 +126,9 @@ enum Command {
     /// Pause, resume or limit rebalancing, which moves data from full vendors to emptier ones.
     #[command(subcommand)]
     Rebalance(move_controls::ControlCommand),
+    /// Show, pause, resume or limit the conversion of stored data between whole copies and erasure-coded shards.
+    #[command(subcommand)]
+    Conversion(move_controls::ControlCommand),
     /// Manage storage classes (placement rules).
     #[command(subcommand)]
     Class(ClassCommand),
@@ -290,6 +293,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Fat(command) => fat::run(client, command, out).await,
         Command::Repair(command) => move_controls::repair(client, command, out).await,
         Command::Rebalance(command) => move_controls::rebalance(client, command, out).await,
+        Command::Conversion(command) => move_controls::conversion(client, command, out).await,
         Command::Reserve(command) => reserve::run(client, command, out).await,
         Command::Lease(LeaseCommand::List) => fat::leases(client, out).await,
         Command::Path { .. } => paths::list(client, out).await,

@@ -168,6 +168,7 @@ impl Store {
                 tokio::spawn(keeper.run()),
                 tokio::spawn(Engine::watch_memory(Arc::clone(&engine))),
                 tokio::spawn(super::address_checks::run(Arc::clone(&engine))),
+                tokio::spawn(super::conversion::run(Arc::clone(&engine))),
                 tokio::spawn(path_probes::run(Arc::clone(&engine))),
                 tokio::spawn(reachability::run(Arc::clone(&engine))),
             ];

@@ -235,6 +235,8 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("PUT", "/v1/repair", AdminAccess::Root),
     ("GET", "/v1/rebalance", AdminAccess::Root),
     ("PUT", "/v1/rebalance", AdminAccess::Root),
+    ("GET", "/v1/conversion", AdminAccess::Root),
+    ("PUT", "/v1/conversion", AdminAccess::Root),
     ("GET", "/v1/reservation-limits", AdminAccess::Root),
     ("PUT", "/v1/reservation-limits", AdminAccess::Root),
     ("GET", "/v1/users", AdminAccess::Root),

@@ -21,6 +21,7 @@ mod clocks;
 mod controls;
 mod device_faults;
 mod end_to_end;
+mod erasure_conversion;
 mod example;
 mod findings;
 mod gateway;

@@ -9,6 +9,7 @@ mod prices;
 mod probation;
 
 mod classes;
+mod conversion;
 mod data;
 mod departures;
 mod metadata;
@@ -88,6 +89,7 @@ impl Metad {
         departures::check(&inputs, &mut findings)?;
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
+        conversion::check(&inputs, &mut findings)?;
         paused::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;

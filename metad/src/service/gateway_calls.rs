@@ -168,6 +168,7 @@ impl Metad {
             class.write_quorum = placement::write_quorum(class, level);
         }
         Ok(RenewSessionReply {
+            unconverted: query::unconverted_count(&rows).map_err(unavailable)?,
             cluster_time: now,
             index,
             leases: query::session_leases(&rows, session).map_err(unavailable)?,

@@ -472,6 +472,7 @@ mod tests {
             class_verdicts: ClassVerdictCache::default(),
             traffic: BTreeMap::new(),
             trust: ullage_model::fat::site::TrustRules::default(),
+            unconverted: 0,
         }
     }
 

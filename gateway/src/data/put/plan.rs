@@ -9,9 +9,10 @@ use crate::data::put::layout::parity_bytes;
 use crate::error::Error;
 use crate::kek::ObjectKey;
 use crate::memory::Reservation;
+use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::fat::rows::ClassRow;
-use ullage_model::ids::BlobId;
+use ullage_model::ids::{BlobId, KekId};
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::stored_bytes;
@@ -127,6 +128,10 @@ impl Plan {
         (blob, plaintext_bytes): (BlobId, u64),
     ) -> Result<Self, Error> {
         let parity_bytes = parity_bytes(class.stripe_shape(plaintext_bytes));
+        let no_key = WrappedKey {
+            kek: KekId(0),
+            bytes: Bytes::new(),
+        };
         let needed = plaintext_bytes + parity_bytes.max(plaintext_bytes);
         Ok(Self {
             reservation: Arc::new(engine.upload_memory.admit(needed).await?),
@@ -134,8 +139,8 @@ impl Plan {
             may_fall_back: false,
             class,
             blob,
-            key: WrappedKey::default(),
-            data_key: WrappedKey::default(),
+            key: no_key.clone(),
+            data_key: no_key,
             inline_bytes: 0,
             request_id: 0,
             announced: None,
