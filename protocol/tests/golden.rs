@@ -49,6 +49,8 @@ mod placement_history;
 mod reasons;
 #[path = "golden/reports.rs"]
 mod reports;
+#[path = "golden/stripes.rs"]
+mod stripes;
 #[path = "../../model/tests/support/mod.rs"]
 mod support;
 #[path = "golden/tenant_limits.rs"]

@@ -221,9 +221,10 @@ pub fn surplus(
     let class = &*class.rule_for(chunk.shape());
     let mut qualifying = qualifying_vendors(rows, class, chunk)?;
     if chunk.stripe.is_some() {
-        if qualifying.len() > chunk.count_distinct(|copy| copy.state == CopyState::Good)
-            || instead_of.is_some()
-        {
+        let is_good = |copy: &CopyRow| copy.state == CopyState::Good;
+        let has_duplicates =
+            chunk.copies.iter().filter(|copy| is_good(copy)).count() > chunk.count_distinct(is_good);
+        if has_duplicates {
             qualifying = sort_for_deletion(rows, qualifying, instead_of)?;
         }
         return stripes::surplus(rows, class, chunk, &qualifying);

@@ -14,14 +14,16 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
-    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, Selection, SessionState, StoredChunk,
+    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, Selection,
+    SessionState, StoredChunk,
 };
 use crate::fat::{chunks, class, history, keys, move_controls, placement, placement_scan, query};
 use crate::ids::{ChunkId, SessionId, VendorId};
 use crate::limits::{
     CHUNK_BYTES_MAX, CONVERSION_CLAIM_MS, COPIES_PER_CHUNK_MAX, LOCATE_PAGE_CHUNKS, NAME_BYTES_MAX,
 };
-use crate::rejection::{ChunkReason, Violation};
+use crate::planted::{Defect, is_planted};
+use crate::rejection::{ChunkReason, Violation, check_level};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
@@ -175,6 +177,7 @@ pub(crate) fn decide(
     session: SessionId,
     command: &ConversionCommand,
 ) -> Result<Reply, TransitionError> {
+    check_level(step.level, ERASURE_LEVEL)?;
     match command {
         ConversionCommand::Claim { failure } => Ok(Reply::Progress {
             more: claim(step, session, failure)?,
@@ -213,7 +216,11 @@ fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<R
         chunk_bytes: CHUNK_BYTES_MAX,
         ..class.rule_for(new.shape()).into_owned()
     };
-    placement::check_chunk(&rule, rule.copies, new)?;
+    let required = match is_planted(Defect::IncompleteConversion) {
+        true => rule.write_quorum,
+        false => rule.copies,
+    };
+    placement::check_chunk(&rule, required, new)?;
     command.note.selection.check()?;
     let mut batch = ChunkCommit::default();
     batch.check_vendors(step, &rule, new)?;
@@ -233,7 +240,11 @@ fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<R
     }
     for copy in &retired.copies {
         let mut superseded = copy.clone();
-        superseded.kind = CopyKind::Superseded(Box::new(retired.contents(copy)));
+        let mut contents = retired.contents(copy);
+        if is_planted(Defect::SupersededUnderNewId) {
+            contents.chunk = new.chunk;
+        }
+        superseded.kind = CopyKind::Superseded(Box::new(contents));
         row.copies.push(superseded);
     }
     let selection = Selection {
@@ -270,7 +281,8 @@ fn source(step: &Step<'_>, command: &Recode) -> Result<StoredChunk, TransitionEr
         old.unconverted
             && old.row.chunk == command.from
             && old.class == command.class.0
-            && (old.row.digest, old.row.plaintext_bytes) == (new.digest, new.plaintext_bytes)
+            && old.row.plaintext_bytes == new.plaintext_bytes
+            && (old.row.digest == new.digest || is_planted(Defect::OtherBytesConverted))
             && !old.row.has_id(new.chunk)
             && !new.has_id(old.row.chunk)
     };

@@ -5,13 +5,14 @@
 //! after its shard was rebuilt. They are deleted even while other shards are missing, because their vendors
 //! may be the only ones that could take those shards.
 
-use crate::fat::rows::{ChunkRow, ClassRow, CopyRow, CopyState, VendorRow};
+use crate::fat::rows::{ChunkRow, ClassRow, CopyRow, CopyState, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::{placement, query};
 use crate::ids::VendorId;
+use crate::planted::{Defect, is_planted};
 use crate::store::{Read, StoreError};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The most ways of choosing among duplicates that are compared.
 const CHOICES_MAX: usize = 256;
@@ -32,13 +33,24 @@ pub(super) fn surplus(
     };
     let sites = query::sites(rows, qualifying.iter())?;
     let mut holders: BTreeMap<Option<u8>, Vec<(VendorId, Site<'_>)>> = BTreeMap::new();
+    let mut on_healthy_vendor = BTreeSet::new();
     for (row, site) in qualifying.iter().zip(sites).rev() {
-        if let Some(copy) = live().find(|copy| copy.vendor == row.vendor) {
-            holders.entry(copy.shard()).or_default().push((row.vendor, site));
+        let Some(copy) = live().find(|copy| copy.vendor == row.vendor) else {
+            continue;
+        };
+        // A better placement does not justify replacing a readable shard with one that may never return.
+        if row.state == VendorState::Healthy {
+            on_healthy_vendor.insert(copy.shard());
+        } else if on_healthy_vendor.contains(&copy.shard()) {
+            continue;
         }
+        holders.entry(copy.shard()).or_default().push((row.vendor, site));
     }
     let (kept, well_placed) = best_choice(rule, &holders);
-    let is_surplus = |copy: &&CopyRow| holders.contains_key(&copy.shard()) && !kept.contains(&copy.vendor);
+    let is_surplus = |copy: &&CopyRow| {
+        let is_replaced = holders.contains_key(&copy.shard()) || is_planted(Defect::LastShardTrimmed);
+        is_replaced && !kept.contains(&copy.vendor)
+    };
     let surplus: Vec<VendorId> = live().filter(is_surplus).map(|copy| copy.vendor).collect();
     Ok((!surplus.is_empty() || well_placed == rule.copies as usize).then_some(surplus))
 }

@@ -18,6 +18,7 @@ mod committing;
 mod costs;
 mod departures;
 mod epochs;
+mod erasure;
 mod fixture;
 mod garbage_collection;
 mod leases;

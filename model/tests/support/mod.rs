@@ -6,6 +6,7 @@
 
 pub mod ledger;
 pub mod placement_history;
+pub mod stripes;
 
 use bytes::Bytes;
 use std::collections::BTreeMap;

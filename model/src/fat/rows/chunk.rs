@@ -9,6 +9,7 @@
 
 use super::{CopyState, ERASURE_LEVEL, Stripe, StripeShape};
 use crate::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
+use crate::planted::{Defect, is_planted};
 use crate::units::disk_space;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -186,6 +187,7 @@ impl ChunkRow {
         for copy in self.copies.iter().filter(|copy| keep(copy)) {
             match copy.kind {
                 CopyKind::Whole => whole += 1,
+                CopyKind::Shard(_) if is_planted(Defect::DuplicateShardCounted) => whole += 1,
                 CopyKind::Shard(shard) => shards |= 1_u64.checked_shl(shard.into()).unwrap_or(0),
                 CopyKind::Superseded(_) => {}
             }

@@ -3,6 +3,7 @@
 
 use super::{ClassRow, StripeShape, majority};
 use crate::codec::extends;
+use crate::planted::{Defect, is_planted};
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
@@ -65,7 +66,8 @@ impl ClassRow {
     /// requires exactly one zone has no such limit, and neither has a replicated class.
     #[must_use]
     pub fn max_copies_per_zone(&self) -> Option<u32> {
-        (self.data_shards.is_some() && self.zones != 1).then(|| self.parity_shards())
+        let is_limited = self.data_shards.is_some() && self.zones != 1;
+        (is_limited && !is_planted(Defect::ZoneLimitIgnored)).then(|| self.parity_shards())
     }
 }
 
