@@ -28,10 +28,14 @@ const HYPOTHETICAL_CLASS = ".hypothetical";
 /** `before` is the class's current rule. */
 export async function forecast(name: string, rule: ClassRule, before?: ClassRule): Promise<Forecast> {
   const constraints = constraintsOf(rule);
-  const { copies, data_shards, parity_shards, zones } = rule;
+  const layout = {
+    copies: rule.copies ?? undefined,
+    data_shards: rule.data_shards ?? undefined,
+    parity_shards: rule.parity_shards ?? undefined,
+  };
   const estimate = (parameters: Pick<EstimateQuery, "class" | "bytes">) =>
     admin("GET", "fat/what-if", {
-      query: { copies, data_shards, parity_shards, zones, ...constraints, ...parameters },
+      query: { ...layout, zones: rule.zones, ...constraints, ...parameters },
     });
   const warnings = [];
   if ((await estimate({ class: HYPOTHETICAL_CLASS, bytes: rule.chunk_bytes })).short_bytes > 0) {
