@@ -169,11 +169,14 @@ async fn writes_continue_while_vendors_are_offline_and_are_completed_later() -> 
     let admin = cluster.admin(0);
     run(&admin, "class set STANDARD --data-shards 4 --parity-shards 2").await?;
     let mut objects = Vec::new();
-    for (vendor, expected) in [(4, 5), (2, 4), (1, 3), (1, 2)].into_iter().enumerate() {
+    // Until the gateway notices that a vendor is offline, it may still use a layout whose quorum is met without it.
+    let layouts: [&[(u8, usize)]; 4] = [&[(4, 5)], &[(2, 4)], &[(1, 3), (2, 3)], &[(1, 2)]];
+    for (vendor, allowed) in layouts.into_iter().enumerate() {
         cluster.agents[vendor].kill()?;
         let key = format!("without-{}", vendor + 1);
         objects.push((put(&cluster, seed, &key, MIB).await?, key.clone()));
-        assert_eq!(layout(&admin, &key).await?, [expected], "{key}");
+        let found = layout(&admin, &key).await?;
+        ensure!(allowed.contains(&found[0]), "{key} is stored as {found:?}");
     }
     wait_for_finding(&admin, "conversion_stalled", "needs 6 vendors").await?;
     for agent in &mut cluster.agents[..4] {
