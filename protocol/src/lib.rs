@@ -23,6 +23,7 @@ pub mod probe;
 pub mod proof;
 pub mod proof_document;
 pub mod reachability;
+pub mod rebuild;
 pub mod repair;
 pub mod routes;
 pub mod scrub;

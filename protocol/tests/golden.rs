@@ -47,6 +47,8 @@ mod owner;
 mod placement_history;
 #[path = "golden/reasons.rs"]
 mod reasons;
+#[path = "golden/rebuilds.rs"]
+mod rebuilds;
 #[path = "golden/reports.rs"]
 mod reports;
 #[path = "golden/stripes.rs"]

@@ -149,13 +149,21 @@ const AGENT_RULES: &[(&str, PermittedCallers)] = &[
         },
     ),
     (routes::CHUNK_READ, GATEWAY),
+    (
+        routes::SHARD_READ,
+        PermittedCallers {
+            vendor: true,
+            ..GATEWAY
+        },
+    ),
     (routes::CHUNK_PROVE, GATEWAY),
     (routes::COPIES, GATEWAY),
     (routes::PROBE_COOKIE, GATEWAY),
 ];
 
 /// The permitted callers of each route on a gateway's vendor port.
-const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] = &[(routes::CHUNK_PUT, VENDOR)];
+const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] =
+    &[(routes::CHUNK_PUT, VENDOR), (routes::SHARD_READ, VENDOR)];
 
 /// The users that may call a route of a gateway's admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -41,6 +41,8 @@ struct Inner {
     unsupported: BTreeSet<VendorId>,
     /// The outcomes to commit, oldest first. There is at most one per vendor and response.
     finished: VecDeque<FinishedAudit>,
+    /// For each vendor, a copy that another vendor claims to be wrong.
+    requested: BTreeMap<VendorId, CopyId>,
 }
 
 /// The audits of one leadership.
@@ -55,6 +57,16 @@ impl Audits {
     /// Starts an audit, replacing any open audit of `vendor`.
     pub(crate) fn begin(&self, vendor: VendorId, audit: OpenAudit) {
         self.lock().vendors.insert(vendor, Some(audit));
+    }
+
+    /// Requests an audit of `copy` ahead of the schedule, unless one is already requested for `vendor`.
+    pub(crate) fn request(&self, vendor: VendorId, copy: CopyId) {
+        self.lock().requested.entry(vendor).or_insert(copy);
+    }
+
+    /// Removes and returns the copy of `vendor` whose audit was requested.
+    pub(crate) fn take_request(&self, vendor: VendorId) -> Option<CopyId> {
+        self.lock().requested.remove(&vendor)
     }
 
     /// Returns whether `vendor` supports audits, or `None` if it has not reported to this leader.

@@ -41,6 +41,7 @@ use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 use ullage_model::units::disk_space;
 use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::AuditResponse;
+use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
 use ullage_protocol::metad::{
     AllocateRequest, MetadError, OpenSessionRequest, ProvisionalFat, RenewSessionRequest, SubmitRequest,
 };
@@ -306,6 +307,21 @@ impl Vendor {
             audits: Mutex::default(),
             cluster: reply.cluster,
         })
+    }
+
+    /// Signs `receipt` for a copy that was stored under `session`.
+    pub fn sign_receipt(&self, session: SessionId, receipt: Receipt) -> SignedReceipts {
+        let body = codec::encode(&ReceiptList {
+            cluster: self.cluster,
+            vendor: self.id,
+            session,
+            receipts: vec![receipt],
+        });
+        let signature = self.key.sign(&[RECEIPTS_CONTEXT, &body].concat());
+        SignedReceipts {
+            body,
+            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        }
     }
 
     /// Sends a heartbeat with all pending outcomes, but does not carry out the orders in the reply.
