@@ -18,9 +18,9 @@ use ullage_gateway::error::Error;
 use ullage_gateway::limits::{READ_MEMORY, SEGMENT_BYTES};
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
-use ullage_model::ids::{Digest, VendorId};
+use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_model::limits::FRAME_BYTES;
-use ullage_model::namespace::lookup::SpanLocation;
+use ullage_model::namespace::lookup::{ByteRange, SpanLocation};
 use ullage_model::namespace::request::Conditions;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
 
@@ -50,6 +50,8 @@ enum Trouble {
 struct TroubledClient {
     inner: MockAgentClient,
     troubles: BTreeMap<VendorId, Trouble>,
+    /// Copies that their vendors report as not found.
+    lost: Mutex<BTreeSet<CopyId>>,
     /// The vendor and the number of frames of each read.
     requests: Mutex<Vec<(VendorId, u64)>>,
 }
@@ -71,6 +73,9 @@ impl AgentClient for TroubledClient {
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let frames = u64::from(request.frames);
         self.requests.lock().unwrap().push((to, frames));
+        if self.lost.lock().unwrap().contains(&request.copy) {
+            return std::future::ready(Err(ChunkRejection::NotFound(request.copy))).boxed();
+        }
         let honest = self.inner.read(to, request);
         let invert = |bytes: Bytes| Bytes::from_iter(bytes.iter().map(|byte| !byte));
         let change: fn(Bytes) -> Bytes = match self.troubles.get(&to) {
@@ -112,16 +117,7 @@ impl Coded {
         })
         .await;
         writer.metad.finalize_upgrade().await;
-        let class = ClassRow {
-            name: "CODED".to_owned(),
-            data_shards: Some(4),
-            copies: 6,
-            write_quorum: 6,
-            zones: 1,
-            ..classes().remove(0)
-        };
-        let command = AdminCommand::SetClass(Box::new(class));
-        writer.store.administer(command).await.unwrap();
+        set_class(&writer, Some(4)).await;
         sleep(30 * SECOND).await;
         let body = Bytes::new();
         let mut coded = Self { writer, body };
@@ -162,6 +158,7 @@ impl Coded {
                 .iter()
                 .map(|&(shard, trouble)| (holder(&row, shard), trouble))
                 .collect(),
+            lost: Mutex::default(),
             requests: Mutex::default(),
         });
         let mut parts = parts(&self.writer.metad, &self.writer.agents, &Setup::default());
@@ -194,6 +191,21 @@ impl Coded {
         };
         (0..6).filter(|&shard| !is_good(shard)).collect()
     }
+}
+
+/// Creates or changes the class, with two parity shards, or with three copies if `data_shards` is `None`.
+async fn set_class(gateway: &Harness, data_shards: Option<u32>) {
+    let copies = data_shards.unwrap_or(1) + 2;
+    let class = ClassRow {
+        name: "CODED".to_owned(),
+        data_shards,
+        copies,
+        write_quorum: copies,
+        zones: 1,
+        ..classes().remove(0)
+    };
+    let command = AdminCommand::SetClass(Box::new(class));
+    gateway.store.administer(command).await.unwrap();
 }
 
 fn holder(row: &ChunkRow, shard: u8) -> VendorId {
@@ -401,4 +413,56 @@ async fn sealed_chunk_is_read_from_an_intact_whole_copy() {
         matches!(outcome, Err(Error::ChunkUnreadable { .. })),
         "{outcome:?}"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_continues_when_its_chunk_is_converted_to_another_layout() {
+    for (from, to) in [
+        (None, Some(4)),
+        (Some(4), Some(3)),
+        (Some(3), Some(4)),
+        (Some(4), None),
+    ] {
+        let mut coded = Coded::new(CHUNK).await;
+        set_class(&coded.writer, from).await;
+        coded.replace(CHUNK).await;
+        let (old, reader) = (coded.row().await, coded.reader(&[]).await);
+        let gateway = &reader.gateway;
+        let range = ByteRange::From {
+            first: 0,
+            bytes: CHUNK,
+        };
+        let opened = gateway
+            .store
+            .open(&gateway.bucket, gateway.name("key"), range)
+            .await;
+        let mut stream = opened.unwrap().found().unwrap().read(0, CHUNK);
+
+        set_class(&coded.writer, to).await;
+        let began = Instant::now();
+        while coded.row().await.chunk == old.chunk {
+            assert!(
+                began.elapsed() < 60 * SECOND,
+                "{from:?} was not converted to {to:?}"
+            );
+            sleep(SECOND).await;
+        }
+        // The old copies are kept for a registered read, so their loss has to be simulated.
+        let mut lost: BTreeSet<CopyId> = old.copies.iter().map(|copy| old.copy_id(copy)).collect();
+        let new = coded.row().await;
+        let second_shard = new.copies.iter().filter(|copy| copy.shard() == Some(1));
+        lost.extend(second_shard.map(|copy| new.copy_id(copy)));
+        *reader.client.lost.lock().unwrap() = lost;
+
+        let mut read = Vec::new();
+        while let Some(bytes) = stream.next().await.unwrap() {
+            read.extend_from_slice(&bytes);
+        }
+        assert!(read == coded.body, "{from:?} to {to:?}");
+        assert_eq!(
+            gateway.metrics.decoded_bytes.get() > 0,
+            to.is_some(),
+            "{from:?} to {to:?}"
+        );
+    }
 }
