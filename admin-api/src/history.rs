@@ -214,21 +214,34 @@ struct Residency {
 
 /// Returns the periods during which vendors have held copies of a chunk since the object was stored.
 fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
-    let mut initial_copies = history.copies.clone();
+    // A conversion's event lists only the copies that it replaced, so note the new ones while going back.
+    let (mut copies, mut converted) = (history.copies.clone(), Vec::new());
     for event in &history.events {
-        undo(&mut initial_copies, event);
+        let is_conversion = |change: &&PlacementChange| matches!(change, PlacementChange::Recoded(_));
+        converted.extend(event.changes.iter().filter(is_conversion).map(|_| copies.clone()));
+        undo(&mut copies, event);
     }
-    let live_copies = initial_copies
-        .iter()
-        .filter(|copy| copy.state != CopyState::Deleting);
     // The key includes the lease, because one copy can replace another on the same vendor.
-    let mut open: BTreeMap<(VendorId, LeaseId), WallTime> = live_copies
-        .map(|copy| ((copy.vendor, copy.lease), stored))
-        .collect();
+    let held_since = |copies: Vec<CopyRow>, since| -> BTreeMap<(VendorId, LeaseId), WallTime> {
+        let live = copies.iter().filter(|copy| copy.state != CopyState::Deleting);
+        live.map(|copy| ((copy.vendor, copy.lease), since)).collect()
+    };
+    let mut open = held_since(copies, stored);
     let mut residencies = Vec::new();
     for event in history.events.iter().rev() {
         for change in &event.changes {
             match change {
+                PlacementChange::Recoded(_) => {
+                    let new = held_since(converted.pop().unwrap_or_default(), event.at);
+                    let ended = std::mem::replace(&mut open, new).into_iter();
+                    residencies.extend(ended.map(|((vendor, _), from)| Residency {
+                        vendor,
+                        from,
+                        to: event.at,
+                    }));
+                }
+                // The vendor may hold a new copy under the same lease.
+                PlacementChange::Gone(copy) if copy.is_superseded() => {}
                 PlacementChange::Came { vendor, lease, .. } => {
                     open.insert((*vendor, *lease), event.at);
                 }
@@ -245,9 +258,7 @@ fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
                         to: event.at,
                     }))
                 }
-                PlacementChange::Turned { .. }
-                | PlacementChange::Counts { .. }
-                | PlacementChange::Recoded(_) => {}
+                PlacementChange::Turned { .. } | PlacementChange::Counts { .. } => {}
             }
         }
     }

@@ -22,6 +22,7 @@ mod controls;
 mod device_faults;
 mod end_to_end;
 mod erasure_conversion;
+mod erasure_features;
 mod erasure_rebuild;
 mod example;
 mod findings;

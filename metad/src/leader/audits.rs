@@ -1,7 +1,7 @@
 //! Tracks open audits and verifies the vendors' proofs.
 //!
 //! Each vendor has at most one open audit. Its order is repeated in every heartbeat response until the vendor
-//! responds or the audit ends. A proof passes if it reproduces the chunk's digest in the FAT. Responses with
+//! responds or the audit ends. A proof passes if it reproduces the copy's digest in the FAT. Responses with
 //! another nonce are ignored, so a repeated response does not count twice. A vendor that stops supporting
 //! audits while one is open gets an inconclusive outcome.
 //!
@@ -19,7 +19,7 @@ use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenAudit {
     pub(crate) order: AuditOrder,
-    /// The BLAKE3 digest of the chunk's stored bytes, as recorded in the FAT.
+    /// The BLAKE3 digest of the stored bytes of the chunk or shard, as recorded in the FAT.
     pub(crate) digest: Digest,
     /// When the audit started, by the leader's clock.
     pub(crate) since: Duration,

@@ -22,7 +22,7 @@ use ullage_model::command::Command;
 use ullage_model::fat::audit::AUDITS_LEVEL;
 use ullage_model::fat::chunks;
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{AuditOutcome, ChunkRow, VendorRow, VendorState};
+use ullage_model::fat::rows::{AuditOutcome, ChunkRow, Contents, VendorRow, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
@@ -188,10 +188,10 @@ impl AuditScheduler {
         {
             return Ok(false);
         }
-        let Some((copy, chunk)) = choose_copy(rows, vendor, &|| metad.random())? else {
+        let Some((copy, contents)) = choose_copy(rows, vendor, &|| metad.random())? else {
             return Ok(false);
         };
-        let stored_bytes = units::stored_bytes(chunk.plaintext_bytes);
+        let stored_bytes = units::stored_bytes(contents.plaintext_bytes);
         let open = OpenAudit {
             order: AuditOrder {
                 nonce: metad.random(),
@@ -199,7 +199,7 @@ impl AuditScheduler {
                 stored_bytes,
                 at: metad.random() % stored_bytes.max(1),
             },
-            digest: chunk.digest,
+            digest: contents.digest,
             since: now,
         };
         match (is_online, supports_audits) {
@@ -213,24 +213,26 @@ impl AuditScheduler {
     }
 }
 
-/// Chooses the copy to audit: the one for which `vendor` still owes a proof, or else a random one.
+/// Chooses the copy to audit: the one for which `vendor` still owes a proof, or else a random one. Returns it
+/// with its expected contents, which for a shard differ from those of its chunk.
 fn choose_copy(
     rows: &impl Read,
     vendor: VendorId,
     random: &dyn Fn() -> u64,
-) -> Result<Option<(CopyId, ChunkRow)>, StoreError> {
-    let is_readable = |(copy, chunk): &(CopyId, ChunkRow)| {
-        let mut copies = chunk.copies.iter();
-        copies.any(|it| it.vendor == vendor && it.lease == copy.lease && it.state.is_readable())
+) -> Result<Option<(CopyId, Contents)>, StoreError> {
+    let if_readable = |(copy, chunk): (CopyId, ChunkRow)| {
+        let row = chunk.find(vendor, copy).filter(|row| row.state.is_readable())?;
+        Some((copy, chunk.contents(row)))
     };
-    if let Some(owed) = query::challenged_copy(rows, vendor)?.filter(is_readable) {
+    if let Some(owed) = query::challenged_copy(rows, vendor)?.and_then(if_readable) {
         return Ok(Some(owed));
     }
     for _ in 0..PICK_ATTEMPTS {
-        match query::random_copy(rows, vendor, random)? {
-            Some(picked) if is_readable(&picked) => return Ok(Some(picked)),
-            Some(_) => {}
-            None => break,
+        let Some(picked) = query::random_copy(rows, vendor, random)? else {
+            break;
+        };
+        if let Some(picked) = if_readable(picked) {
+            return Ok(Some(picked));
         }
     }
     Ok(None)

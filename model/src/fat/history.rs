@@ -11,7 +11,7 @@
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::rows::{
-    ChunkLocation, CopyRow, CopyState, EventRow, HistorySubject, MoveRecord, PlacementChange,
+    ChunkLocation, ChunkRow, CopyRow, CopyState, EventRow, HistorySubject, MoveRecord, PlacementChange,
     PlacementHistoryRow, StoredChunk,
 };
 use crate::fat::{chunks, keys, ledger, query};
@@ -332,7 +332,12 @@ pub fn undo(copies: &mut Vec<CopyRow>, event: &EventRow) {
     for change in event.changes.iter().rev() {
         match change {
             PlacementChange::Came { vendor, lease, .. } => {
-                copies.retain(|copy| copy.vendor != *vendor || copy.lease != *lease || copy.is_superseded());
+                // If it replaced another shard under the same lease, that one was just restored after it.
+                let is_new =
+                    |copy: &CopyRow| copy.vendor == *vendor && copy.lease == *lease && !copy.is_superseded();
+                if let Some(at) = copies.iter().position(is_new) {
+                    copies.remove(at);
+                }
             }
             PlacementChange::Turned {
                 vendor, lease, was, ..
@@ -365,6 +370,19 @@ pub fn copies_at(history: &HistoryPage, time: WallTime) -> Vec<CopyRow> {
         undo(&mut copies, event);
     }
     copies
+}
+
+/// Returns the row that the first conversion after `time` replaced, if there was one. It has the chunk's id and
+/// layout at `time`.
+#[must_use]
+pub fn layout_at(history: &HistoryPage, time: WallTime) -> Option<&ChunkRow> {
+    let events = events_after(history, time).iter().rev();
+    events
+        .flat_map(|event| &event.changes)
+        .find_map(|change| match change {
+            PlacementChange::Recoded(before) => Some(&**before),
+            _ => None,
+        })
 }
 
 /// Returns the effective state at `time` of a copy in `state`, given its vendor's history back to then.

@@ -33,6 +33,7 @@ mod prices;
 mod repair;
 mod reservations;
 mod sessions;
+mod shard_adoption;
 mod trust;
 mod unresponsive_vendors;
 mod vendor_limits;
