@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use tokio::runtime::Runtime;
 use ullage_integration::admin_json::{Admin, DEFAULT_CLASS};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::process::{read_sparse, visit_files};
 use ullage_integration::{metrics, settle};
 
 use super::report::Repair;
@@ -72,10 +73,10 @@ impl<'a> Subject<'a> {
 
     /// Stores the objects that `spec` reads. Also returns the bytes that they take on the vendors' disks.
     pub fn store(&self, spec: &Spec) -> anyhow::Result<(PreparedWorkload, u64)> {
-        let before = self.cluster.device_bytes();
+        let before = self.written_bytes()?;
         let workload = PreparedWorkload::new(&self.target, spec, "stored")?;
         self.wait_until_healthy()?;
-        Ok((workload, self.cluster.device_bytes().saturating_sub(before)))
+        Ok((workload, self.written_bytes()?.saturating_sub(before)))
     }
 
     pub fn wait_for_deletions(&self) -> anyhow::Result<()> {
@@ -149,6 +150,21 @@ impl<'a> Subject<'a> {
             Ok(())
         }))?;
         Ok(started.elapsed())
+    }
+
+    /// Returns the bytes written to the files of all devices. Their disk usage would include the unused part of
+    /// each device's preallocated segment, which does not grow with the data.
+    fn written_bytes(&self) -> anyhow::Result<u64> {
+        let mut files = Vec::new();
+        for device in (0..VENDORS).flat_map(|agent| self.cluster.devices(agent)) {
+            visit_files(&device, &mut |file| files.push(file.to_owned()));
+        }
+        let mut total = 0;
+        for file in files {
+            let extents = read_sparse(&file).with_context(|| format!("cannot read {}", file.display()))?;
+            total += extents.iter().map(|(_, bytes)| bytes.len() as u64).sum::<u64>();
+        }
+        Ok(total)
     }
 
     fn wait_until_healthy(&self) -> anyhow::Result<()> {
