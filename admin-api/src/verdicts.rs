@@ -47,7 +47,10 @@ pub(crate) fn describe_evaluation(evaluation: VendorEvaluation, class: Option<&C
             let max = limit(max.map(u64::from), " ms", &|max| figure > max);
             format!("too far: {figure} ms round trip, above {max}")
         }
-        Verdict::Zone => "another copy is in the same zone".to_owned(),
+        Verdict::Zone => match class.and_then(|class| class.data_shards) {
+            Some(_) => "its zone already has enough of the chunk's shards".to_owned(),
+            None => "another copy is in the same zone".to_owned(),
+        },
         Verdict::NoSpace => "not enough leased space on this vendor".to_owned(),
         Verdict::TooExpensive => {
             let max = limit(class.and_then(|class| class.max_price), "", &|max| figure > max);

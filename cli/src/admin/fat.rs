@@ -261,3 +261,39 @@ fn history_table(history: &[HistoryEntry]) -> Table {
         ],
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use super::{GetFatObject, Names, shards_table};
+    use crate::admin::client::decoded;
+    use crate::admin::print::Numbers;
+    use serde_json::json;
+
+    #[test]
+    fn table_lists_each_missing_shard_once_and_superseded_copies() {
+        let chunk = json!({
+            "chunk": "1.1",
+            "stripe": {"data_shards": 2, "parity_shards": 1, "missing_shards": [1, 2]},
+            "copies": [
+                {"kind": "superseded", "state": "erasing"},
+                {"kind": "data", "shard": 1, "state": "bad"},
+                {"kind": "data", "shard": 0, "state": "good"},
+            ],
+        });
+        let object = decoded::<GetFatObject>(json!({"chunks": [chunk]})).typed;
+        let text = shards_table(&object, &Names::new()).to_text(Numbers::Exact);
+        let rows = text.lines().skip(1).map(|line| {
+            let cells = Vec::from_iter(line.split_whitespace());
+            [cells[2], cells[3], cells[10]].join(" ")
+        });
+        assert_eq!(
+            Vec::from_iter(rows),
+            [
+                "0 data good",
+                "1 data damaged",
+                "- superseded deleting",
+                "2 parity missing"
+            ]
+        );
+    }
+}
