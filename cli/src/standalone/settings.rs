@@ -41,10 +41,10 @@ settings! {
         pub copies: u32 = 2,
         /// Data shards of each chunk in the class STANDARD of a new store, which then uses erasure coding instead of `copies`. Requires
         /// `parity_shards`.
-        #[setting(Count)]
+        #[setting(Count, shown_default = "none")]
         pub data_shards: Option<u32>,
         /// Parity shards of each chunk in the class STANDARD of a new store. Each data or parity shard needs a separate vendor.
-        #[setting(Count)]
+        #[setting(Count, shown_default = "none")]
         pub parity_shards: Option<u32>,
         /// Space that each device may use, at least 256 MiB.
         #[setting(Size, shown_default = "an equal share of 90% of the free space, or the existing store's value")]
