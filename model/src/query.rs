@@ -329,7 +329,7 @@ versioned!(Query);
 pub enum TrustQuery {
     /// The vendors that have an assigned owner or are on probation. Returns `QueryResponse::Trust`.
     Vendors,
-    /// Like `Query::WhatIf`, with the limit per owner. Returns `QueryResponse::WhatIf`.
+    /// Like `Query::WhatIf`, with the limit per owner and erasure coding. Returns `QueryResponse::Prediction`.
     WhatIf(Box<WhatIf>),
     /// Like `Query::Selections`, with the verdicts of level 7. Returns `QueryResponse::Selections`.
     Selections(Vec<ChunkLocation>),

@@ -23,6 +23,7 @@ mod device_faults;
 mod end_to_end;
 mod erasure_conversion;
 mod erasure_features;
+mod erasure_planning;
 mod erasure_rebuild;
 mod example;
 mod findings;

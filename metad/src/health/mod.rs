@@ -77,7 +77,11 @@ impl Metad {
             .health
             .unreadable(&traffic::unavailable(leadership, rows)?);
         let mut findings: Vec<Finding> = Vec::new();
-        findings.extend(data::unreadable(unreadable, traffic::is_any_at_limit(&inputs)));
+        findings.extend(data::unreadable(
+            unreadable,
+            traffic::is_any_at_limit(&inputs),
+            &data::Wording::of(rows)?,
+        ));
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;

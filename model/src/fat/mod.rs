@@ -80,6 +80,7 @@ pub mod shortage;
 pub mod site;
 pub mod space;
 mod stripes;
+pub mod tolerance;
 pub mod trust;
 pub mod vendor;
 pub mod what_if;

@@ -19,6 +19,7 @@ mod costs;
 mod departures;
 mod epochs;
 mod erasure;
+mod erasure_planning;
 mod fixture;
 mod garbage_collection;
 mod leases;
