@@ -12,7 +12,6 @@ mod client;
 mod commits;
 mod compare;
 mod disk;
-mod erasure;
 mod garage;
 mod links;
 mod repair;
@@ -167,7 +166,6 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
-        Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),
         Commands::Disk { directory, output } => {
             let output = Output {

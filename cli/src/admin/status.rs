@@ -47,7 +47,6 @@ const GROUPS: [(&str, &[&str]); 4] = [
         &[
             "repair",
             "rebalance",
-            "conversion",
             "erase_backlog",
             "release_queue",
             "outbox",

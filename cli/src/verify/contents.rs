@@ -1,7 +1,6 @@
 //! Checks that a file matches the data that vendors store, by encrypting it exactly as the object was
-//! encrypted and comparing the digests of its chunks and shards.
+//! encrypted and comparing the chunk digests.
 
-use super::layout::Layout;
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
@@ -133,7 +132,6 @@ impl ChunkBuffer<'_> {
             path.display(),
             span.offset
         );
-        Layout::of(span)?.check_shards(&stored)?;
         comparison.matched += length;
         Ok(())
     }

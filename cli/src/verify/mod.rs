@@ -2,11 +2,8 @@
 
 mod contents;
 mod deletion;
-mod layout;
 mod signed;
 mod storage;
-#[cfg(test)]
-mod stripe_tests;
 #[cfg(test)]
 mod tests;
 

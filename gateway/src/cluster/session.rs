@@ -85,8 +85,6 @@ pub struct ClusterView {
     pub traffic: BTreeMap<VendorId, TrafficReport>,
     /// Placement rules that follow from limited trust in vendors.
     pub trust: TrustRules,
-    /// The number of chunks that await conversion.
-    pub unconverted: u64,
 }
 
 impl ClusterView {
@@ -124,7 +122,6 @@ impl ClusterView {
             format_level: reply.format_level,
             traffic: reply.traffic.into_iter().collect(),
             trust: reply.trust,
-            unconverted: reply.unconverted,
         }
     }
 

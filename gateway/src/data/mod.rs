@@ -3,7 +3,6 @@
 
 mod address_checks;
 pub mod chunker;
-mod conversion;
 pub mod engine;
 pub mod get;
 mod object_keys;

@@ -3,7 +3,6 @@
 
 mod chains;
 mod clients;
-mod coded_reads;
 mod commands;
 mod network_links;
 mod outcomes;

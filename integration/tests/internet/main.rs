@@ -7,6 +7,5 @@ mod nat;
 mod outbound;
 mod owner;
 mod reads;
-mod rebuilds;
 mod trust;
 mod writes;

@@ -262,7 +262,7 @@ impl RunningMember {
                 Phase::Starting => Milestone::Ready(number),
                 Phase::Healed => Milestone::Recovered(number),
                 Phase::Reading => Milestone::ReadAllKeys(number),
-                Phase::Faults | Phase::Interruptions | Phase::Quiet => {
+                Phase::Faults | Phase::Quiet => {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 }

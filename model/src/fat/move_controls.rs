@@ -1,8 +1,8 @@
-//! The operator's controls over background moves: a pause and a rate limit, each for repair, for
-//! rebalancing and for conversion.
+//! The operator's controls over background moves: a pause and a rate limit, each for repair and for
+//! rebalancing.
 //!
 //! They are stored in the FAT so that they survive a leader change. The leader enforces them when it starts a
-//! move, and a gateway when it starts a conversion; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or
+//! move; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or
 //! limited.
 
 use crate::codec::versioned;
@@ -26,8 +26,6 @@ pub enum MoveKind {
     Repair,
     /// Moves that only even out how full the vendors are.
     Rebalance,
-    /// Conversion of chunks between whole copies and shards.
-    Conversion,
 }
 
 impl MoveKind {
@@ -37,7 +35,6 @@ impl MoveKind {
         match self {
             Self::Repair => "repair",
             Self::Rebalance => "rebalance",
-            Self::Conversion => "conversion",
         }
     }
 
@@ -61,12 +58,11 @@ pub struct MoveControl {
     pub limit: Option<NonZeroU64>,
 }
 
-/// All controls. Without this row nothing is paused or limited.
+/// Both controls. Without this row nothing is paused or limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveControlsRow {
     pub repair: MoveControl,
     pub rebalance: MoveControl,
-    pub conversion: MoveControl,
 }
 
 versioned!(MoveControlsRow);
@@ -77,7 +73,6 @@ impl MoveControlsRow {
         match kind {
             MoveKind::Repair => self.repair,
             MoveKind::Rebalance => self.rebalance,
-            MoveKind::Conversion => self.conversion,
         }
     }
 }
@@ -106,7 +101,6 @@ pub(crate) fn change(
     let control = match kind {
         MoveKind::Repair => &mut row.repair,
         MoveKind::Rebalance => &mut row.rebalance,
-        MoveKind::Conversion => &mut row.conversion,
     };
     match change {
         ControlChange::Paused(paused) => control.paused = paused,

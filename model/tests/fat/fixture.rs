@@ -130,7 +130,6 @@ impl ClusterFixture {
             sources,
             targets,
             reason: why,
-            ..
         } = self.need(place)
         else {
             return None;

@@ -21,10 +21,6 @@ const CONTROLS: MoveControlsRow = MoveControlsRow {
         paused: true,
         limit: None,
     },
-    conversion: MoveControl {
-        paused: true,
-        limit: LIMIT,
-    },
 };
 
 #[test]

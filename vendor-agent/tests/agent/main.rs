@@ -18,6 +18,5 @@ mod maintenance;
 mod moves;
 mod network;
 mod quarantine;
-mod rebuilds;
 mod support;
 mod traffic;

@@ -1,13 +1,10 @@
-//! Status, pausing and rate limits of repair, rebalancing and conversion.
+//! Status, pausing and rate limits of repair and rebalancing.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
-use ullage_admin_api::moves::{
-    ConversionState, GetConversion, GetRebalance, GetRepair, MoveState, SetConversion, SetRebalance,
-    SetRepair,
-};
+use ullage_admin_api::moves::{GetRebalance, GetRepair, MoveState, SetRebalance, SetRepair};
 use ullage_model::fat::move_controls::{ControlChange, MoveKind};
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -15,8 +12,6 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(SetRepair => set_repair),
     handler!(GetRebalance => rebalance),
     handler!(SetRebalance => set_rebalance),
-    handler!(GetConversion => conversion),
-    handler!(SetConversion => set_conversion),
 ];
 
 async fn repair(call: &Call, _: GetRepair) -> Result<MoveState> {
@@ -24,8 +19,7 @@ async fn repair(call: &Call, _: GetRepair) -> Result<MoveState> {
 }
 
 async fn set_repair(call: &Call, request: SetRepair) -> Result<MoveState> {
-    apply(call, MoveKind::Repair, request.body.to_change()?).await?;
-    state(call, MoveKind::Repair).await
+    apply(call, MoveKind::Repair, request.body.to_change()?).await
 }
 
 async fn rebalance(call: &Call, _: GetRebalance) -> Result<MoveState> {
@@ -33,20 +27,10 @@ async fn rebalance(call: &Call, _: GetRebalance) -> Result<MoveState> {
 }
 
 async fn set_rebalance(call: &Call, request: SetRebalance) -> Result<MoveState> {
-    apply(call, MoveKind::Rebalance, request.body.to_change()?).await?;
-    state(call, MoveKind::Rebalance).await
+    apply(call, MoveKind::Rebalance, request.body.to_change()?).await
 }
 
-async fn conversion(call: &Call, _: GetConversion) -> Result<ConversionState> {
-    Ok(call.store.conversion().await?.map(Into::into).unwrap_or_default())
-}
-
-async fn set_conversion(call: &Call, request: SetConversion) -> Result<ConversionState> {
-    apply(call, MoveKind::Conversion, request.body.to_change()?).await?;
-    conversion(call, GetConversion {}).await
-}
-
-async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<()> {
+async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<MoveState> {
     let what = match change {
         ControlChange::Paused(true) => "paused",
         ControlChange::Paused(false) => "resumed",
@@ -56,7 +40,8 @@ async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<()>
         info!(target: AUDIT, user = call.name, ?change, outcome, "{} {what}", kind.name());
     });
     let changed = async { Ok(call.store.control_moves(kind, change).await?) };
-    line.during(changed, |error: &AdminError| error.code).await
+    line.during(changed, |error: &AdminError| error.code).await?;
+    state(call, kind).await
 }
 
 async fn state(call: &Call, kind: MoveKind) -> Result<MoveState> {
