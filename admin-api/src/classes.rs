@@ -1,11 +1,12 @@
 //! Storage classes: the rules by which chunks are placed.
 
 use crate::error::InvalidRequest;
+use crate::redundancy::Redundancy;
 use crate::route::routes;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::mem::discriminant;
 use ullage_model::admin::class_update::ClassChange;
-use ullage_model::fat::rows::{ClassRow, PlacementConstraints, majority};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints};
 use ullage_model::units;
 
 routes! {
@@ -29,9 +30,15 @@ routes! {
 pub struct Class {
     /// The name that S3 clients specify as the storage class.
     pub name: String,
-    /// The replication factor.
+    /// The replication factor. For an erasure-coded class, the total number of shards.
     pub copies: u32,
-    /// The write quorum.
+    /// The number of data shards. Absent for a replicated class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_shards: Option<u32>,
+    /// The number of parity shards. Absent for a replicated class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parity_shards: Option<u32>,
+    /// The write quorum, in copies or shards.
     pub least: u32,
     /// The minimum number of zones that the copies span.
     pub zones: u32,
@@ -58,9 +65,22 @@ pub struct Class {
     pub settings_version: u64,
 }
 
+impl Class {
+    /// Returns the layout of the class's chunks.
+    #[must_use]
+    pub fn redundancy(&self) -> Redundancy {
+        match (self.data_shards, self.parity_shards) {
+            (Some(data), Some(parity)) => Redundancy::Shards { data, parity },
+            _ => Redundancy::Copies(self.copies),
+        }
+    }
+}
+
 impl From<ClassRow> for Class {
     fn from(row: ClassRow) -> Self {
         Self {
+            data_shards: row.data_shards,
+            parity_shards: Redundancy::of(&row).parity_shards(),
             name: row.name,
             copies: row.copies,
             least: row.write_quorum,
@@ -83,9 +103,17 @@ impl From<ClassRow> for Class {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ClassRule {
-    /// The replication factor.
-    pub copies: u32,
-    /// The write quorum. The default is more than half of `copies`.
+    /// The replication factor. A rule has either this field, or `data_shards` and `parity_shards`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub copies: Option<u32>,
+    /// The number of data shards of an erasure-coded class, at least 2. Requires `parity_shards`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_shards: Option<u32>,
+    /// The number of parity shards of an erasure-coded class, at least 1. Requires `data_shards`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parity_shards: Option<u32>,
+    /// The write quorum. The default is more than half of `copies`, or the data shards plus half of the parity shards,
+    /// rounded up.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub least: Option<u32>,
     /// The minimum number of zones that the copies span.
@@ -130,12 +158,20 @@ pub struct ClassRule {
 
 impl ClassRule {
     /// Returns the row of a class with this rule.
-    #[must_use]
-    pub fn into_row(self, name: String) -> ClassRow {
-        ClassRow {
+    ///
+    /// Fails unless the rule specifies either copies or a valid number of shards.
+    pub fn into_row(self, name: String) -> Result<ClassRow, InvalidRequest> {
+        let Some(redundancy) = Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards)?
+        else {
+            return Err(InvalidRequest(
+                "missing field `copies`: specify it, or `data_shards` and `parity_shards`".to_owned(),
+            ));
+        };
+        Ok(ClassRow {
             name,
-            copies: self.copies,
-            write_quorum: self.least.unwrap_or_else(|| majority(self.copies)),
+            copies: redundancy.vendors(),
+            data_shards: redundancy.data_shards(),
+            write_quorum: self.least.unwrap_or_else(|| redundancy.default_write_quorum()),
             zones: self.zones,
             device_class: self.device_class,
             max_price: self.max_price,
@@ -148,7 +184,7 @@ impl ClassRule {
                 min_availability: self.min_availability.and_then(parts_per_million),
                 max_copies_per_owner: self.max_copies_per_owner.flatten(),
             },
-        }
+        })
     }
 }
 
@@ -157,10 +193,16 @@ impl ClassRule {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields, default)]
 pub struct ClassUpdate {
-    /// The replication factor.
+    /// The replication factor. It makes an erasure-coded class replicated.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub copies: Option<u32>,
-    /// The write quorum.
+    /// The number of data shards of an erasure-coded class, at least 2. Requires `parity_shards`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_shards: Option<u32>,
+    /// The number of parity shards of an erasure-coded class, at least 1. Requires `data_shards`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub parity_shards: Option<u32>,
+    /// The write quorum. If it is omitted, a change to, from or between erasure-coded layouts resets it to its default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub least: Option<u32>,
     /// The minimum number of zones that the copies span.
@@ -201,14 +243,23 @@ pub struct ClassUpdate {
 }
 
 impl ClassUpdate {
+    /// Returns the requested layout, or `None` if the request keeps the present one.
+    pub fn redundancy(&self) -> Result<Option<Redundancy>, InvalidRequest> {
+        Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards)
+    }
+
     /// Converts the request to the model's changes.
     ///
     /// Fails if the request changes nothing, or clears a field that it also sets or that has no default.
     pub fn changes(self) -> Result<Vec<ClassChange>, InvalidRequest> {
         let latency = self.max_latency_ms.map(saturated);
         let availability = self.min_availability.and_then(parts_per_million);
+        let layout = self.redundancy()?.map(|redundancy| match redundancy {
+            Redundancy::Copies(copies) => ClassChange::Copies(copies),
+            Redundancy::Shards { data, parity } => ClassChange::Shards { data, parity },
+        });
         let specified = [
-            self.copies.map(ClassChange::Copies),
+            layout,
             self.least.map(Some).map(ClassChange::WriteQuorum),
             self.zones.map(ClassChange::Zones),
             self.device_class.map(Some).map(ClassChange::DeviceClass),
@@ -295,7 +346,7 @@ mod tests {
             utf16,
             text.replace("\"4 MiB\"", "4194304").into(),
         ] {
-            let rule = json::<ClassRule>(&saved).map(|rule| rule.into_row("COLD".to_owned()));
+            let rule = json::<ClassRule>(&saved).and_then(|rule| rule.into_row("COLD".to_owned()));
             assert_eq!(
                 rule.ok().map(|row| row.chunk_bytes),
                 Some(4 << 20),

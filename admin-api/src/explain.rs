@@ -1,5 +1,6 @@
 //! Explains why the copies of an object were placed on their vendors and not on others.
 
+use crate::fat::kind_name;
 use crate::format::chunk_name;
 use crate::route::routes;
 use crate::verdicts::{self, VendorEvaluation};
@@ -59,7 +60,7 @@ pub struct VendorExplanation {
     pub vendor: u64,
     /// The vendor's name.
     pub name: String,
-    /// The number of chunks of which it stores a copy now.
+    /// The number of chunks of which it stores a copy or a shard now.
     pub copies: u64,
     /// Human-readable reasons, most frequent first.
     pub why: Vec<String>,
@@ -78,8 +79,23 @@ pub struct ChunkExplanation {
     pub length: u64,
     /// The names of the vendors that store a copy now.
     pub vendors: Vec<String>,
+    /// The shards that vendors store now. Empty if the chunk is stored as whole copies.
+    pub shards: Vec<StoredShard>,
     /// The selection for the write, then those for moves. Empty if none was recorded.
     pub selections: Vec<SelectionExplanation>,
+}
+
+/// A shard of an erasure-coded chunk on a vendor.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct StoredShard {
+    /// The shard's number, counted from 0 with the data shards first.
+    pub shard: u8,
+    /// `data` or `parity`.
+    pub kind: String,
+    /// The vendor's ID.
+    pub vendor: u64,
 }
 
 /// One selection of vendors, for a write or a move.
@@ -247,6 +263,19 @@ fn current_vendors(row: &ChunkRow) -> impl Iterator<Item = VendorId> {
     current_vendors.map(|copy| copy.vendor)
 }
 
+/// Returns the shards that are not being deleted.
+fn current_shards(row: &ChunkRow) -> Vec<StoredShard> {
+    let copies = row.copies.iter().filter(|copy| copy.state != CopyState::Deleting);
+    let shards = copies.filter_map(|copy| {
+        Some(StoredShard {
+            shard: copy.shard()?,
+            kind: kind_name(row, copy).to_owned(),
+            vendor: copy.vendor.0,
+        })
+    });
+    shards.collect()
+}
+
 /// Returns the shortest time per chunk among the measured candidates, in milliseconds, or 0 if none was
 /// measured.
 fn fastest(selection: &Selection) -> u64 {
@@ -275,6 +304,7 @@ impl ExplanationFormatter {
             offset,
             length: row.plaintext_bytes,
             vendors: current_vendors(row).map(|vendor| self.name(vendor)).collect(),
+            shards: current_shards(row),
             selections: selections.iter().map(|it| self.selection(it)).collect(),
         }
     }

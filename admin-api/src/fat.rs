@@ -5,7 +5,7 @@ use crate::route::{paged, routes};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::fat::rows::{CopyState, LeaseRow, LeaseState, LeaseVendorRow};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, LeaseRow, LeaseState, LeaseVendorRow};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::namespace::lookup::{LocatedSpan, SpanLocation};
 use ullage_model::namespace::objects::UnreadableObject;
@@ -115,8 +115,24 @@ pub struct FatChunk {
     pub offset: u64,
     /// The number of the object's bytes that it holds.
     pub length: u64,
-    /// Its copies.
+    /// How it is erasure-coded. Absent if it is stored as whole copies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stripe: Option<FatStripe>,
+    /// Its copies. For an erasure-coded chunk, each one is a shard.
     pub copies: Vec<FatCopy>,
+}
+
+/// The layout of an erasure-coded chunk. It can differ from that of its class, for example if the chunk is short.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct FatStripe {
+    /// The number of data shards, which is also the number of distinct shards that a read needs.
+    pub data_shards: u8,
+    /// The number of parity shards.
+    pub parity_shards: u8,
+    /// The numbers of the shards that have no `good` or `leaving` copy.
+    pub missing_shards: Vec<u8>,
 }
 
 /// A copy of a chunk.
@@ -137,6 +153,18 @@ pub struct FatCopy {
     /// `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor was
     /// declared lost).
     pub state: String,
+    /// `whole` (the entire chunk), `data` or `parity` (a shard), or `superseded` (left from the layout before a
+    /// conversion, and being deleted).
+    pub kind: String,
+    /// The shard's number, counted from 0 with the data shards first. Absent unless `kind` is `data` or `parity`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shard: Option<u8>,
+    /// The chunk ID under which the vendor stores it. Each shard has its own.
+    pub stored_as: String,
+    /// Its size in bytes, without encryption overhead.
+    pub length: u64,
+    /// The bytes that it occupies on the vendor's devices.
+    pub space: u64,
 }
 
 impl FatObject {
@@ -165,10 +193,38 @@ impl FatChunk {
         let SpanLocation::Chunk { row, .. } = span.place else {
             return None;
         };
-        let copies = row.copies.into_iter().map(|copy| FatCopy {
+        Some(Self {
+            chunk: chunk_name(row.chunk),
+            offset: span.offset,
+            length: span.bytes,
+            stripe: FatStripe::of(&row),
+            copies: row.copies.iter().map(|copy| FatCopy::new(&row, copy)).collect(),
+        })
+    }
+}
+
+impl FatStripe {
+    fn of(row: &ChunkRow) -> Option<Self> {
+        let shape = row.shape()?;
+        let is_stored = |shard: u8| {
+            let mut copies = row.copies.iter().filter(|copy| copy.shard() == Some(shard));
+            copies.any(|copy| matches!(copy.state, CopyState::Good | CopyState::Leaving))
+        };
+        Some(Self {
+            data_shards: shape.data_shards,
+            parity_shards: shape.parity_shards,
+            missing_shards: (0..shape.shards()).filter(|shard| !is_stored(*shard)).collect(),
+        })
+    }
+}
+
+impl FatCopy {
+    fn new(row: &ChunkRow, copy: &CopyRow) -> Self {
+        let contents = row.contents(copy);
+        Self {
             vendor: copy.vendor.0,
             lease: copy.lease.0,
-            device_class: copy.device_class,
+            device_class: copy.device_class.clone(),
             pieces: copy.pieces,
             score: copy.score,
             state: match copy.state {
@@ -179,13 +235,22 @@ impl FatChunk {
                 CopyState::Offline => "away",
             }
             .to_owned(),
-        });
-        Some(Self {
-            chunk: chunk_name(row.chunk),
-            offset: span.offset,
-            length: span.bytes,
-            copies: copies.collect(),
-        })
+            kind: kind_name(row, copy).to_owned(),
+            shard: copy.shard(),
+            stored_as: chunk_name(contents.chunk),
+            length: contents.plaintext_bytes,
+            space: row.copy_space(copy),
+        }
+    }
+}
+
+/// Returns the value of [`FatCopy::kind`].
+pub(crate) fn kind_name(row: &ChunkRow, copy: &CopyRow) -> &'static str {
+    match copy.kind {
+        CopyKind::Whole => "whole",
+        CopyKind::Shard(shard) if usize::from(shard) < row.needed() => "data",
+        CopyKind::Shard(_) => "parity",
+        CopyKind::Superseded(_) => "superseded",
     }
 }
 
@@ -311,7 +376,7 @@ pub struct LocalCopy {
     pub chunk: String,
     /// The ID of the lease under which the copy was written.
     pub lease: u64,
-    /// The chunk's plaintext size in bytes.
+    /// The plaintext size of the chunk or shard in bytes.
     pub length: u64,
     /// The number of its pieces.
     pub pieces: usize,

@@ -190,6 +190,7 @@ fn describe_change(event: &EventRow, change: &PlacementChange) -> Option<History
             };
             new_event(label, Some(copy.vendor), None, "")
         }
+        PlacementChange::Recoded(_) => new_event("converted", None, None, ""),
         PlacementChange::Counts { was, is } => {
             let label = match (was, is) {
                 (_, CopyState::Leaving) => "leaving",
@@ -213,21 +214,34 @@ struct Residency {
 
 /// Returns the periods during which vendors have held copies of a chunk since the object was stored.
 fn residencies(history: &HistoryPage, stored: WallTime) -> Vec<Residency> {
-    let mut initial_copies = history.copies.clone();
+    // A conversion's event lists only the copies that it replaced, so note the new ones while going back.
+    let (mut copies, mut converted) = (history.copies.clone(), Vec::new());
     for event in &history.events {
-        undo(&mut initial_copies, event);
+        let is_conversion = |change: &&PlacementChange| matches!(change, PlacementChange::Recoded(_));
+        converted.extend(event.changes.iter().filter(is_conversion).map(|_| copies.clone()));
+        undo(&mut copies, event);
     }
-    let live_copies = initial_copies
-        .iter()
-        .filter(|copy| copy.state != CopyState::Deleting);
     // The key includes the lease, because one copy can replace another on the same vendor.
-    let mut open: BTreeMap<(VendorId, LeaseId), WallTime> = live_copies
-        .map(|copy| ((copy.vendor, copy.lease), stored))
-        .collect();
+    let held_since = |copies: Vec<CopyRow>, since| -> BTreeMap<(VendorId, LeaseId), WallTime> {
+        let live = copies.iter().filter(|copy| copy.state != CopyState::Deleting);
+        live.map(|copy| ((copy.vendor, copy.lease), since)).collect()
+    };
+    let mut open = held_since(copies, stored);
     let mut residencies = Vec::new();
     for event in history.events.iter().rev() {
         for change in &event.changes {
             match change {
+                PlacementChange::Recoded(_) => {
+                    let new = held_since(converted.pop().unwrap_or_default(), event.at);
+                    let ended = std::mem::replace(&mut open, new).into_iter();
+                    residencies.extend(ended.map(|((vendor, _), from)| Residency {
+                        vendor,
+                        from,
+                        to: event.at,
+                    }));
+                }
+                // The vendor may hold a new copy under the same lease.
+                PlacementChange::Gone(copy) if copy.is_superseded() => {}
                 PlacementChange::Came { vendor, lease, .. } => {
                     open.insert((*vendor, *lease), event.at);
                 }
@@ -284,7 +298,7 @@ mod tests {
     use super::{Residency, residencies};
     use ullage_model::cluster_time::{ClusterTime, WallTime};
     use ullage_model::fat::history::HistoryPage;
-    use ullage_model::fat::rows::{CopyRow, CopyState, EventRow, PlacementChange};
+    use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState, EventRow, PlacementChange};
     use ullage_model::ids::{LeaseId, VendorId};
 
     #[test]
@@ -297,6 +311,7 @@ mod tests {
             pieces: 1,
             score: 0,
             state,
+            kind: CopyKind::Whole,
         };
         // Additions are recorded before removals.
         let changes = vec![

@@ -26,6 +26,7 @@ pub mod members;
 pub mod moves;
 mod parse;
 pub mod prices;
+pub mod redundancy;
 pub mod repair;
 pub mod reservations;
 mod route;

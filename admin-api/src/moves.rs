@@ -1,9 +1,10 @@
-//! Pausing and rate limiting of repair and rebalancing.
+//! Pausing and rate limiting of repair, rebalancing and conversion.
 
 use crate::error::InvalidRequest;
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
+use ullage_model::fat::conversion::ConversionPage;
 use ullage_model::fat::move_controls::{ControlChange, MoveControl as StoredControl, MoveKind};
 use ullage_model::units::parse_bytes;
 use ullage_protocol::repair::MoveStatistics;
@@ -20,9 +21,39 @@ routes! {
 
     /// Pauses, resumes or limits rebalancing.
     SetRebalance = PUT "/v1/rebalance", Root, body(MoveChange = json) -> MoveState;
+
+    /// Returns the progress of converting chunks between whole copies and shards.
+    GetConversion = GET "/v1/conversion", Root -> ConversionState;
+
+    /// Pauses, resumes or limits conversion.
+    SetConversion = PUT "/v1/conversion", Root, body(MoveChange = json) -> ConversionState;
 }
 
-/// The operator's settings for repair or rebalancing.
+/// The settings and progress of converting chunks to the layout of their class.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ConversionState {
+    /// The pause state and the rate limit.
+    #[serde(flatten)]
+    pub control: MoveControl,
+    /// The chunks that are not yet in the layout of their class.
+    pub chunks_remaining: u64,
+    /// Why the last conversion failed, or null if the last pass over the remaining chunks had no failure.
+    pub last_failure: Option<String>,
+}
+
+impl From<ConversionPage> for ConversionState {
+    fn from(ConversionPage { state, control, .. }: ConversionPage) -> Self {
+        Self {
+            control: control.into(),
+            chunks_remaining: state.queued,
+            last_failure: Some(state.failure).filter(|failure| state.queued > 0 && !failure.is_empty()),
+        }
+    }
+}
+
+/// The operator's settings for repair, rebalancing or conversion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -78,7 +109,7 @@ impl MoveState {
     }
 }
 
-/// A change to repair or rebalancing. Exactly one field must be set.
+/// A change to repair, rebalancing or conversion. Exactly one field must be set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -60,6 +60,9 @@ pub struct Status {
     /// The notification and replication queues. Absent if there are no targets.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outbox: Option<OutboxStatus>,
+    /// The progress of conversion between whole copies and shards. Absent if no chunk awaits it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub conversion: Option<crate::moves::ConversionState>,
     /// The pause state and rate limit of repair.
     pub repair: MoveControl,
     /// The pause state and rate limit of rebalancing.

@@ -1,5 +1,6 @@
 //! Text that explains placement decisions: why a vendor was or was not selected, and what a class requires.
 
+use crate::redundancy::Redundancy;
 use ullage_model::fat::rows::{ClassRow, Verdict};
 use ullage_model::units::{format_bytes, percent};
 
@@ -46,7 +47,10 @@ pub(crate) fn describe_evaluation(evaluation: VendorEvaluation, class: Option<&C
             let max = limit(max.map(u64::from), " ms", &|max| figure > max);
             format!("too far: {figure} ms round trip, above {max}")
         }
-        Verdict::Zone => "another copy is in the same zone".to_owned(),
+        Verdict::Zone => match class.and_then(|class| class.data_shards) {
+            Some(_) => "its zone already has enough of the chunk's shards".to_owned(),
+            None => "another copy is in the same zone".to_owned(),
+        },
         Verdict::NoSpace => "not enough leased space on this vendor".to_owned(),
         Verdict::TooExpensive => {
             let max = limit(class.and_then(|class| class.max_price), "", &|max| figure > max);
@@ -116,10 +120,7 @@ pub(crate) fn describe_others(verdict: Verdict, vendors: u32, class: Option<&Cla
 
 /// Describes the placement rule of a class.
 pub(crate) fn describe_rule(class: &ClassRow) -> String {
-    let mut parts = vec![match class.copies {
-        1 => "1 copy".to_owned(),
-        copies => format!("{copies} copies"),
-    }];
+    let mut parts = vec![Redundancy::of(class).to_string()];
     if class.zones > 1 {
         parts.push(format!("in {} zones", class.zones));
     }

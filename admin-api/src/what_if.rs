@@ -1,5 +1,9 @@
 //! Estimates the effect of storing more data, changing a class or removing vendors. Nothing is changed.
 
+mod layout;
+
+pub use layout::{EstimatedConversion, EstimatedLayout};
+
 use crate::classes::{parts_per_million, saturated};
 use crate::error::InvalidRequest;
 use crate::parse;
@@ -8,16 +12,18 @@ use crate::verdicts::{describe_exclusion, describe_rule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorRow, majority};
-use ullage_model::fat::what_if::{PredictedMoves, WhatIf, WhatIfResult};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorRow, default_write_quorum};
+use ullage_model::fat::what_if::{LayoutEffects, PredictedMoves, WhatIf, WhatIfResult};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::{format_bytes, money, parse_bytes};
 
+const NO_MOVES: &str = "No copy would have to be moved.";
+
 routes! {
     /// Estimates the placement, cost and moves that a change would cause. Nothing is changed.
     GetWhatIf = GET "/v1/fat/what-if", Root, query(
-        /// The storage class, `STANDARD` by default. A class that does not exist needs `copies`.
+        /// The storage class, `STANDARD` by default. A class that does not exist needs `copies` or shards.
         class: Option<String> = not_empty,
         /// The size of the data to store, such as `10TiB`.
         bytes: Option<String> = not_empty,
@@ -27,6 +33,10 @@ routes! {
         rate: Option<String> = not_empty,
         /// Overrides the class's number of copies.
         copies: Option<u32> = number,
+        /// Assumes erasure coding with this many data shards. Requires `parity_shards`, and excludes `copies`.
+        data_shards: Option<u32> = number,
+        /// Assumes erasure coding with this many parity shards. Requires `data_shards`.
+        parity_shards: Option<u32> = number,
         /// Overrides the class's minimum number of zones.
         zones: Option<u32> = number,
         /// Overrides the class's maximum price.
@@ -52,13 +62,32 @@ impl GetWhatIf {
         Ok((bytes.unwrap_or(0), rate))
     }
 
-    /// Returns the class to assume if none has this name, or `None` if the request does not specify `copies`.
+    /// Fails if the request specifies only one kind of shards, or both shards and copies.
+    pub fn check_layout(&self) -> Result<(), InvalidRequest> {
+        match (self.copies, self.data_shards, self.parity_shards) {
+            (_, None, None) | (None, Some(_), Some(_)) => Ok(()),
+            _ => Err(InvalidRequest(
+                "specify either copies, or both data_shards and parity_shards".to_owned(),
+            )),
+        }
+    }
+
+    /// Returns the requested `copies` and `data_shards` of the class's row, if the request overrides them.
+    fn layout(&self) -> Option<(u32, Option<u32>)> {
+        let shards = self.data_shards.zip(self.parity_shards);
+        let coded = shards.map(|(data, parity)| (data.saturating_add(parity), Some(data)));
+        coded.or(self.copies.map(|copies| (copies, None)))
+    }
+
+    /// Returns the class to assume if none has this name, or `None` if the request specifies neither copies nor
+    /// shards.
     #[must_use]
     pub fn new_class(&self, name: &str) -> Option<ClassRow> {
-        self.copies.map(|copies| ClassRow {
+        self.layout().map(|(copies, data_shards)| ClassRow {
             name: name.to_owned(),
             copies,
-            write_quorum: majority(copies),
+            data_shards,
+            write_quorum: default_write_quorum(copies, data_shards),
             zones: 0,
             device_class: None,
             max_price: None,
@@ -72,8 +101,10 @@ impl GetWhatIf {
     /// Returns `class` with the request's overrides.
     #[must_use]
     pub fn apply_to(&self, mut class: ClassRow) -> ClassRow {
-        if let Some(copies) = self.copies.filter(|copies| *copies != class.copies) {
-            (class.copies, class.write_quorum) = (copies, majority(copies));
+        let current = (class.copies, class.data_shards);
+        if let Some((copies, data_shards)) = self.layout().filter(|layout| *layout != current) {
+            (class.copies, class.data_shards) = (copies, data_shards);
+            class.write_quorum = default_write_quorum(copies, data_shards);
             class.zones = class.zones.min(copies);
         }
         class.zones = self.zones.unwrap_or(class.zones);
@@ -117,6 +148,8 @@ pub struct Estimate {
     pub vendors: Vec<EstimatedVendor>,
     /// The moves of existing copies that the change would cause.
     pub moves: EstimatedMoves,
+    /// Usable space, fault tolerance, repair traffic and conversion. Null below format level 7.
+    pub layout: Option<EstimatedLayout>,
 }
 
 /// The estimated effect of a change on one vendor.
@@ -170,7 +203,13 @@ pub struct EstimatedMoves {
 impl Estimate {
     /// Converts the leader's response to `query`. `rate` is in bytes per second, and must not be 0.
     #[must_use]
-    pub fn new(query: &WhatIf, simulation: WhatIfResult, rows: &[VendorRow], rate: Option<u64>) -> Self {
+    pub fn new(
+        query: &WhatIf,
+        simulation: WhatIfResult,
+        effects: Option<&LayoutEffects>,
+        rows: &[VendorRow],
+        rate: Option<u64>,
+    ) -> Self {
         let (class, bytes, without) = (&query.class, query.bytes, &query.without);
         let saturate = |number: u128| u64::try_from(number).unwrap_or(u64::MAX);
         let vendor = |(vendor, exclusion): &(VendorId, Option<_>)| {
@@ -233,11 +272,16 @@ impl Estimate {
         } else {
             summary.push(format!("Class {}: {rule_text}.", class.name));
         }
-        summary.extend(describe_moves(
-            &simulation.moves,
-            !without.is_empty(),
-            rate.zip(seconds),
-        ));
+        let layout = effects.map(|effects| EstimatedLayout::new(class, effects));
+        let converts = layout.as_ref().is_some_and(|it| it.conversion.chunks > 0);
+        // "No copy would have to be moved" would be misleading next to a conversion.
+        let mut sentences = describe_moves(&simulation.moves, !without.is_empty(), rate.zip(seconds));
+        sentences.retain(|sentence| !(converts && sentence == NO_MOVES));
+        summary.extend(sentences);
+        if let Some(layout) = &layout {
+            let largest_share = vendors.iter().map(|it| it.room).max().unwrap_or(0);
+            summary.extend(layout.describe(largest_share));
+        }
         let moves = simulation.moves;
         Self {
             summary,
@@ -247,6 +291,7 @@ impl Estimate {
             room: space,
             month_micro: month,
             vendors,
+            layout,
             moves: EstimatedMoves {
                 copies: moves.copies,
                 bytes: moves.bytes,
@@ -278,7 +323,7 @@ fn describe_moves(moves: &PredictedMoves, removes_vendors: bool, speed: Option<(
             count(moves.to.len() as u64, "other vendor", "other vendors")
         ));
     } else if moves.looked_at > 0 && moves.short.is_empty() {
-        sentences.push("No copy would have to be moved.".to_owned());
+        sentences.push(NO_MOVES.to_owned());
     }
     for (reason, chunks) in &moves.short {
         sentences.push(format!(
@@ -288,7 +333,7 @@ fn describe_moves(moves: &PredictedMoves, removes_vendors: bool, speed: Option<(
     }
     if removes_vendors && moves.sole > 0 {
         sentences.push(format!(
-            "{about}{} no other readable copy: drain first to avoid data loss.",
+            "{about}{} no other readable copy, or too few other shards: drain first to avoid data loss.",
             count(moves.sole, "chunk has", "chunks have")
         ));
     }
@@ -353,7 +398,7 @@ mod tests {
             [
                 "About 9000 copies (36 GiB) would be created on 1 other vendor, taking 1 h 1 min at 10 MiB/s.",
                 "About 12 chunks could not get a required copy: no other vendor has space.",
-                "About 3 chunks have no other readable copy: drain first to avoid data loss.",
+                "About 3 chunks have no other readable copy, or too few other shards: drain first to avoid data loss.",
                 "These figures are extrapolated from 4096 copies.",
             ]
         );

@@ -158,6 +158,9 @@ pub enum Commands {
         #[arg(long)]
         json: bool,
     },
+    /// Compare a 4+2 erasure-coded class with three copies, on two clusters of eight vendors: disk usage,
+    /// throughput, repair, conversion and the gateway's memory.
+    Erasure(Erasure),
     /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
     /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
     #[command(alias = "lines")]
@@ -233,6 +236,25 @@ pub struct Endpoints {
     /// Do not delete the objects afterwards.
     #[arg(long)]
     pub keep: bool,
+}
+
+#[derive(Args)]
+pub struct Erasure {
+    /// Data directory for the clusters. It needs about 12 times `--size` of free space.
+    #[arg(long)]
+    pub directory: PathBuf,
+    /// Amount of data to store in each cluster as 16 MiB objects, and to write in each round of PUTs.
+    #[arg(long, default_value = "512MiB", value_parser = parse_bytes)]
+    pub size: u64,
+    /// Number of interleaved rounds of each workload.
+    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    pub rounds: u32,
+    /// Maximum duration of a round, in seconds.
+    #[arg(long, default_value_t = 3)]
+    pub seconds: u64,
+    /// Print JSON instead of a table.
+    #[arg(long)]
+    pub json: bool,
 }
 
 #[derive(Args)]

@@ -38,9 +38,26 @@ impl Comparison {
         let mut second = b
             .map(|target| PreparedWorkload::new(target, spec, name))
             .transpose()?;
+        let result = Self::of_prepared(name, &mut first, second.as_mut(), rounds)?;
+        if !keep {
+            first.clean_up()?;
+            if let Some(mut second) = second {
+                second.clean_up()?;
+            }
+        }
+        Ok(result)
+    }
+
+    /// Like [`Comparison::measure`], for workloads whose objects are used again afterwards.
+    pub fn of_prepared(
+        name: &str,
+        first: &mut PreparedWorkload,
+        mut second: Option<&mut PreparedWorkload>,
+        rounds: u32,
+    ) -> anyhow::Result<Self> {
         let mut result = Self {
             name: name.to_owned(),
-            spec: spec.clone(),
+            spec: first.spec().clone(),
             goal: None,
             a: Vec::new(),
             b: Vec::new(),
@@ -67,12 +84,6 @@ impl Comparison {
                 result.b.push(theirs);
             }
             result.a.push(mine);
-        }
-        if !keep {
-            first.clean_up()?;
-            if let Some(mut second) = second {
-                second.clean_up()?;
-            }
         }
         Ok(result)
     }

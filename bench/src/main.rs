@@ -12,6 +12,7 @@ mod client;
 mod commits;
 mod compare;
 mod disk;
+mod erasure;
 mod garage;
 mod links;
 mod repair;
@@ -166,6 +167,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
+        Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),
         Commands::Disk { directory, output } => {
             let output = Output {

@@ -52,6 +52,11 @@ impl PreparedWorkload {
         Ok(prepared)
     }
 
+    #[must_use]
+    pub fn spec(&self) -> &Spec {
+        &self.spec
+    }
+
     fn context(&self) -> Arc<Context> {
         Context::new(&self.target, &self.spec, &self.prefix)
     }

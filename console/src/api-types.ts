@@ -187,6 +187,8 @@ export interface ChunkExplanation {
   offset: number;
   /** The selection for the write, then those for moves. Empty if none was recorded. */
   selections: SelectionExplanation[];
+  /** The shards that vendors store now. Empty if the chunk is stored as whole copies. */
+  shards: StoredShard[];
   /** The names of the vendors that store a copy now. */
   vendors: string[];
 }
@@ -213,11 +215,13 @@ export interface ChunkHealth {
 export interface Class {
   /** The plaintext size of a chunk in bytes. */
   chunk_bytes: number;
-  /** The replication factor. */
+  /** The replication factor. For an erasure-coded class, the total number of shards. */
   copies: number;
+  /** The number of data shards. Absent for a replicated class. */
+  data_shards?: number | null;
   /** The required device class, or null for any. */
   device_class: string | null;
-  /** The write quorum. */
+  /** The write quorum, in copies or shards. */
   least: number;
   /** The maximum number of copies of a chunk on vendors with the same owner. Gateways without this feature omit the field. */
   max_copies_per_owner: number | null;
@@ -229,6 +233,8 @@ export interface Class {
   min_availability: number | null;
   /** The name that S3 clients specify as the storage class. */
   name: string;
+  /** The number of parity shards. Absent for a replicated class. */
+  parity_shards?: number | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces: number;
   /** The allowed regions. An empty list allows all. */
@@ -243,11 +249,13 @@ export interface Class {
 export interface ClassRule {
   /** The plaintext size of a chunk in bytes. */
   chunk_bytes: Quantity;
-  /** The replication factor. */
-  copies: number;
+  /** The replication factor. A rule has either this field, or `data_shards` and `parity_shards`. */
+  copies?: number | null;
+  /** The number of data shards of an erasure-coded class, at least 2. Requires `parity_shards`. */
+  data_shards?: number | null;
   /** The required device class. */
   device_class?: string | null;
-  /** The write quorum. The default is more than half of `copies`. */
+  /** The write quorum. The default is more than half of `copies`, or the data shards plus half of the parity shards, rounded up. */
   least?: number | null;
   /** The maximum number of copies of a chunk on vendors with the same owner. Null removes the limit, and omitting the field keeps it. */
   max_copies_per_owner?: number | null;
@@ -257,6 +265,8 @@ export interface ClassRule {
   max_price?: number | null;
   /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability?: Share | null;
+  /** The number of parity shards of an erasure-coded class, at least 1. Requires `data_shards`. */
+  parity_shards?: number | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces: number;
   /** The allowed regions. */
@@ -271,11 +281,13 @@ export interface ClassUpdate {
   chunk_bytes?: Quantity | null;
   /** The names of fields to reset to their defaults. */
   clear?: string[];
-  /** The replication factor. */
+  /** The replication factor. It makes an erasure-coded class replicated. */
   copies?: number | null;
+  /** The number of data shards of an erasure-coded class, at least 2. Requires `parity_shards`. */
+  data_shards?: number | null;
   /** The required device class. */
   device_class?: string | null;
-  /** The write quorum. */
+  /** The write quorum. If it is omitted, a change to, from or between erasure-coded layouts resets it to its default. */
   least?: number | null;
   /** The maximum number of copies of a chunk on vendors with the same owner. */
   max_copies_per_owner?: number | null;
@@ -285,6 +297,8 @@ export interface ClassUpdate {
   max_price?: number | null;
   /** The minimum recent availability of a vendor, from 0 to 1. */
   min_availability?: Share | null;
+  /** The number of parity shards of an erasure-coded class, at least 1. Requires `data_shards`. */
+  parity_shards?: number | null;
   /** The minimum number of pieces into which a vendor splits a chunk. */
   pieces?: number | null;
   /** The allowed regions. */
@@ -453,26 +467,38 @@ export interface Extension {
 export interface FatChunk {
   /** The chunk's ID, as `LEASE.COUNTER`. */
   chunk: string;
-  /** Its copies. */
+  /** Its copies. For an erasure-coded chunk, each one is a shard. */
   copies: FatCopy[];
   /** The number of the object's bytes that it holds. */
   length: number;
   /** The position of its first byte in the object. */
   offset: number;
+  /** How it is erasure-coded. Absent if it is stored as whole copies. */
+  stripe?: FatStripe | null;
 }
 
 /** A copy of a chunk. */
 export interface FatCopy {
   /** The class of the devices that store it. */
   device_class: string;
+  /** `whole` (the entire chunk), `data` or `parity` (a shard), or `superseded` (left from the layout before a conversion, and being deleted). */
+  kind: string;
   /** The ID of the lease under which it was written. */
   lease: Id;
+  /** Its size in bytes, without encryption overhead. */
+  length: number;
   /** The number of pieces into which the vendor split it. */
   pieces: number;
   /** The vendor's score when it was selected. */
   score: number;
+  /** The shard's number, counted from 0 with the data shards first. Absent unless `kind` is `data` or `parity`. */
+  shard?: number | null;
+  /** The bytes that it occupies on the vendor's devices. */
+  space: number;
   /** `good`, `bad` (damaged), `erasing` (being deleted), `leaving` (being moved) or `away` (its vendor was declared lost). */
   state: string;
+  /** The chunk ID under which the vendor stores it. Each shard has its own. */
+  stored_as: string;
   /** The ID of the vendor that stores it. */
   vendor: Id;
 }
@@ -507,6 +533,16 @@ export interface FatObject {
   stored: string;
   /** The version ID. */
   version: string;
+}
+
+/** The layout of an erasure-coded chunk. It can differ from that of its class, for example if the chunk is short. */
+export interface FatStripe {
+  /** The number of data shards, which is also the number of distinct shards that a read needs. */
+  data_shards: number;
+  /** The numbers of the shards that have no `good` or `leaving` copy. */
+  missing_shards: number[];
+  /** The number of parity shards. */
+  parity_shards: number;
 }
 
 /** A problem or a piece of advice for the operator. */
@@ -736,7 +772,7 @@ export interface LocalCopy {
   devices: number[];
   /** The ID of the lease under which the copy was written. */
   lease: Id;
-  /** The chunk's plaintext size in bytes. */
+  /** The plaintext size of the chunk or shard in bytes. */
   length: number;
   /** The number of its pieces. */
   pieces: number;
@@ -1384,6 +1420,16 @@ export interface Status {
   waiting?: WaitingChunks[];
 }
 
+/** A shard of an erasure-coded chunk on a vendor. */
+export interface StoredShard {
+  /** `data` or `parity`. */
+  kind: string;
+  /** The shard's number, counted from 0 with the data shards first. */
+  shard: number;
+  /** The vendor's ID. */
+  vendor: Id;
+}
+
 /** A target of notifications or replication, and its queue. */
 export interface Target {
   /** The 12-digit ID of the account whose buckets may use it. */
@@ -1555,7 +1601,7 @@ export interface VendorAudits {
 
 /** How a vendor was evaluated across all chunks of an object. */
 export interface VendorExplanation {
-  /** The number of chunks of which it stores a copy now. */
+  /** The number of chunks of which it stores a copy or a shard now. */
   copies: number;
   /** The vendor's name. */
   name: string;

@@ -67,7 +67,7 @@ test("a class is saved after a forecast, and an edit preserves the other setting
     assert.deepEqual(await storedClass("GLACIER"), limited);
     await submit(page, "Save");
     assert.deepEqual(await storedClass("GLACIER"), { ...limited, copies: 2 });
-    await row.locator("td[data-title=Copies]", { hasText: "2" }).waitFor();
+    await row.locator("td[data-title=Layout]", { hasText: "2 copies" }).waitFor();
 
     await press(page, "Edit GLACIER");
     await fill(page, { "Maximum copies per owner": "" });

@@ -1,7 +1,7 @@
 //! The error type of the gateway's data path. It covers rejections by the metadata service and failed
 //! transfers to and from vendors, and is independent of any client protocol.
 
-use ullage_model::ids::BlobId;
+use ullage_model::ids::{BlobId, ChunkId};
 use ullage_model::rejection::Rejection;
 use ullage_protocol::frames::CryptError;
 use ullage_protocol::metad::MetadError;
@@ -57,6 +57,9 @@ pub enum Error {
         /// The errors from the last copies that were tried.
         reason: String,
     },
+    /// The stored bytes of a chunk could not be read for a conversion.
+    #[error("cannot read chunk {chunk}: {reason}")]
+    ChunkUnreadable { chunk: ChunkId, reason: String },
     /// No copy of a chunk could be read, and a vendor that has one is at its monthly traffic limit.
     #[error("a chunk of {0} cannot be read until a vendor's monthly traffic limit is reset or raised")]
     TrafficLimit(BlobId),

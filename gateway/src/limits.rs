@@ -9,6 +9,9 @@ use ullage_model::limits::{
 pub const UPLOAD_MEMORY_DEFAULT: u64 = 256 * 1024 * 1024;
 /// The memory budget for read-ahead, in plaintext bytes.
 pub const READ_MEMORY: u64 = 128 * 1024 * 1024;
+/// The memory for decoding shards while [`READ_MEMORY`] is used up. Without it, the reads that hold that memory
+/// would wait for each other.
+pub const DECODE_MEMORY: u64 = 8 * 1024 * 1024;
 /// The maximum total size of the chunk buffers that are kept for reuse, in bytes.
 pub const POOLED_BYTES: usize = 32 * 1024 * 1024;
 /// Smaller buffers are not worth pooling.

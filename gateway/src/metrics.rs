@@ -38,6 +38,8 @@ pub struct Metrics {
     pub chunks_failed: IntCounter,
     /// Chunks stored with fewer copies than their class requires, because vendors were offline or slow.
     pub chunks_under_replicated: IntCounter,
+    pub converted_bytes: IntCounter,
+    pub conversions_failed: IntCounter,
     /// Slow copies that were left to repair after the write quorum and the grace period.
     pub copies_abandoned: IntCounter,
     /// Chunk transfers that are waiting for capacity on a vendor's link.
@@ -56,6 +58,10 @@ pub struct Metrics {
     pub reads: IntCounterVec,
     /// Reads that were hedged at a second copy because the first was slow.
     pub hedges: IntCounter,
+    /// Plaintext bytes that reads decoded from other shards.
+    pub decoded_bytes: IntCounter,
+    /// Decoded frames that failed authentication.
+    pub decode_mismatches: IntCounter,
     /// Requests for provisional FATs, by outcome.
     pub leases: IntCounterVec,
     /// Open provisional FATs of this gateway.
@@ -152,6 +158,16 @@ impl Metrics {
                 "ullage_gateway_chunks_short_total",
                 "Chunks stored under-replicated (with fewer copies than their class requires) because vendors were offline or slow.",
             )?,
+            converted_bytes: counter(
+                registry,
+                "ullage_gateway_converted_bytes_total",
+                "Plaintext bytes of the chunks that this gateway converted between whole copies and shards.",
+            )?,
+            conversions_failed: counter(
+                registry,
+                "ullage_gateway_conversions_failed_total",
+                "Attempts to convert a chunk that failed. The chunk keeps its layout and is retried.",
+            )?,
             copies_abandoned: counter(
                 registry,
                 "ullage_gateway_copies_abandoned_total",
@@ -204,6 +220,16 @@ impl Metrics {
                 registry,
                 "ullage_gateway_read_hedges_total",
                 "Reads hedged at a second copy because the first was slow.",
+            )?,
+            decoded_bytes: counter(
+                registry,
+                "ullage_gateway_read_decoded_bytes_total",
+                "Plaintext bytes that reads decoded from other shards.",
+            )?,
+            decode_mismatches: counter(
+                registry,
+                "ullage_gateway_read_decode_mismatches_total",
+                "Decoded frames that failed authentication because a source shard was wrong.",
             )?,
             leases: counters(
                 registry,

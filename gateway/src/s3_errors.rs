@@ -69,6 +69,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
         Error::SessionLost
         | Error::OutcomeUnknown(_)
         | Error::Unreadable { .. }
+        | Error::ChunkUnreadable { .. }
         | Error::ReadAborted(_)
         | Error::WrongKek(_)
         | Error::Kek(_)

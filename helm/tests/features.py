@@ -21,6 +21,7 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from pods_use_service_account(objects)
     yield from replicas_prefer_distinct_hosts(chart)
     yield from outside_vendors_reach_each_pod(chart)
+    yield from shards_replace_default_copies(chart)
     yield from readme_pods_are_restricted(readme.read_text())
 
 
@@ -97,6 +98,16 @@ def outside_vendors_reach_each_pod(chart: Chart) -> Iterator[str]:
         advertised |= {(address.replace("$(POD_NAME)", name), name) for name in names}
     if published != advertised:
         yield f"outsideVendors publishes {sorted(published)}, but the Pods advertise {sorted(advertised)}"
+
+
+def shards_replace_default_copies(chart: Chart) -> Iterator[str]:
+    """Helm merges the default `copies` into STANDARD, and `ullage admin apply` rejects a class that has both."""
+    shards = {"dataShards": 2, "parityShards": 1}
+    objects = chart.objects(values={"classes": {"STANDARD": shards, "HOT": {"copies": 3}}})
+    [document] = named(objects, "ConfigMap", "apply")["data"].values()
+    classes = yaml.safe_load(document)["classes"]
+    if classes != {"STANDARD": {**shards, "zones": 0}, "HOT": {"copies": 3}}:
+        yield f"the apply document has the wrong classes: {classes}"
 
 
 def readme_pods_are_restricted(readme: str) -> Iterator[str]:

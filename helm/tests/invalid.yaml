@@ -17,6 +17,10 @@
 - {values: {vendor: {kind: DaemonSet, hostPaths: [{path: mnt}]}}, mentions: [vendor.hostPaths.0.path]}
 - {values: {vendor: {replicas: 1}}, mentions: [classes.STANDARD.copies, vendor.replicas]}
 - {values: {vendor: {persistence: {size: 100 GB}}}, mentions: [vendor.persistence.size]}
+- {values: {classes: {STANDARD: {dataShards: 4, parityShards: 2}}}, mentions: [classes.STANDARD.dataShards, vendor.replicas]}
+- {values: {classes: {COLD: {dataShards: 2}}}, mentions: [classes.COLD.parityShards]}
+- {values: {classes: {COLD: {dataShards: 1, parityShards: 1}}}, mentions: [classes.COLD.dataShards]}
+- {values: {classes: {COLD: {zones: 1}}}, mentions: [classes.COLD.copies, dataShards]}
 - {values: {classes: {COLD: {copies: 2, region: eu}}}, mentions: [classes.COLD, region]}
 - {values: {classes: {COLD: {copies: 2, regions: eu}}}, mentions: [classes.COLD.regions]}
 - {values: {auth: {rootUser: root}}, mentions: [auth.rootPassword]}

@@ -371,7 +371,8 @@ networkPolicy:
 # The following four values are applied with `ullage admin apply` after each install and upgrade. This reverts changes that were made to
 # them in other ways, such as `ullage admin class set`. Nothing is deleted.
 # A class can also constrain vendor location and quality: `{copies: 2, regions: [eu-*], maxLatency: 40ms, minAvailability: 99.9%}`.
-# -- Storage classes: `copies` (the replication factor) and the number of `zones` that the copies must span. Also `writeQuorum` (older images accept only its alias, `least`), `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
+# For erasure coding, give shards: `{dataShards: 4, parityShards: 2}` needs six vendors, and takes precedence over `copies`.
+# -- Storage classes: `copies` (the replication factor), or `dataShards` and `parityShards` (erasure coding), and the number of `zones` that the copies must span. Also `writeQuorum` (older images accept only its alias, `least`), `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
 classes:
   STANDARD: {copies: 2, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`

@@ -293,6 +293,14 @@ pub enum Command {
         /// 0 reverts to the cluster's timeout.
         offline_ms: u64,
     },
+    /// Like `AddSelectedCopy`, for a shard that its vendor has rebuilt from other shards. Requires format level 7.
+    AddRebuiltShard {
+        /// Its `source` is one of the shards that were read.
+        add: AddCopy,
+        selection: Selection,
+        /// The vendors of the other shards that were read.
+        other_sources: Vec<VendorId>,
+    },
 }
 
 impl Command {
@@ -303,6 +311,8 @@ impl Command {
         match self {
             Self::InSession { command, .. } => command.level(),
             Self::SetMemberRow(_) => 2,
+            Self::AddCopy(add) | Self::AddSelectedCopy(add, _) if add.copy.level() > 1 => add.copy.level(),
+            Self::AddRebuiltShard { .. } => crate::fat::rows::ERASURE_LEVEL,
             Self::SetClassRow(_)
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }
@@ -393,6 +403,7 @@ impl Command {
             | Self::ExpireHistory
             | Self::Lifecycle(_)
             | Self::ReadmitVendor(_)
+            | Self::AddRebuiltShard { .. }
             | Self::ChangeDeparture { .. } => false,
         }
     }

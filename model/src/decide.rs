@@ -74,6 +74,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             if let Some(before) = fat::query::class(step, &row.name)? {
                 if before.copies == row.copies {
                     row.write_quorum = before.write_quorum;
+                    row.data_shards = before.data_shards;
                 }
                 row.bounds = before.bounds;
             }
@@ -145,6 +146,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             fat::copies::check_level(step)?;
             let mut row = ClassRow::from(class.clone());
             if let Some(before) = fat::query::class(step, &row.name)? {
+                row.data_shards = before.data_shards.filter(|_| before.copies == row.copies);
                 row.bounds = before.bounds;
             }
             fat::class::set(step, &row)
@@ -172,8 +174,16 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::DeclareVendorLost { vendor } => fat::plan::declare_lost(step, *vendor),
         Command::ScanVendor { vendor } => fat::plan::scan_step(step, &Namespace, *vendor),
         Command::ScanPlacement => fat::placement_scan::step(step),
-        Command::AddCopy(add) => fat::copies::add(step, add, None),
-        Command::AddSelectedCopy(add, selection) => fat::copies::add(step, add, Some(selection)),
+        Command::AddCopy(add) => fat::copies::add(step, add, None, &[]),
+        Command::AddSelectedCopy(add, selection) => fat::copies::add(step, add, Some(selection), &[]),
+        Command::AddRebuiltShard {
+            add,
+            selection,
+            other_sources,
+        } => {
+            crate::rejection::check_level(step.level, fat::rows::ERASURE_LEVEL)?;
+            fat::copies::add(step, add, Some(selection), other_sources)
+        }
         Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
         Command::RemoveSurplusCopies(places) => fat::copies::trim_surplus(step, places),
         Command::SetVendorRelease { vendor, release } => fat::vendor::set_release(step, *vendor, release),
@@ -398,6 +408,7 @@ fn session_transition(
             })
         }
         SessionCommand::Reports(command) => namespace::reports::decide(step, session, command),
+        SessionCommand::Conversion(command) => fat::conversion::decide(step, session, command),
         SessionCommand::Admin(command) => admin::decide(step, command),
         SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
         SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),

@@ -86,6 +86,10 @@ codes! {
     RepairPaused = "repair_paused", Warning, unhealthy: false;
     /// The operator has paused rebalancing.
     RebalancingPaused = "rebalancing_paused", Info, unhealthy: false;
+    /// The operator has paused conversion, and chunks await it.
+    ConversionPaused = "conversion_paused", Info, unhealthy: false;
+    /// Chunks await conversion to the layout of their class, but none is being converted.
+    ConversionStalled = "conversion_stalled", Warning, unhealthy: false;
     /// Copies are being evaluated after a change, so the chunk counts are incomplete.
     PlacementScanRunning = "placement_scan_running", Info, unhealthy: false;
 

@@ -15,6 +15,14 @@ pub const CHUNK_BYTES_MAX: u64 = 16 * 1024 * 1024;
 pub const PIECES_MAX: u32 = 16;
 /// The maximum number of copies that a class may require.
 pub const COPIES_MAX: u32 = 16;
+/// The minimum number of frames in a shard other than the last. A chunk of up to this many frames (128 KiB) is
+/// stored as whole copies, because smaller shards would cost more in requests than they save in space.
+pub const SHARD_FRAMES_MIN: u64 = 4;
+/// A chunk is not converted while its row would then list more copies than this. Superseded copies stay in the
+/// row for as long as their vendors are offline.
+pub const COPIES_PER_CHUNK_MAX: usize = 4 * COPIES_MAX as usize;
+/// How long a gateway keeps the right to convert chunks after it last claimed it, in ms of cluster time.
+pub const CONVERSION_CLAIM_MS: u64 = 60_000;
 /// The maximum number of rows that one command may change. This keeps every Raft entry and every apply step
 /// short.
 pub const ROWS_PER_COMMAND: usize = 4096;
@@ -249,7 +257,7 @@ const _: () = assert!(
 );
 const _: () = assert!(INLINE_BYTES_MAX * 2 < COMMAND_BYTES_MAX as u64);
 const _: () = assert!(BUCKET_DOCUMENT_BYTES_MAX * 2 < COMMAND_BYTES_MAX);
-const _: () = assert!(CHUNKS_PER_SLICE * (COPIES_MAX as usize * 2 + 3) <= ROWS_PER_COMMAND);
+const _: () = assert!(CHUNKS_PER_SLICE * (COPIES_MAX as usize * 2 + 4) <= ROWS_PER_COMMAND);
 const _: () = assert!(EXTENTS_PER_PAGE * 4 + PARTS_ROWS_PER_GC_STEP <= ROWS_PER_COMMAND);
 const _: () = assert!(PARTS_PER_UPLOAD as usize * 4 == EXTENTS_PER_VERSION);
 const _: () = assert!(PART_BYTES_MAX.div_ceil(PART_BYTES_MIN) + 1 == EXTENTS_PER_PART as u64);
@@ -258,7 +266,7 @@ const _: () = assert!(
     "a copied part may replace a part of the same length, whose blobs become garbage"
 );
 const _: () = assert!(
-    CHUNKS_PER_SLICE * (COPIES_MAX as usize * 2 + 3) + EXTENTS_PER_PART * 2 + 16 <= ROWS_PER_COMMAND,
+    CHUNKS_PER_SLICE * (COPIES_MAX as usize * 2 + 4) + EXTENTS_PER_PART * 2 + 16 <= ROWS_PER_COMMAND,
     "an uploaded part may replace a copied part, whose blobs become garbage"
 );
 const _: () = assert!((EXTENTS_PER_PAGE + EXTENTS_PER_PART) * 2 + EXTENTS_PER_PAGE <= ROWS_PER_COMMAND);
@@ -266,10 +274,10 @@ const _: () = assert!(
     LIST_PAGE_KEYS_MAX < LIST_SCAN_ROWS_MAX,
     "a page must fit in the scan limit: each scanned row yields a key or a common prefix"
 );
-const _: () = assert!(CHUNKS_PER_GC_STEP * (COPIES_MAX as usize + 3) <= ROWS_PER_COMMAND);
+const _: () = assert!(CHUNKS_PER_GC_STEP * (COPIES_MAX as usize + 4) <= ROWS_PER_COMMAND);
 const _: () = assert!(
-    CHUNKS_PER_SCAN_STEP * (COPIES_MAX as usize * 2 + 5) + 16 <= ROWS_PER_COMMAND,
-    "each chunk changes its row, event and queue entry, and each copy a deletion order, or an index row \
+    CHUNKS_PER_SCAN_STEP * (COPIES_MAX as usize * 2 + 6) + 16 <= ROWS_PER_COMMAND,
+    "each chunk changes its row, event and queue entries, and each copy a deletion order, or an index row \
      and a space row"
 );
 const _: () = assert!(OUTCOMES_PER_RENEWAL < ROWS_PER_COMMAND);

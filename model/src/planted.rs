@@ -26,6 +26,18 @@ pub enum Defect {
     DamageIgnored,
     /// A forced drain leaves a chunk with fewer copies than its class's write quorum.
     BelowWriteQuorum,
+    /// Two copies of one shard count as two shards.
+    DuplicateShardCounted,
+    /// The only copy of a shard is deleted as surplus because its vendor is draining.
+    LastShardTrimmed,
+    /// A zone may hold more shards than the chunk can lose.
+    ZoneLimitIgnored,
+    /// A conversion is accepted with only a write quorum of its shards.
+    IncompleteConversion,
+    /// A conversion is accepted although it has another digest than the chunk.
+    OtherBytesConverted,
+    /// A superseded copy is recorded under the chunk's new id, so its deletion never completes.
+    SupersededUnderNewId,
 }
 
 #[cfg(feature = "planted-defects")]

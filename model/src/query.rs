@@ -222,6 +222,13 @@ pub enum Query {
     Prices,
     /// About assigned owners, probation and limits per owner. From format level 7 on.
     Trust(TrustQuery),
+    /// The state of the conversion queue, and its next chunks. Returns `QueryResponse::Conversions`. From format
+    /// level 7 on.
+    Conversions {
+        after: Option<ChunkLocation>,
+        /// At most `limits::LOCATE_PAGE_CHUNKS` are returned.
+        limit: usize,
+    },
 }
 
 impl Query {
@@ -251,6 +258,7 @@ impl Query {
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::MoveControls => MOVE_CONTROLS_LEVEL,
             Self::Prices => ADMIN_LEVEL,
+            Self::Conversions { .. } => crate::fat::rows::ERASURE_LEVEL,
             Self::Trust(_) => TRUST_LEVEL,
             Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
@@ -298,6 +306,7 @@ impl Query {
                 | Self::Vendors
                 | Self::Space
                 | Self::Prices
+                | Self::Conversions { .. }
                 | Self::Trust(_)
                 | Self::Users
                 | Self::AccessKeys
@@ -320,7 +329,7 @@ versioned!(Query);
 pub enum TrustQuery {
     /// The vendors that have an assigned owner or are on probation. Returns `QueryResponse::Trust`.
     Vendors,
-    /// Like `Query::WhatIf`, with the limit per owner. Returns `QueryResponse::WhatIf`.
+    /// Like `Query::WhatIf`, with the limit per owner and erasure coding. Returns `QueryResponse::Prediction`.
     WhatIf(Box<WhatIf>),
     /// Like `Query::Selections`, with the verdicts of level 7. Returns `QueryResponse::Selections`.
     Selections(Vec<ChunkLocation>),

@@ -8,6 +8,7 @@ use crate::audit::{AuditOrder, AuditResponse};
 use crate::disks::DiskReport;
 use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
+use crate::rebuild::{RebuildOrder, RebuildReport};
 use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
 use crate::scrub::{ScrubOrders, ScrubReport};
 use serde::{Deserialize, Serialize};
@@ -102,6 +103,8 @@ pub struct Heartbeat {
     pub traffic: TrafficReport,
     /// The state of its network link, and the progress of its moves. Empty before format level 7.
     pub line: LinkReport,
+    /// Its rebuilds of shards. `None` from agents before format level 7, which cannot rebuild.
+    pub rebuilds: Option<RebuildReport>,
 }
 
 impl Heartbeat {
@@ -128,6 +131,7 @@ impl Heartbeat {
             scrubs: ScrubReport::default(),
             traffic: TrafficReport::default(),
             line: LinkReport::default(),
+            rebuilds: None,
         }
     }
 }
@@ -246,6 +250,8 @@ pub struct HeartbeatReply {
     pub gateways: GatewayPorts,
     /// The chunks that the vendor must send or receive and that are down to their last copy.
     pub urgent: Vec<ChunkId>,
+    /// Shards to rebuild and store; at most `limits::SENDS_PER_REPLY`.
+    pub rebuild: Vec<RebuildOrder>,
 }
 
 /// [`HeartbeatReply`] at format level 3.

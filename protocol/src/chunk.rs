@@ -24,6 +24,14 @@ pub enum TokenAction {
     },
     /// Read any copy.
     Read,
+    /// Read all of one shard, in order to rebuild another. Since format level 7.
+    ReadShard {
+        copy: CopyId,
+        /// The only vendor that may present the token.
+        reader: VendorId,
+        /// The chunk cannot lose another shard, so the read may use the traffic that is kept in reserve.
+        is_urgent: bool,
+    },
 }
 
 /// The part of an access token that a metadata node signs. It allows one session one action on one vendor

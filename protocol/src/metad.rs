@@ -78,6 +78,8 @@ pub struct RenewSessionReply {
     pub traffic: Vec<(VendorId, TrafficReport)>,
     /// Placement rules that follow from limited trust in vendors.
     pub trust: TrustRules,
+    /// The number of chunks that await conversion.
+    pub unconverted: u64,
 }
 
 /// [`RenewSessionReply`] at format levels 5 and 6.
@@ -104,6 +106,7 @@ impl From<RenewSessionReply3> for RenewSessionReply {
             format_level: old.format_level,
             traffic: Vec::new(),
             trust: TrustRules::default(),
+            unconverted: 0,
         }
     }
 }

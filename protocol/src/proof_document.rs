@@ -3,12 +3,16 @@
 //! without a cluster.
 //!
 //! The description cannot be altered afterwards, because the nonce that the vendors sign in their receipts is
-//! a digest of it.
+//! a digest of it. That digest covers the JSON encoding, so the fields for erasure coding are omitted from
+//! the description of a replicated chunk, which keeps the proofs of earlier releases valid.
 
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
+use ullage_model::fat::rows::{self, ErasureCode, StripeShape};
 use ullage_model::ids::{BlobId, Digest, SessionId};
+use ullage_model::limits::CHUNK_BYTES_MAX;
 use ullage_model::signature::PublicKey;
+use ullage_model::units::frames;
 
 /// The BLAKE3 key derivation context of the nonce that vendors sign, which separates it from all other
 /// derived values.
@@ -83,9 +87,66 @@ pub struct Span {
     /// The chunk is small enough to be stored inline in the metadata, so no vendor has it.
     pub inline: bool,
     pub copies: Vec<Copy>,
+    /// Present if the chunk is erasure-coded, in which case each copy is one of its shards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stripe: Option<Stripe>,
 }
 
-/// A copy of a chunk.
+/// The shards of an erasure-coded chunk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Stripe {
+    pub code: Code,
+    /// The number of distinct shards that are needed to read the chunk.
+    pub data_shards: u8,
+    pub parity_shards: u8,
+    /// The number of encrypted frames in each data shard except the last.
+    pub shard_frames: u32,
+    /// The BLAKE3 digest of each shard as 64 hexadecimal digits, data shards first.
+    pub digests: Vec<String>,
+}
+
+/// The erasure code that produced a stripe's parity shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Code {
+    CauchyGf256,
+}
+
+impl Stripe {
+    /// Describes a stripe of the FAT.
+    #[must_use]
+    pub fn of(stripe: &rows::Stripe) -> Self {
+        Self {
+            code: match stripe.code {
+                ErasureCode::CauchyGf256 => Code::CauchyGf256,
+            },
+            data_shards: stripe.shape.data_shards,
+            parity_shards: stripe.shape.parity_shards,
+            shard_frames: stripe.shape.shard_frames,
+            digests: stripe.digests.iter().map(digest_to_hex).collect(),
+        }
+    }
+
+    /// Returns the stripe's shape, or `None` if the stripe is invalid for a chunk of this plaintext length.
+    #[must_use]
+    pub fn shape(&self, chunk_length: u64) -> Option<StripeShape> {
+        let shards = self.data_shards.checked_add(self.parity_shards)?;
+        let is_valid = self.data_shards >= 2
+            && self.parity_shards >= 1
+            && self.shard_frames >= 1
+            && self.digests.len() == usize::from(shards)
+            && chunk_length <= CHUNK_BYTES_MAX
+            && frames(chunk_length).div_ceil(u64::from(self.shard_frames)) == u64::from(self.data_shards);
+        is_valid.then_some(StripeShape {
+            data_shards: self.data_shards,
+            parity_shards: self.parity_shards,
+            shard_frames: self.shard_frames,
+        })
+    }
+}
+
+/// A copy of a chunk, or of one of its shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Copy {
@@ -93,6 +154,9 @@ pub struct Copy {
     pub vendor: u64,
     /// The copy's id, as 40 hexadecimal digits.
     pub copy: String,
+    /// The shard's index in [`Stripe::digests`], if the chunk is erasure-coded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shard: Option<u8>,
 }
 
 /// A storage receipt that a vendor has signed.

@@ -96,6 +96,10 @@ pub const CHUNK_PUT: &str = "/v1/chunk/put";
 /// stored bytes of the requested frames. A rejection is returned with status 409 and a `ChunkRejection`. A
 /// later failure resets the stream.
 pub const CHUNK_READ: &str = "/v1/chunk/read";
+/// Served by a vendor agent for vendors that rebuild a shard. The request body is a `ShardReadRequest`, and
+/// the response is as for [`CHUNK_READ`]. A gateway's vendor port also serves this route, and relays the
+/// request to its source.
+pub const SHARD_READ: &str = "/v1/shard/read";
 /// Served by a vendor agent for gateways: `ProveRequest` → `ProveReply`. The agent reads the copies in full
 /// before it responds.
 pub const CHUNK_PROVE: &str = "/v1/chunk/prove";

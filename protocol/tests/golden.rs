@@ -47,8 +47,12 @@ mod owner;
 mod placement_history;
 #[path = "golden/reasons.rs"]
 mod reasons;
+#[path = "golden/rebuilds.rs"]
+mod rebuilds;
 #[path = "golden/reports.rs"]
 mod reports;
+#[path = "golden/stripes.rs"]
+mod stripes;
 #[path = "../../model/tests/support/mod.rs"]
 mod support;
 #[path = "golden/tenant_limits.rs"]
@@ -78,8 +82,8 @@ use ullage_model::fat::rows::{
     BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClusterRow, CopyState,
     CountersRow, DeletionOrderRow, GarbageEntry, Health, IncarnationRow, InlineRow, InviteRow1, LeaseRow,
     LeaseState, LeaseVendorRow, Maintenance, MemberRow, MemberRow1, MoveReason, MoveRecord, PlacementScanRow,
-    QuarantineRow, SessionRow, SessionState, SpaceRow, SpaceRow1, StoredChunk, StoredChunk2, UnhealthyRow,
-    VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
+    QuarantineRow, SessionRow, SessionState, SpaceRow, SpaceRow1, StoredChunk, StoredChunk2, StoredChunk3,
+    UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
 };
 use ullage_model::ids::{
     BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,
@@ -253,8 +257,11 @@ fn chunk_health_rows() {
         moves: vec![note],
         selections: vec![choice::selection()],
         event: Some(70_000),
+        unconverted: false,
     };
-    check("kept", &StoredChunk2::from(&chunk));
+    let released = StoredChunk3::from(&chunk);
+    check("kept", &StoredChunk2::from(&released));
+    check("kept", &released);
     check("kept", &chunk);
     let counts = ChunkCounts {
         full: 1 << 40,

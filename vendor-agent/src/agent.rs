@@ -31,6 +31,7 @@ use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
 use ullage_protocol::proof::{ProveReply, ProveRequest};
+use ullage_protocol::rebuild::ShardReadRequest;
 
 /// How often a shutdown checks whether the remaining work has ended.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -179,6 +180,7 @@ impl Agent {
                     () = tasks.lost_devices.run() => {}
                     () = self.devices.watch_forever(on_return) => {}
                     () = tasks.sender.run() => {}
+                    () = tasks.rebuilder.run() => {}
                     () = tasks.auditor.run() => {}
                     () = tasks.offload.run() => {}
                     () = tasks.comparer.run() => {}
@@ -209,6 +211,18 @@ impl Agent {
         request: ReadRequest,
     ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
         self.data_path.reader.read(request).await
+    }
+
+    /// Streams all stored bytes of a shard to a vendor that rebuilds another shard of its chunk. The caller
+    /// must have checked that the request comes from its reader.
+    ///
+    /// # Errors
+    /// As for [`Agent::read`], and if the owner's monthly traffic limit is reached.
+    pub async fn read_shard(
+        &self,
+        request: ShardReadRequest,
+    ) -> Result<BoxStream<'static, Result<Bytes, ChunkRejection>>, ChunkRejection> {
+        self.data_path.reader.read_shard(request).await
     }
 
     /// Reads copies and signs a storage receipt for those that are intact. Requests are served one at a time

@@ -21,6 +21,7 @@ use crate::config::DeviceConfig;
 use crate::storage::device::Device;
 use crate::storage::local_fat::IndexBackend;
 use crate::workers::Workers;
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use prometheus::Registry;
@@ -33,6 +34,7 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
+use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_transport::credentials::WallClock;
 use ullage_transport::network::Network;
@@ -200,8 +202,10 @@ pub trait MetadClient: Send + Sync + 'static {
 pub type ChunkParts = BoxStream<'static, Result<ChunkPart, ChunkRejection>>;
 /// The stream of reports for one chunk.
 pub type HopReports = BoxStream<'static, HopReport>;
+/// The stored bytes of a copy that is being read.
+pub type StoredBytes = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
-/// Sends chunks to other vendors.
+/// Sends chunks to other vendors, and reads shards from them.
 pub trait PeerSender: Send + Sync + 'static {
     /// Sends a chunk to `vendor`, which is the first hop of the header's route.
     fn put_chunk(
@@ -220,6 +224,8 @@ pub trait PeerSender: Send + Sync + 'static {
     ) -> BoxFuture<'_, HopReports> {
         self.put_chunk(vendor, header, parts)
     }
+    /// Reads a shard from `request.source`, possibly through a gateway.
+    fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredBytes, ChunkRejection>>;
     /// Updates the addresses of the gateways' vendor ports.
     fn set_gateways(&self, addresses: Vec<String>) {
         let _ = addresses;

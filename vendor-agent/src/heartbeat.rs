@@ -36,6 +36,8 @@ struct ReportedItems {
     found: Vec<CopyId>,
     /// The number of outcomes of sent copies.
     sent: usize,
+    /// The number of results of rebuilds.
+    rebuilt: usize,
     /// It requested approval to shut down.
     requests_shutdown: bool,
 }
@@ -196,6 +198,7 @@ impl Heartbeats {
         let damaged = self.storage.damage.damaged();
         let found = self.storage.damage.recovered();
         let sent = self.maintenance.sender.queue.outcomes();
+        let rebuilds = self.maintenance.rebuilder.queue.report();
         let requests_shutdown = self.membership.shutdown_approval.is_requested();
         let (outcomes, outcomes_end) = self.maintenance.orders.outcomes();
         let reported = ReportedItems {
@@ -203,6 +206,7 @@ impl Heartbeats {
             damaged: damaged.iter().map(|damaged| damaged.copy).collect(),
             found: found.clone(),
             sent: sent.len(),
+            rebuilt: rebuilds.finished.len(),
             requests_shutdown,
         };
         let in_flight_bytes = self.data_path.intake.in_use();
@@ -231,6 +235,7 @@ impl Heartbeats {
                     sending: self.maintenance.sender.queue.progress(),
                 },
                 traffic: self.data_path.traffic.report(),
+                rebuilds: Some(rebuilds),
             },
         )
     }
@@ -259,6 +264,10 @@ impl Heartbeats {
             .damage
             .acknowledged(&acknowledged.damaged, &acknowledged.found);
         self.maintenance.sender.queue.acknowledged(acknowledged.sent);
+        self.maintenance
+            .rebuilder
+            .queue
+            .acknowledged(acknowledged.rebuilt);
     }
 
     /// Durably records the incarnation of the metadata that sent `reply`, before any of its orders are
@@ -318,6 +327,7 @@ impl Heartbeats {
         self.peers.set_gateways(reply.gateways.addresses);
         self.data_path.traffic.set_urgent(reply.urgent);
         self.maintenance.sender.queue.set_orders(reply.send);
+        self.maintenance.rebuilder.queue.set_orders(reply.rebuild);
         self.maintenance.auditor.audits.set_orders(reply.audits);
         self.storage
             .damage

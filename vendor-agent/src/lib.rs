@@ -29,7 +29,7 @@ pub use agent::Agent;
 pub use config::{Config, DeviceConfig};
 pub use environment::{
     ChunkParts, Environment, HopReports, MetadClient, MetadError, MonotonicClock, PeerSender, Randomness,
-    RunEnvironment, SystemClock,
+    RunEnvironment, StoredBytes, SystemClock,
 };
 pub use error::{AgentError, DeviceError};
 pub use http::ROUTES;

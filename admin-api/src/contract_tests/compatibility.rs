@@ -38,7 +38,7 @@ fn request_bodies_omit_fields_that_are_not_set() {
     let mut request = SetClass {
         name: "COLD".to_owned(),
         body: ClassRule {
-            copies: 2,
+            copies: Some(2),
             pieces: 1,
             chunk_bytes: 1 << 20,
             ..ClassRule::default()

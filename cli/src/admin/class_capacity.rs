@@ -43,7 +43,8 @@ pub(super) fn capacity_shortfall(class: &Class, vendors: &[Vendor]) -> Option<Fa
             criteria.push_str(&criterion.unwrap_or_default());
         }
         format!(
-            "class {name} needs {copies} copies, each on a different vendor, but the number of {criteria} is {}",
+            "class {name} needs {}, each on a different vendor, but the number of {criteria} is {}",
+            class.redundancy(),
             eligible.len()
         )
     } else if distinct_zones.len() < *zones as usize {
@@ -60,22 +61,27 @@ pub(super) fn capacity_shortfall(class: &Class, vendors: &[Vendor]) -> Option<Fa
     Some(Fault { problem, remedy })
 }
 
-/// Returns a fault if the per-owner limit or probation prevents `vendors` from storing all copies of `class`.
+/// Returns a fault if a limit per owner or zone, or probation, prevents `vendors` from storing all copies or shards of `class`.
 fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
     let mut sites = Vec::with_capacity(vendors.len());
     for vendor in vendors {
         sites.push(Site {
-            zone: None,
+            zone: (!vendor.zone.is_empty()).then_some((vendor.region.as_str(), vendor.zone.as_str())),
             owner: vendor.owner_assigned.then_some(vendor.owner.as_str()),
             on_probation: vendor.probation.is_some(),
         });
     }
-    let limits = Limits::new(class.copies, class.max_copies_per_owner.flatten());
+    let per_zone = class.parity_shards.filter(|_| class.zones != 1);
+    let limits = Limits::new(class.copies, class.max_copies_per_owner.flatten()).with_zone_limit(per_zone);
     let limit = limits.obstacle(&sites, class.copies as usize, 0)?;
     let remedy = match limit {
         Limit::Owner(_) => {
             "assign owners with `ullage admin vendor set-owner`, or invite vendors of other owners with \
              `ullage admin invite vendor --owner NAME`"
+        }
+        Limit::Zone(_) => {
+            "add vendors in other zones, or use more parity shards. Alternatively, `--zones 1` removes the limit, but \
+             the loss of one zone can then lose data"
         }
         Limit::Probation => {
             "add vendors that are not on probation, or end a probation with `ullage admin vendor probation NAME --end`"
@@ -83,7 +89,12 @@ fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
     };
     Some(Fault {
         problem: format!(
-            "the vendors cannot hold all copies of class {}: {limit}",
+            "the vendors cannot hold all {} of class {}: {limit}",
+            if class.data_shards.is_some() {
+                "shards"
+            } else {
+                "copies"
+            },
             class.name
         ),
         remedy: remedy.to_owned(),
@@ -132,6 +143,13 @@ mod tests {
             few.contains("needs 4 copies") && few.contains("with free space is 3"),
             "{few}"
         );
+        let coded = |zones| json!({"copies": 3, "data_shards": 2, "parity_shards": 1, "zones": zones});
+        let crowded = class(coded(0)).unwrap();
+        assert!(
+            crowded.contains("all shards") && crowded.contains("zone"),
+            "{crowded}"
+        );
+        assert_eq!(class(coded(1)), None);
         let disks = class(json!({"device_class": "hdd"})).unwrap();
         assert!(disks.contains("with free space on hdd is 1"), "{disks}");
         let zones = class(json!({"zones": 3})).unwrap();

@@ -5,11 +5,16 @@ use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
+use crate::BadConfiguration;
+use anyhow::Context as _;
 use clap::builder::PossibleValue;
 use clap::{Arg, Args};
 use std::collections::BTreeSet;
 use ullage_admin_api::classes::{self as api, Class, DeleteClass, ListClasses, SetClass, UpdateClass};
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_admin_api::vendors::{ListVendors, Vendor};
+use ullage_metad::node::DEFAULT_CLASS;
+use ullage_model::fat::class::BUILT_IN;
 use ullage_model::fat::rows::majority;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units::{self, parse_bytes};
@@ -27,7 +32,7 @@ const CONSTRAINTS: [(&str, &str); 8] = [
 ];
 
 #[derive(Debug, Args)]
-#[command(mut_arg("copies", |copies| copies.required(true)))]
+#[command(mut_arg("copies", |copies| copies.required_unless_present_any(["data_shards", "parity_shards"])))]
 pub(super) struct ClassRule {
     /// The name of the class. S3 clients specify it as the storage class.
     name: String,
@@ -45,8 +50,8 @@ pub(super) struct ClassUpdate {
     name: String,
     #[command(flatten)]
     settings: Settings,
-    /// Remove these constraints (comma-separated). Clearing `write-quorum` resets it to a majority of the
-    /// copies [default: none].
+    /// Remove these constraints (comma-separated). Clearing `write-quorum` resets it to its default
+    /// [default: none].
     #[arg(
         long,
         value_delimiter = ',',
@@ -59,11 +64,21 @@ pub(super) struct ClassUpdate {
 /// The flags of `class set` and `class update`.
 #[derive(Debug, Args)]
 struct Settings {
-    /// Number of copies of each chunk (replication factor). Each copy is stored on a different vendor.
+    /// Number of copies of each chunk (replication factor). Each copy is stored on a different vendor. For
+    /// erasure coding, use --data-shards and --parity-shards instead [default: none].
     #[arg(long)]
     copies: Option<u32>,
-    /// Write quorum: the number of copies that a write must store to succeed while vendors are offline. The
-    /// remaining copies are created later [default: a majority of the copies].
+    /// Erasure coding: split each chunk into K data shards, at least 2. Each shard is stored on a different vendor,
+    /// and any K shards suffice to read the chunk [default: none].
+    #[arg(long, value_name = "K")]
+    data_shards: Option<u32>,
+    /// Erasure coding: add M parity shards, so that a chunk survives the loss of M vendors. A zone holds at most M
+    /// shards of a chunk, unless --zones is 1 [default: none].
+    #[arg(long, value_name = "M")]
+    parity_shards: Option<u32>,
+    /// Write quorum: the number of copies or shards that a write must store to succeed while vendors are offline.
+    /// The others are created later. Converting a class resets it [default: a majority of the copies, or K plus half
+    /// of M, rounded up].
     #[arg(long, alias = "least", value_name = "COPIES")]
     write_quorum: Option<u32>,
     /// Minimum number of distinct zones that the copies must span [default: 0].
@@ -83,6 +98,18 @@ struct Settings {
     /// Plaintext size of a chunk: a multiple of 32 KiB between 1 and 16 MiB [default: 4MiB].
     #[arg(long = "chunk", value_name = "SIZE", value_parser = parse_bytes)]
     chunk_bytes: Option<u64>,
+}
+
+impl Settings {
+    /// Returns the layout that the flags specify, if any. Fails with `BadConfiguration` if they do not form one.
+    fn redundancy(&self) -> Result<Option<Redundancy>, BadConfiguration> {
+        Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards).map_err(|error| {
+            BadConfiguration(format!(
+                "{}\nWhat to do: use either `--copies N` or `--data-shards K --parity-shards M`",
+                error.0
+            ))
+        })
+    }
 }
 
 /// Constraints on the vendors that may store copies.
@@ -129,7 +156,9 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
         &classes.typed,
         &[
             ("CLASS", |it| it.name.cell()),
-            ("COPIES", |it| it.copies.cell()),
+            ("LAYOUT", |it| it.redundancy().to_string().cell()),
+            ("OVERHEAD", |it| it.redundancy().overhead().cell()),
+            ("LOSSES SURVIVED", |it| it.redundancy().losses_survived().cell()),
             ("WRITE QUORUM", |it| it.least.cell()),
             ("ZONES", |it| it.zones.cell()),
             ("DEVICE CLASS", |it| it.device_class.cell()),
@@ -147,17 +176,34 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
     out.table(&classes.json, &table)
 }
 
+pub(super) async fn show(client: &Client, name: &str, out: Printer) -> anyhow::Result<()> {
+    let classes = client.call_raw(&ListClasses {}).await?;
+    let rows = classes.json.as_array().into_iter().flatten();
+    let found = classes
+        .typed
+        .into_iter()
+        .zip(rows)
+        .find(|(class, _)| class.name == name);
+    let (typed, json) = found.with_context(|| {
+        format!("class {name} is not defined\nWhat to do: `ullage admin class list` shows the classes")
+    })?;
+    let json = json.clone();
+    print_class(&Raw { json, typed }, out)
+}
+
 /// Creates a class, or replaces its rule.
 pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyhow::Result<()> {
     let (settings, constraints) = (&rule.settings, &rule.settings.bounds);
+    settings.redundancy()?;
     let classes = client.call(&ListClasses {}).await?;
     // The gateway keeps this limit unless the request includes it. Gateways that do not list the field reject
     // it.
     let send_owner_limit = constraints.max_copies_per_owner.is_some()
         || classes.iter().any(|class| class.max_copies_per_owner.is_some());
     let body = api::ClassRule {
-        // `class set` requires this flag.
-        copies: settings.copies.unwrap_or_default(),
+        copies: settings.copies,
+        data_shards: settings.data_shards,
+        parity_shards: settings.parity_shards,
         least: settings.write_quorum,
         zones: settings.zones.unwrap_or(0),
         device_class: settings.device_class.clone(),
@@ -178,6 +224,7 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
             rule.name
         ),
     }
+    announce_conversion(&classes, &class.typed);
     warn_if_unsatisfiable(client, &class.typed).await;
     print_class(&class, out)
 }
@@ -185,11 +232,17 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
 /// Changes only the settings that were given.
 pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) -> anyhow::Result<()> {
     let (settings, constraints) = (&update.settings, &update.settings.bounds);
+    let classes = match settings.redundancy()? {
+        Some(_) => client.call(&ListClasses {}).await?,
+        None => Vec::new(),
+    };
     let cleared = CONSTRAINTS
         .into_iter()
         .filter(|(flag, field)| update.clear.iter().any(|given| given == flag || given == field));
     let body = api::ClassUpdate {
         copies: settings.copies,
+        data_shards: settings.data_shards,
+        parity_shards: settings.parity_shards,
         least: settings.write_quorum,
         zones: settings.zones,
         device_class: settings.device_class.clone(),
@@ -212,6 +265,7 @@ pub(super) async fn update(client: &Client, update: &ClassUpdate, out: Printer) 
             "Note: writes still succeed with {write_quorum} of {copies} copies. Use `--clear write-quorum` to require a majority."
         );
     }
+    announce_conversion(&classes, &class.typed);
     warn_if_unsatisfiable(client, &class.typed).await;
     print_class(&class, out)
 }
@@ -232,12 +286,35 @@ pub(super) async fn delete(client: &Client, name: &str, out: Printer) -> anyhow:
     out.facts(&crate::progress::during("Checking that the class is unused", deleting).await?)
 }
 
+/// Reports that existing data will be rewritten, if the layout of `after` differs from the one in `before`.
+fn announce_conversion(before: &[Class], after: &Class) {
+    let find = |name: &str| before.iter().find(|class| class.name == name);
+    // Objects of a built-in class follow the default class until it is defined.
+    let inherited = || find(DEFAULT_CLASS).filter(|_| BUILT_IN.contains(&after.name.as_str()));
+    let Some(old) = find(&after.name).or_else(inherited).map(Class::redundancy) else {
+        return;
+    };
+    let new = after.redundancy();
+    if old.needs_conversion_to(new) {
+        eprintln!(
+            "Note: existing objects of class {} will be converted from {old} to {new} in the background. They \
+             stay readable, and `ullage admin conversion status` shows the progress.",
+            after.name
+        );
+    }
+}
+
 /// Returns a line for each setting that `class set` removed, changed or added.
 fn differences(before: &Class, after: &Class) -> String {
     let (mut lines, mut has_dropped) = (String::new(), false);
+    let (old, new) = (before.redundancy(), after.redundancy());
+    let is_converted = old.needs_conversion_to(new);
+    if is_converted {
+        lines = format!("Changed the layout from {old} to {new}\n");
+    }
     for ((flag, old), (_, new)) in flag_values(before).into_iter().zip(flag_values(after)) {
         let line = match (old, new) {
-            (old, new) if old == new => continue,
+            (old, new) if old == new || (is_converted && flag == "--copies") => continue,
             (Some(old), None) => {
                 has_dropped = true;
                 format!("Dropped {flag} {old}")
@@ -307,7 +384,8 @@ fn unknown_device_class(rule: &Class, vendors: &[Vendor]) -> Option<String> {
     ))
 }
 
-/// Prints every field of a class. The table shows the availability and the chunk size as their flags accept them.
+/// Prints every field of a class. The table shows the availability and the chunk size as their flags accept them,
+/// and adds the consequences of the layout.
 fn print_class(class: &Raw<Class>, out: Printer) -> anyhow::Result<()> {
     let mut facts = class.json.clone();
     for (field, text) in [
@@ -317,6 +395,14 @@ fn print_class(class: &Raw<Class>, out: Printer) -> anyhow::Result<()> {
         if let Some(fact) = facts.get_mut(field) {
             *fact = text.into();
         }
+    }
+    if let Some(facts) = facts.as_object_mut() {
+        let redundancy = class.typed.redundancy();
+        if redundancy.copies().is_none() {
+            facts.retain(|field, _| field != "copies");
+        }
+        facts.insert("storage_overhead".to_owned(), redundancy.overhead().into());
+        facts.insert("losses_survived".to_owned(), redundancy.losses_survived().into());
     }
     out.table(&class.json, &Table::facts(&facts))
 }

@@ -7,7 +7,8 @@ use super::units::Unit;
 use super::{fat_summary, parse_object_path, proof, vendors, what_if, why};
 use clap::Subcommand;
 use ullage_admin_api::fat::{
-    FatObject, GetFatObject, ListFatCopies, ListLeases, ListLostObjects, ListUserObjects, ListedObject,
+    FatChunk, FatCopy, FatObject, GetFatObject, ListFatCopies, ListLeases, ListLostObjects, ListUserObjects,
+    ListedObject,
 };
 use ullage_admin_api::history::{GetHistory, HistoryEntry};
 
@@ -22,8 +23,8 @@ const OBJECT_COLUMNS: [Column<ListedObject>; 6] = [
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FatCommand {
-    /// Show where an object is stored: its chunks, copies, pieces and vendor scores. For an object with
-    /// several chunks, a summary comes first.
+    /// Show where an object is stored: its chunks, copies or shards, pieces and vendor scores. For an object
+    /// with several chunks or with shards, a summary comes first.
     #[command(disable_version_flag = true)]
     Show {
         /// The object, as BUCKET/KEY.
@@ -43,8 +44,8 @@ pub(super) enum FatCommand {
         #[arg(long)]
         user: Option<String>,
     },
-    /// List objects that cannot be read, including old versions: `lost` if a chunk has no copy left,
-    /// `unreadable` if its copies are offline.
+    /// List objects that cannot be read, including old versions: `lost` if a chunk has no copy or too few
+    /// shards left, `unreadable` if its copies or shards are offline.
     Lost,
     /// Show the placement history of an object's copies in recent days: moves, losses and changes in their
     /// vendors' state.
@@ -88,7 +89,11 @@ pub(super) async fn run(client: &Client, command: &FatCommand, out: Printer) -> 
                 true => String::new(),
                 false => fat_summary::of(client, &object.typed, &names).await,
             };
-            out.report(&object.json, &summary, &copies_table(&object.typed, &names), "")
+            let table = match has_only_whole_copies(&object.typed) {
+                true => copies_table(&object.typed, &names),
+                false => shards_table(&object.typed, &names),
+            };
+            out.report(&object.json, &summary, &table, "")
         }
         FatCommand::List { user } => {
             let request = ListUserObjects {
@@ -188,6 +193,60 @@ fn copies_table(object: &FatObject, names: &Names) -> Table {
     table
 }
 
+fn has_only_whole_copies(object: &FatObject) -> bool {
+    let is_superseded = |copy: &FatCopy| copy.kind == "superseded";
+    let is_whole = |chunk: &FatChunk| chunk.stripe.is_none() && !chunk.copies.iter().any(is_superseded);
+    object.chunks.iter().all(is_whole)
+}
+
+/// Returns a row for each copy of each chunk with the copy's own size, followed by a row for each shard that has no copy.
+fn shards_table(object: &FatObject, names: &Names) -> Table {
+    let mut table = Table::new(&[
+        "CHUNK", "OFFSET", "SHARD", "KIND", "BYTES", "SPACE", "VENDOR", "LEASE", "PIECES", "SCORE", "STATE",
+        "NAME",
+    ]);
+    for chunk in &object.chunks {
+        let mut copies = Vec::from_iter(&chunk.copies);
+        copies.sort_by_key(|copy| (copy.kind == "superseded", copy.shard));
+        for copy in copies {
+            table.push(vec![
+                chunk.chunk.cell(),
+                Cell::bytes(chunk.offset),
+                copy.shard.map(u32::from).cell(),
+                copy.kind.cell(),
+                Cell::bytes(copy.length),
+                Cell::bytes(copy.space),
+                copy.vendor.cell(),
+                copy.lease.cell(),
+                copy.pieces.cell(),
+                copy.score.cell(),
+                Cell::term("state", &copy.state),
+                names.get(&copy.vendor).cell(),
+            ]);
+        }
+        let Some(stripe) = &chunk.stripe else { continue };
+        let is_unlisted = |shard: &&u8| chunk.copies.iter().all(|copy| copy.shard != Some(**shard));
+        for &shard in stripe.missing_shards.iter().filter(is_unlisted) {
+            let kind = if shard < stripe.data_shards {
+                "data"
+            } else {
+                "parity"
+            };
+            let mut row = vec![
+                chunk.chunk.cell(),
+                Cell::bytes(chunk.offset),
+                u32::from(shard).cell(),
+                kind.cell(),
+            ];
+            // The columns from BYTES to SCORE describe a stored copy.
+            row.extend(std::iter::repeat_with(|| None::<u32>.cell()).take(6));
+            row.push("missing".cell());
+            table.push(row);
+        }
+    }
+    table
+}
+
 fn history_table(history: &[HistoryEntry]) -> Table {
     Table::rows(
         history,
@@ -201,4 +260,40 @@ fn history_table(history: &[HistoryEntry]) -> Table {
             ("REASON", |entry| Cell::term("reason", &entry.reason)),
         ],
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GetFatObject, Names, shards_table};
+    use crate::admin::client::decoded;
+    use crate::admin::print::Numbers;
+    use serde_json::json;
+
+    #[test]
+    fn table_lists_each_missing_shard_once_and_superseded_copies() {
+        let chunk = json!({
+            "chunk": "1.1",
+            "stripe": {"data_shards": 2, "parity_shards": 1, "missing_shards": [1, 2]},
+            "copies": [
+                {"kind": "superseded", "state": "erasing"},
+                {"kind": "data", "shard": 1, "state": "bad"},
+                {"kind": "data", "shard": 0, "state": "good"},
+            ],
+        });
+        let object = decoded::<GetFatObject>(json!({"chunks": [chunk]})).typed;
+        let text = shards_table(&object, &Names::new()).to_text(Numbers::Exact);
+        let rows = text.lines().skip(1).map(|line| {
+            let cells = Vec::from_iter(line.split_whitespace());
+            [cells[2], cells[3], cells[10]].join(" ")
+        });
+        assert_eq!(
+            Vec::from_iter(rows),
+            [
+                "0 data good",
+                "1 data damaged",
+                "- superseded deleting",
+                "2 parity missing"
+            ]
+        );
+    }
 }

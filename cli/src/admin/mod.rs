@@ -126,6 +126,9 @@ enum Command {
     /// Pause, resume or limit rebalancing, which moves data from full vendors to emptier ones.
     #[command(subcommand)]
     Rebalance(move_controls::ControlCommand),
+    /// Show, pause, resume or limit the conversion of stored data between whole copies and erasure-coded shards.
+    #[command(subcommand)]
+    Conversion(move_controls::ControlCommand),
     /// Manage storage classes (placement rules).
     #[command(subcommand)]
     Class(ClassCommand),
@@ -194,6 +197,11 @@ enum Command {
 enum ClassCommand {
     /// List all classes.
     List,
+    /// Show a class's rule, its storage overhead and the number of vendor losses that it survives.
+    Show {
+        /// The name of the class.
+        name: String,
+    },
     /// Create a class, or replace its entire rule.
     Set(classes::ClassRule),
     /// Change the given settings of a class, and keep all others.
@@ -278,12 +286,14 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Release(command) => checkout::status(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,
         Command::Class(ClassCommand::List) => classes::list(client, out).await,
+        Command::Class(ClassCommand::Show { name }) => classes::show(client, name, out).await,
         Command::Class(ClassCommand::Set(rule)) => classes::set(client, rule, out).await,
         Command::Class(ClassCommand::Update(update)) => classes::update(client, update, out).await,
         Command::Class(ClassCommand::Delete { name }) => classes::delete(client, name, out).await,
         Command::Fat(command) => fat::run(client, command, out).await,
         Command::Repair(command) => move_controls::repair(client, command, out).await,
         Command::Rebalance(command) => move_controls::rebalance(client, command, out).await,
+        Command::Conversion(command) => move_controls::conversion(client, command, out).await,
         Command::Reserve(command) => reserve::run(client, command, out).await,
         Command::Lease(LeaseCommand::List) => fat::leases(client, out).await,
         Command::Path { .. } => paths::list(client, out).await,

@@ -1,14 +1,16 @@
-//! `ullage admin repair` and `ullage admin rebalance`.
+//! `ullage admin repair`, `ullage admin rebalance` and `ullage admin conversion`.
 
 use super::client::{Client, Raw};
 use super::print::{Printer, Table};
 use clap::Subcommand;
-use ullage_admin_api::moves::{GetRebalance, GetRepair, MoveChange, MoveState, SetRebalance, SetRepair};
+use ullage_admin_api::moves::{
+    GetConversion, GetRebalance, GetRepair, MoveChange, MoveControl, SetConversion, SetRebalance, SetRepair,
+};
 use ullage_model::units::format_bytes;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ControlCommand {
-    /// Show whether these moves are paused or limited, and how much has moved since the leader was elected.
+    /// Show whether these moves are paused or limited, and their progress.
     Status,
     /// Stop starting these moves until `resume`. Moves that are in flight still finish.
     Pause,
@@ -40,7 +42,7 @@ pub(super) async fn repair(client: &Client, command: &ControlCommand, out: Print
         None => client.call_raw(&GetRepair {}).await?,
     };
     let warning = "Drains wait, and no lost copy is rebuilt, even for a chunk that has only one copy left.";
-    show("Repair", warning, &state, out)
+    show("Repair", warning, &state.typed.control, &state, out)
 }
 
 pub(super) async fn rebalance(client: &Client, command: &ControlCommand, out: Printer) -> anyhow::Result<()> {
@@ -49,12 +51,30 @@ pub(super) async fn rebalance(client: &Client, command: &ControlCommand, out: Pr
         None => client.call_raw(&GetRebalance {}).await?,
     };
     let note = "Repair, drains and offloading are not affected.";
-    show("Rebalancing", note, &state, out)
+    show("Rebalancing", note, &state.typed.control, &state, out)
+}
+
+pub(super) async fn conversion(
+    client: &Client,
+    command: &ControlCommand,
+    out: Printer,
+) -> anyhow::Result<()> {
+    let state = match command.change() {
+        Some(body) => client.call_raw(&SetConversion { body }).await?,
+        None => client.call_raw(&GetConversion {}).await?,
+    };
+    let note = "Chunks keep their present layout, and are still repaired.";
+    show("Conversion", note, &state.typed.control, &state, out)
 }
 
 /// `while_paused` states the consequence of a pause.
-fn show(name: &str, while_paused: &str, state: &Raw<MoveState>, out: Printer) -> anyhow::Result<()> {
-    let control = &state.typed.control;
+fn show<T>(
+    name: &str,
+    while_paused: &str,
+    control: &MoveControl,
+    state: &Raw<T>,
+    out: Printer,
+) -> anyhow::Result<()> {
     let limit = match control.limit_bytes_per_second {
         Some(rate) => format!("a limit of {}/s", format_bytes(rate)),
         None => "no rate limit".to_owned(),

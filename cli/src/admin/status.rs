@@ -47,6 +47,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
         &[
             "repair",
             "rebalance",
+            "conversion",
             "erase_backlog",
             "release_queue",
             "outbox",

@@ -15,7 +15,7 @@ use ullage_model::units::money;
     Some(_) => with_shown_default(flag, "the class's setting"),
 }))]
 pub(super) struct WhatIf {
-    /// The storage class to evaluate. With --copies, it may be a class that does not exist yet.
+    /// The storage class to evaluate. With --copies or --data-shards, it may be a class that does not exist yet.
     #[arg(long, default_value = "STANDARD")]
     class: String,
     /// Estimate the placement and cost of this much additional data, such as 10TiB [default: none].
@@ -27,6 +27,12 @@ pub(super) struct WhatIf {
     /// Assume that the class has this many copies (replication factor).
     #[arg(long)]
     copies: Option<u32>,
+    /// Assume that the class is erasure-coded with this many data shards.
+    #[arg(long, value_name = "K", requires = "parity_shards", conflicts_with = "copies")]
+    data_shards: Option<u32>,
+    /// Assume that the class is erasure-coded with this many parity shards.
+    #[arg(long, value_name = "M", requires = "data_shards", conflicts_with = "copies")]
+    parity_shards: Option<u32>,
     /// Assume that the copies must be spread over this many zones.
     #[arg(long)]
     zones: Option<u32>,
@@ -52,6 +58,8 @@ pub(super) async fn run(client: &Client, options: &WhatIf, out: Printer) -> anyh
         without: not_empty(options.without.join(",")),
         rate: options.rate.clone().and_then(not_empty),
         copies: options.copies,
+        data_shards: options.data_shards,
+        parity_shards: options.parity_shards,
         zones: options.zones,
         max_price: options.max_price,
         device_class: options.device_class.clone().and_then(not_empty),

@@ -58,10 +58,10 @@ fn by_chunk(chunks: &[ChunkExplanation]) -> Table {
     let mut table = Table::new(&["CHUNK", "VENDOR", "COPY", "REASON"]);
     for chunk in chunks {
         for candidate in chunk.selections.iter().flat_map(|selection| &selection.weighed) {
-            let copy = if chunk.vendors.contains(&candidate.name) {
-                "yes"
-            } else {
-                "no"
+            let copy = match chunk.shards.iter().find(|it| it.vendor == candidate.vendor) {
+                Some(it) => format!("shard {} ({})", it.shard, it.kind),
+                None if chunk.vendors.contains(&candidate.name) => "yes".to_owned(),
+                None => "no".to_owned(),
             };
             table.push(vec![
                 chunk.chunk.cell(),

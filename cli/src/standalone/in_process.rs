@@ -27,6 +27,7 @@ use ullage_protocol::metad::{
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
 use ullage_protocol::proof::{ProveReply, ProveRequest};
+use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 use ullage_vendor_agent::{self as agent, Agent, ChunkParts, HopReports, PeerSender};
@@ -301,6 +302,10 @@ impl AgentClient for DirectAgents {
 }
 
 impl PeerSender for DirectAgents {
+    fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredStream, ChunkRejection>> {
+        async move { self.agent(request.source)?.read_shard(request).await }.boxed()
+    }
+
     fn put_chunk(
         &self,
         vendor: VendorId,

@@ -19,6 +19,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::api::context::{Readiness, RootKeys};
 use ullage_gateway::data::store::{Store, StoreParts};
 use ullage_gateway::environment::{SystemClock, SystemRandomness};
@@ -26,8 +27,10 @@ use ullage_gateway::http::{Listeners, ServerParts, ServerSettings, ShutdownTimin
 use ullage_gateway::kek::Kek;
 use ullage_gateway::metrics::Metrics;
 use ullage_metad::config::MetadConfig;
-use ullage_metad::node::Metad;
+use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_metad::store::Budget;
+use ullage_model::admin::AdminCommand;
+use ullage_model::admin::class_update::ClassChange;
 use ullage_model::ids::ClusterId;
 use ullage_transport::network::bind;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
@@ -99,6 +102,9 @@ impl Services {
         wait_until(&mut tasks, all_ready).await?;
 
         let store = start_store(settings, kek, &metad, &agents, &registry).await?;
+        if metad.bootstrapped_cluster() {
+            set_first_shards(settings, &store).await?;
+        }
         let (readiness, stop_server) = (Readiness::default(), CancellationToken::new());
         readiness.set(true);
         let parts = ServerParts {
@@ -211,6 +217,22 @@ fn listen(flag: &str, address: SocketAddr) -> anyhow::Result<TcpListener> {
     }
 }
 
+/// Makes the default class of a new store erasure-coded if the settings specify shards. A cluster is created at the first
+/// format level, which has only replicated classes.
+async fn set_first_shards(settings: &Settings, store: &Store) -> anyhow::Result<()> {
+    let Redundancy::Shards { data, parity } = settings.store.redundancy()? else {
+        return Ok(());
+    };
+    let changes = vec![
+        ClassChange::Shards { data, parity },
+        ClassChange::WriteQuorum(None),
+    ];
+    let updated = store
+        .administer(AdminCommand::UpdateClass(DEFAULT_CLASS.to_owned(), changes))
+        .await;
+    updated.with_context(|| format!("cannot set {data}+{parity} shards for the class {DEFAULT_CLASS}"))
+}
+
 async fn start_metad(
     settings: &Settings,
     layout: &Layout,
@@ -218,7 +240,8 @@ async fn start_metad(
     registry: &Registry,
 ) -> anyhow::Result<Arc<Metad>> {
     let config = MetadConfig {
-        first_copies: settings.store.copies,
+        // If the first start is interrupted before the shards are set, these copies survive as many losses.
+        first_copies: settings.store.redundancy()?.losses_survived() + 1,
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
     };
     let budget = Budget::shared(memory.cache.clone(), memory.write_buffers.clone());

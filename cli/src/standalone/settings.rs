@@ -5,6 +5,7 @@ use crate::BadConfiguration;
 use crate::service::layers::{deserialize, invalid_settings, merge, overrides_from};
 use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::GatewayConfig;
 use ullage_metad::config::{MetadFile, check_lifecycle_day};
 use ullage_model::limits::{COPIES_MAX, SEGMENT_BYTES};
@@ -38,9 +39,29 @@ settings! {
         /// later.
         #[setting(Count)]
         pub copies: u32 = 2,
+        /// Data shards of each chunk in the class STANDARD of a new store, which then uses erasure coding instead of `copies`. Requires
+        /// `parity_shards`.
+        #[setting(Count, shown_default = "none")]
+        pub data_shards: Option<u32>,
+        /// Parity shards of each chunk in the class STANDARD of a new store. Each data or parity shard needs a separate vendor.
+        #[setting(Count, shown_default = "none")]
+        pub parity_shards: Option<u32>,
         /// Space that each device may use, at least 256 MiB.
         #[setting(Size, shown_default = "an equal share of 90% of the free space, or the existing store's value")]
         pub device_capacity: Option<u64>,
+    }
+}
+
+impl StoreSettings {
+    /// Returns the layout of the class STANDARD in a new store.
+    pub(super) fn redundancy(&self) -> Result<Redundancy, BadConfiguration> {
+        match Redundancy::from_settings(None, self.data_shards, self.parity_shards) {
+            Ok(shards) => Ok(shards.unwrap_or(Redundancy::Copies(self.copies))),
+            Err(error) => Err(BadConfiguration(format!(
+                "--data-shards and --parity-shards: {}",
+                error.0
+            ))),
+        }
     }
 }
 
@@ -135,9 +156,16 @@ impl Settings {
         if !(1..=COPIES_MAX).contains(&copies) {
             return bad(format!("--copies {copies}: must be between 1 and {COPIES_MAX}"));
         }
-        if copies > vendors {
+        let redundancy = self.store.redundancy()?;
+        if redundancy.vendors() > vendors {
+            let needs = match redundancy {
+                Redundancy::Copies(_) => format!("--copies {copies}: each copy"),
+                Redundancy::Shards { data, parity } => {
+                    format!("--data-shards {data} --parity-shards {parity}: each shard")
+                }
+            };
             return bad(format!(
-                "--copies {copies}: each copy of a chunk needs a separate vendor, and --vendors is {vendors}"
+                "{needs} of a chunk needs a separate vendor, and --vendors is {vendors}"
             ));
         }
         if let Some(capacity) = self

@@ -1,6 +1,7 @@
 //! Checks that a file matches the data that vendors store, by encrypting it exactly as the object was
-//! encrypted and comparing the chunk digests.
+//! encrypted and comparing the digests of its chunks and shards.
 
+use super::layout::Layout;
 use crate::progress::{Measure, Progress};
 use anyhow::{Context as _, ensure};
 use std::collections::BTreeMap;
@@ -132,6 +133,7 @@ impl ChunkBuffer<'_> {
             path.display(),
             span.offset
         );
+        Layout::of(span)?.check_shards(&stored)?;
         comparison.matched += length;
         Ok(())
     }

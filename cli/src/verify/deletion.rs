@@ -118,7 +118,7 @@ impl DeletionReceipts {
         let others = match all - deleted {
             0 => String::new(),
             others => format!(
-                " There is no receipt for {others} of them: they were moved to other vendors before the checkout, or their receipts are still pending."
+                " There is no receipt for {others} of them: they were moved to other vendors or converted before the checkout, or their receipts are still pending."
             ),
         };
         Ok(format!(

@@ -2,8 +2,11 @@
 
 mod contents;
 mod deletion;
+mod layout;
 mod signed;
 mod storage;
+#[cfg(test)]
+mod stripe_tests;
 #[cfg(test)]
 mod tests;
 

@@ -4,7 +4,8 @@
 //! The document itself is untrusted. Each vendor signs the digests of the copies that it has read, together
 //! with a commitment to the object, the nonce and the page of spans, so a changed page invalidates its
 //! receipts. The spans must cover the object exactly once, and each span needs at least one signed copy with
-//! the chunk's digest and length.
+//! the chunk's digest and length. A span of an erasure-coded chunk instead needs as many distinct signed
+//! shards as the chunk has data shards (see [`super::layout`]).
 //!
 //! Several spans may share a chunk, which then counts once and must be described identically by all of them.
 //! An inline object is stored in the metadata, so no vendor signs for it; it must be a single span within the
@@ -12,6 +13,7 @@
 //! cluster stores these bytes under this name.
 
 use super::contents::{self, FileComparison};
+use super::layout::Layout;
 use super::signed;
 use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
@@ -21,7 +23,6 @@ use std::path::Path;
 use ullage_model::ids::CopyId;
 use ullage_model::limits::INLINE_BYTES_MAX;
 use ullage_model::units::count;
-use ullage_model::units::stored_bytes;
 use ullage_protocol::proof::{STORAGE_CONTEXT, StorageList};
 use ullage_protocol::proof_document::{Object, Page, ProvenPage, Span};
 use ullage_s3_protocol::time::UnixMs;
@@ -67,9 +68,13 @@ impl Chunk {
 struct ProofEvidence {
     /// Chunks that vendors have signed for, by blob and index.
     chunks: BTreeMap<(String, u32), Chunk>,
-    /// The digests of those chunks. They must be unique, because each chunk is encrypted with a different
-    /// combination of key and nonce.
-    digests: BTreeSet<String>,
+    /// The chunk that each digest of a chunk or shard belongs to. No two chunks can share one, because each
+    /// is encrypted with a different combination of key and nonce.
+    digests: BTreeMap<String, (String, u32)>,
+    /// The number of those chunks that are erasure-coded.
+    coded_chunks: u64,
+    /// The number of vendors that can be lost with every chunk still readable from signed copies.
+    losses_survived: Option<usize>,
     /// Whether the object is small enough to be stored inline in the metadata.
     is_inline: bool,
     /// For each vendor, the number of chunks that it has signed for and its public key.
@@ -244,23 +249,26 @@ fn proof_page(object: &Object, proved: &ProvenPage, evidence: &mut ProofEvidence
             span.offset
         );
         let is_new = known.is_none();
-        ensure!(
-            !is_new || evidence.digests.insert(chunk.digest.clone()),
-            "the chunk at offset {} has the same digest as another chunk",
-            span.offset
-        );
-        let (mut holders, mut seen_copies) = (0, BTreeSet::new());
+        let layout = Layout::of(span)?;
+        for digest in layout.digests() {
+            ensure!(
+                *evidence
+                    .digests
+                    .entry(digest.clone())
+                    .or_insert_with(|| name.clone())
+                    == name,
+                "the chunk at offset {} has the same digest as another chunk",
+                span.offset
+            );
+        }
+        let (mut holders, mut seen_copies) = (Vec::new(), BTreeSet::new());
         let copies = span.copies.iter();
         for copy in copies.filter(|copy| seen_copies.insert((copy.vendor, &copy.copy))) {
             let vendor = name_of(proof_page, copy.vendor);
-            let expected = (
-                copy.vendor,
-                copy.copy.clone(),
-                span.digest.clone(),
-                stored_bytes(span.chunk_length),
-            );
+            let (digest, stored_bytes) = layout.contents(copy)?;
+            let expected = (copy.vendor, copy.copy.clone(), digest.to_owned(), stored_bytes);
             if signed.contains(&expected) {
-                holders += 1;
+                holders.push(copy);
                 if !is_new {
                     continue;
                 }
@@ -272,20 +280,16 @@ fn proof_page(object: &Object, proved: &ProvenPage, evidence: &mut ProofEvidence
                 *evidence.unsigned.entry(label).or_default() += 1;
             }
         }
-        if holders == 0 {
-            let reasons: Vec<&str> = span
-                .copies
-                .iter()
-                .map(|copy| reason(copy.vendor, &copy.copy))
-                .collect();
-            bail!(
-                "no vendor has signed for the bytes at offset {} ({})",
-                span.offset,
-                reasons.join("; ")
-            );
+        if let Some(shortfall) = layout.shortfall(&holders) {
+            let unsigned = span.copies.iter().filter(|copy| !holders.contains(copy));
+            let reasons: Vec<&str> = unsigned.map(|copy| reason(copy.vendor, &copy.copy)).collect();
+            bail!("{shortfall} ({})", reasons.join("; "));
         }
+        let losses = layout.losses_survived(&holders);
+        evidence.losses_survived = Some(evidence.losses_survived.map_or(losses, |known| known.min(losses)));
         if is_new {
-            evidence.copies += holders;
+            evidence.copies += holders.len() as u64;
+            evidence.coded_chunks += u64::from(span.stripe.is_some());
             evidence.chunks.insert(name, chunk);
         }
     }
@@ -329,6 +333,22 @@ impl ProofEvidence {
                     "  {name} signed for {chunks} of them with the key {key}\n"
                 ));
             }
+        }
+        if self.coded_chunks > 0 {
+            summary.push_str(&format!(
+                "Erasure-coded: {}, whose copies are shards. Only a comparison with a file shows that the shards decode to the object.\n",
+                count(self.coded_chunks, "chunk")
+            ));
+        }
+        match self.losses_survived {
+            Some(0) => summary.push_str(
+                "Redundancy: none is proven; the signed copies may not survive the loss of a vendor.\n",
+            ),
+            Some(losses) => summary.push_str(&format!(
+                "Redundancy: the signed copies survive the loss of any {}.\n",
+                count(losses as u64, "vendor")
+            )),
+            None => {}
         }
         for (reason, copies) in &self.unsigned {
             summary.push_str(&format!("No receipt: {} ({reason})\n", count(*copies, "copy")));

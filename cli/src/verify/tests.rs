@@ -96,8 +96,10 @@ fn span(chunk: u32) -> anyhow::Result<Span> {
             .map(|vendor| Copy {
                 vendor,
                 copy: hex::encode(copy(chunk, vendor).to_bytes()),
+                shard: None,
             })
             .to_vec(),
+        stripe: None,
     })
 }
 
@@ -210,6 +212,19 @@ fn accepts_valid_proof_and_rejects_tampered_documents() -> anyhow::Result<()> {
     }
     let error = verification_error(valid_proof()?, Some(&"11".repeat(32)));
     assert!(error.contains("different nonce"), "{error}");
+    Ok(())
+}
+
+#[test]
+fn replicated_span_is_encoded_as_in_earlier_releases() -> anyhow::Result<()> {
+    // The vendors' nonce is a digest of this encoding, so an additional field would invalidate old proofs.
+    let encoded = serde_json::to_string(&span(0)?)?;
+    let last_copy = hex::encode(copy(0, 2).to_bytes());
+    let end = format!(r#"{{"vendor":2,"copy":"{last_copy}"}}]}}"#);
+    assert!(
+        encoded.ends_with(&end) && !encoded.contains("stripe"),
+        "{encoded}"
+    );
     Ok(())
 }
 

@@ -5,14 +5,21 @@ import { useState } from "preact/hooks";
 import { admin } from "../api/client";
 import { requireUnchanged } from "../api/unchanged";
 import type { Class } from "../api-types";
+import { plural } from "../format";
 import { useAction } from "../hooks";
-import { Button, Dialog, ErrorNotice, FormDialog, Notice, TextField, toast } from "../ui";
+import { Button, Dialog, ErrorNotice, FormDialog, Notice, SelectField, TextField, toast } from "../ui";
 import { type Forecast, forecast } from "./forecast";
-import { type Draft, draftOf, PRICE_HINT, ruleOf } from "./rule";
+import { defaultWriteQuorum, lossesSurvived, needsConversion, overheadOf, vendorsOf } from "./layout";
+import { type Draft, draftOf, layoutOf, PRICE_HINT, ruleOf } from "./rule";
 
 /** These must match the limits in model/src/limits.rs. */
 const COPIES_MAX = 16;
 const PIECES_MAX = 16;
+
+const LAYOUTS = [
+  ["copies", "Replication"],
+  ["shards", "Erasure coding"],
+] as const;
 
 export function ClassDialog({
   existing,
@@ -27,6 +34,9 @@ export function ClassDialog({
   const [preview, setPreview] = useState<Forecast>();
   const { busy, error, run } = useAction();
   const name = draft.name.trim();
+  // A write quorum that was chosen for one layout has a different meaning in another.
+  const change = (next: Draft) =>
+    setDraft(needsConversion(layoutOf(draft), layoutOf(next)) ? { ...next, least: "" } : next);
   const review = (event: Event) => {
     event.preventDefault();
     run(async () => {
@@ -63,7 +73,7 @@ export function ClassDialog({
   return (
     <Dialog wide title={existing ? `Edit ${name}` : "Create class"} onClose={onClose}>
       <form class="stack" onSubmit={review}>
-        <RuleFields draft={draft} isNew={!existing} onChange={setDraft} />
+        <RuleFields draft={draft} isNew={!existing} onChange={change} />
         <ErrorNotice error={error} />
         <footer>
           <Button onClick={onClose}>Cancel</Button>
@@ -91,6 +101,10 @@ function RuleFields({
   });
   const number = (field: keyof Draft, min: number, max?: number | string) =>
     ({ ...text(field), type: "number", min, max }) as const;
+  const layout = layoutOf(draft);
+  const isCoded = draft.layout === "shards";
+  const vendors = vendorsOf(layout);
+  const losses = plural(Math.max(0, lossesSurvived(layout)), "vendor");
   return (
     <>
       {isNew && (
@@ -101,24 +115,53 @@ function RuleFields({
           {...text("name")}
         />
       )}
+      <SelectField
+        label="Redundancy"
+        hint={`Stores ${overheadOf(layout)} the data on ${plural(vendors, "vendor")}, and survives the loss of ${losses}.`}
+        options={LAYOUTS}
+        value={draft.layout}
+        onChange={(layout) => onChange({ ...draft, layout })}
+      />
+      {isCoded && (
+        <div class="grid">
+          <TextField
+            label="Data shards"
+            hint="Each chunk is split into this many shards, and a read needs this many."
+            required
+            {...number("data_shards", 2, COPIES_MAX - 1)}
+          />
+          <TextField
+            label="Parity shards"
+            hint="Additional shards that protect against losses. Each shard is on a different vendor."
+            required
+            {...number("parity_shards", 1, COPIES_MAX - Number(draft.data_shards))}
+          />
+        </div>
+      )}
       <div class="grid">
-        <TextField
-          label="Copies"
-          hint="The replication factor. Each copy is on a different vendor."
-          required
-          {...number("copies", 1, COPIES_MAX)}
-        />
+        {!isCoded && (
+          <TextField
+            label="Copies"
+            hint="The replication factor. Each copy is on a different vendor."
+            required
+            {...number("copies", 1, COPIES_MAX)}
+          />
+        )}
         <TextField
           label="Write quorum"
-          hint="The minimum copies that a write must store while vendors are offline."
-          placeholder="Majority"
-          {...number("least", 1, draft.copies)}
+          hint={`The minimum ${draft.layout} that a write must store while vendors are offline.`}
+          placeholder={isCoded ? String(defaultWriteQuorum(layout)) : "Majority"}
+          {...number("least", (layout.data_shards ?? 0) + 1, vendors)}
         />
         <TextField
           label="Zones"
-          hint="The minimum number of zones to spread copies across."
+          hint={
+            isCoded
+              ? `A zone holds at most ${plural(lossesSurvived(layout), "shard")} of a chunk. Enter 1 to remove that limit.`
+              : "The minimum number of zones to spread copies across."
+          }
           placeholder="Any"
-          {...number("zones", 0, draft.copies)}
+          {...number("zones", 0, vendors)}
         />
       </div>
       <h3>Placement constraints</h3>

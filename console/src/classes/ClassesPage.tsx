@@ -5,6 +5,7 @@ import { formatBytes, plural } from "../format";
 import { useLoad } from "../hooks";
 import { Badge, Button, Card, type Column, Loaded, Name, PageHeader, Table } from "../ui";
 import { ClassDialog } from "./ClassDialog";
+import { describeLayout, lossesSurvived, overheadOf } from "./layout";
 import { describeConstraints } from "./rule";
 
 const COLUMNS: Column<Class>[] = [
@@ -19,8 +20,14 @@ const COLUMNS: Column<Class>[] = [
       </>
     ),
   },
-  { title: "Copies", cell: ({ copies, zones }) => (zones > 1 ? `${copies} in ${zones} zones` : copies) },
-  { title: "Write quorum", cell: ({ least, copies }) => plural(least ?? copies, "copy", "copies") },
+  { title: "Layout", cell: (row) => describeLayout(row) + (row.zones > 1 ? ` in ${row.zones} zones` : "") },
+  { title: "Overhead", cell: overheadOf },
+  { title: "Survives", cell: (row) => plural(lossesSurvived(row), "lost vendor") },
+  {
+    title: "Write quorum",
+    cell: ({ least, copies, data_shards }) =>
+      data_shards ? plural(least, "shard") : plural(least ?? copies, "copy", "copies"),
+  },
   { title: "Placement constraints", cell: (row) => <Name value={describeConstraints(row)} /> },
   {
     title: "Chunk size",
@@ -40,7 +47,7 @@ export function ClassesPage() {
     <>
       <PageHeader
         title="Classes"
-        description="Storage classes define the replication and placement of objects. S3 clients select a class when they upload."
+        description="Storage classes define the replication or erasure coding and the placement of objects. S3 clients select a class when they upload."
       >
         <Button kind="primary" icon="plus" onClick={() => setEditing({})}>
           Create class

@@ -4,7 +4,7 @@ import { admin } from "../api/client";
 import type { Query } from "../api/http";
 import type { QueryOf } from "../api/routes";
 import type { ClassRule } from "../api-types";
-import { plural } from "../format";
+import { describeLayout, lossesSurvived, needsConversion, vendorsOf } from "./layout";
 
 export interface Forecast {
   rule: ClassRule;
@@ -28,9 +28,14 @@ const HYPOTHETICAL_CLASS = ".hypothetical";
 /** `before` is the class's current rule. */
 export async function forecast(name: string, rule: ClassRule, before?: ClassRule): Promise<Forecast> {
   const constraints = constraintsOf(rule);
+  const layout = {
+    copies: rule.copies ?? undefined,
+    data_shards: rule.data_shards ?? undefined,
+    parity_shards: rule.parity_shards ?? undefined,
+  };
   const estimate = (parameters: Pick<EstimateQuery, "class" | "bytes">) =>
     admin("GET", "fat/what-if", {
-      query: { copies: rule.copies, zones: rule.zones, ...constraints, ...parameters },
+      query: { ...layout, zones: rule.zones, ...constraints, ...parameters },
     });
   const warnings = [];
   if ((await estimate({ class: HYPOTHETICAL_CLASS, bytes: rule.chunk_bytes })).short_bytes > 0) {
@@ -38,9 +43,15 @@ export async function forecast(name: string, rule: ClassRule, before?: ClassRule
       "Too few vendors meet this rule and have free space. Writes to this class may be rejected.",
     );
   }
-  if (before && rule.copies < before.copies) {
+  if (before && needsConversion(before, rule)) {
+    const weaker =
+      lossesSurvived(rule) < lossesSurvived(before) ? " They will survive fewer lost vendors." : "";
     warnings.push(
-      `Existing objects are reduced from ${before.copies} to ${plural(rule.copies, "copy", "copies")}. The surplus copies are deleted.`,
+      `Existing objects are converted from ${describeLayout(before)} to ${describeLayout(rule)} in the background.${weaker}`,
+    );
+  } else if (before && vendorsOf(rule) < vendorsOf(before)) {
+    warnings.push(
+      `Existing objects are reduced from ${before.copies} to ${describeLayout(rule)}. The surplus copies are deleted.`,
     );
   }
   if (rule.copies === 1) warnings.push("With one copy, a single device failure causes data loss.");

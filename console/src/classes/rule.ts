@@ -2,19 +2,23 @@
 
 import type { Class, ClassRule } from "../api-types";
 import { exactBytes, parseBytes } from "../format";
+import { defaultWriteQuorum, type Layout } from "./layout";
 
-export type Draft = Record<keyof ClassRule | "name", string>;
+export type Draft = Record<keyof ClassRule | "name", string> & { layout: "copies" | "shards" };
 
 export const PRICE_HINT = "Per GiB per month, in millionths of a currency unit: 10000 means 0.01.";
 
 /** Returns the form values for an existing class, or the defaults for a new one. */
 export function draftOf(existing?: Class): Draft {
-  const copies = existing?.copies ?? 2;
   return {
     name: existing?.name ?? "",
-    copies: String(copies),
-    // An empty write quorum defaults to a majority of the copies.
-    least: existing && existing.least !== Math.floor(copies / 2) + 1 ? String(existing.least) : "",
+    layout: existing?.data_shards ? "shards" : "copies",
+    // The fields of the other layout are prefilled too, in case the user switches to it.
+    copies: String(existing?.parity_shards ? existing.parity_shards + 1 : (existing?.copies ?? 2)),
+    data_shards: String(existing?.data_shards ?? 4),
+    parity_shards: String(existing?.parity_shards ?? 2),
+    // An empty write quorum stands for the layout's default.
+    least: existing && existing.least !== defaultWriteQuorum(existing) ? String(existing.least) : "",
     zones: String(existing?.zones || ""),
     pieces: String(existing?.pieces ?? 1),
     chunk_bytes: existing ? exactBytes(existing.chunk_bytes) : "4 MiB",
@@ -28,11 +32,17 @@ export function draftOf(existing?: Class): Draft {
   };
 }
 
+export function layoutOf({ layout, copies, data_shards, parity_shards }: Draft): Layout {
+  return layout === "shards"
+    ? { data_shards: Number(data_shards), parity_shards: Number(parity_shards) }
+    : { copies: Number(copies) };
+}
+
 /** Throws if the chunk size is invalid. The browser has already validated the numeric fields. */
 export function ruleOf(draft: Draft): ClassRule {
   const optional = (text: string) => (text ? Number(text) : null);
   return {
-    copies: Number(draft.copies),
+    ...layoutOf(draft),
     least: optional(draft.least),
     zones: Number(draft.zones),
     pieces: Number(draft.pieces),

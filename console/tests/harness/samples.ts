@@ -94,4 +94,15 @@ export const TRAFFIC: Traffic = {
   upload_rate: null,
 };
 
-export const COPY: FatCopy = { vendor: 1, state: "good", device_class: "", lease: 1, pieces: 1, score: 0 };
+export const COPY: FatCopy = {
+  vendor: 1,
+  state: "good",
+  device_class: "",
+  lease: 1,
+  pieces: 1,
+  score: 0,
+  kind: "whole",
+  stored_as: "1.1",
+  length: 1,
+  space: 1,
+};

@@ -85,6 +85,8 @@ pub struct ClusterView {
     pub traffic: BTreeMap<VendorId, TrafficReport>,
     /// Placement rules that follow from limited trust in vendors.
     pub trust: TrustRules,
+    /// The number of chunks that await conversion.
+    pub unconverted: u64,
 }
 
 impl ClusterView {
@@ -122,6 +124,7 @@ impl ClusterView {
             format_level: reply.format_level,
             traffic: reply.traffic.into_iter().collect(),
             trust: reply.trust,
+            unconverted: reply.unconverted,
         }
     }
 

@@ -28,6 +28,8 @@ pub struct Engine {
     pub hedge_budget: HedgeBudget,
     /// The memory budget for outgoing bytes.
     pub read_memory: Budget,
+    /// The memory with which degraded reads continue when `read_memory` is used up.
+    pub decode_memory: Budget,
     /// The reads that currently hold read memory.
     pub windows: Arc<WindowRegistry>,
     /// Buffers for both uploads and reads.

@@ -3,6 +3,7 @@
 
 mod address_checks;
 pub mod chunker;
+mod conversion;
 pub mod engine;
 pub mod get;
 mod object_keys;

@@ -76,7 +76,7 @@ use crate::config::GatewayConfig;
 use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
-use crate::limits::READ_MEMORY;
+use crate::limits::{DECODE_MEMORY, READ_MEMORY};
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
@@ -151,6 +151,7 @@ impl Store {
                     "the gateway's upload memory is exhausted",
                 ),
                 read_memory: Budget::new(READ_MEMORY, "the gateway's read memory is exhausted"),
+                decode_memory: Budget::new(DECODE_MEMORY, "the gateway's decoding memory is exhausted"),
                 hedge_budget: HedgeBudget::default(),
                 windows: Arc::default(),
                 pool: Arc::new(BufferPool::default()),
@@ -167,6 +168,7 @@ impl Store {
                 tokio::spawn(keeper.run()),
                 tokio::spawn(Engine::watch_memory(Arc::clone(&engine))),
                 tokio::spawn(super::address_checks::run(Arc::clone(&engine))),
+                tokio::spawn(super::conversion::run(Arc::clone(&engine))),
                 tokio::spawn(path_probes::run(Arc::clone(&engine))),
                 tokio::spawn(reachability::run(Arc::clone(&engine))),
             ];
@@ -364,6 +366,15 @@ impl Store {
     /// Returns the cached user of an access key. See [`SettingsCache::user`].
     pub async fn user(&self, access_key: &str) -> Result<Arc<User>, Error> {
         self.engine.settings.user(access_key).await
+    }
+
+    /// Returns the encrypted bytes of a chunk, verified against its digest. The caller reserves the memory.
+    pub async fn read_sealed_chunk(
+        &self,
+        row: &ullage_model::fat::rows::ChunkRow,
+    ) -> Result<bytes::Bytes, Error> {
+        let session = self.engine.keeper.live_session().await?;
+        get::sealed::read_sealed_chunk(&self.engine, &session, row).await
     }
 
     /// Returns the locations of all copies of a version's chunks, starting at byte `offset`. The result is

@@ -287,6 +287,7 @@ async fn vendors_above_the_class_latency_limit_reserve_no_space() {
     let anna = user(&gateway, "anna");
     let near = ClassRow {
         name: "NEAR".to_owned(),
+        data_shards: None,
         copies: 2,
         write_quorum: 2,
         zones: 0,

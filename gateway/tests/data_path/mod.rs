@@ -3,6 +3,7 @@
 
 mod chains;
 mod clients;
+mod coded_reads;
 mod commands;
 mod network_links;
 mod outcomes;

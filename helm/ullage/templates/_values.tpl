@@ -74,3 +74,10 @@
 {{- $desired := include "ullage.desiredReplicas" . | int }}
 {{- max 0 (sub (dig "spec" "replicas" $desired $current | int) $desired) }}
 {{- end }}
+
+{{/* The number of data or parity shards of a class, under either spelling, or 0. Takes the class. */}}
+{{- define "ullage.class.dataShards" }}{{ int (.dataShards | default .data_shards) }}{{ end }}
+{{- define "ullage.class.parityShards" }}{{ int (.parityShards | default .parity_shards) }}{{ end }}
+
+{{/* The total number of shards of a class, or 0 if it is replicated. Takes the class. */}}
+{{- define "ullage.class.shards" }}{{ add (include "ullage.class.dataShards" .) (include "ullage.class.parityShards" .) }}{{ end }}

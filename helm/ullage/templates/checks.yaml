@@ -1,11 +1,25 @@
 {{- /* Renders nothing. Rejects combinations of values that pass the schema but cannot work, and names the values involved. */}}
+{{- range $name, $class := .Values.classes }}
+  {{- $data := int (include "ullage.class.dataShards" $class) }}
+  {{- $parity := int (include "ullage.class.parityShards" $class) }}
+  {{- if and (or $data $parity) (not (and $data $parity)) }}
+    {{- fail (printf "classes.%s.dataShards and classes.%s.parityShards must be set together" $name $name) }}
+  {{- end }}
+  {{- if not (or $data $class.copies) }}
+    {{- fail (printf "classes.%s.copies is missing: set it, or set dataShards and parityShards" $name) }}
+  {{- end }}
+{{- end }}
 {{- $vendor := .Values.vendor }}
 {{- if eq $vendor.kind "DaemonSet" }}
   {{- if not $vendor.hostPaths }}{{ fail "vendor.hostPaths is empty: with vendor.kind=DaemonSet, list the host directories in which vendors store data" }}{{ end }}
 {{- else }}
   {{- if $vendor.hostPaths }}{{ fail "vendor.hostPaths requires vendor.kind=DaemonSet. A StatefulSet uses the volumes of vendor.persistence" }}{{ end }}
   {{- range $name, $class := .Values.classes }}
-    {{- if and (gt (int $class.copies) (int $vendor.replicas)) (not $.Values.metad.advertiseDomain) }}
+    {{- $shards := int (include "ullage.class.shards" $class) }}
+    {{- if and (gt $shards (int $vendor.replicas)) (not $.Values.metad.advertiseDomain) }}
+      {{- fail (printf "classes.%s.dataShards and parityShards add up to %d, but vendor.replicas is only %d: each shard must be stored on a different vendor" $name $shards (int $vendor.replicas)) }}
+    {{- end }}
+    {{- if and (not $shards) (gt (int $class.copies) (int $vendor.replicas)) (not $.Values.metad.advertiseDomain) }}
       {{- fail (printf "classes.%s.copies is %d, but vendor.replicas is only %d: each copy must be stored on a different vendor" $name (int $class.copies) (int $vendor.replicas)) }}
     {{- end }}
   {{- end }}

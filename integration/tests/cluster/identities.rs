@@ -149,13 +149,21 @@ const AGENT_RULES: &[(&str, PermittedCallers)] = &[
         },
     ),
     (routes::CHUNK_READ, GATEWAY),
+    (
+        routes::SHARD_READ,
+        PermittedCallers {
+            vendor: true,
+            ..GATEWAY
+        },
+    ),
     (routes::CHUNK_PROVE, GATEWAY),
     (routes::COPIES, GATEWAY),
     (routes::PROBE_COOKIE, GATEWAY),
 ];
 
 /// The permitted callers of each route on a gateway's vendor port.
-const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] = &[(routes::CHUNK_PUT, VENDOR)];
+const VENDOR_PORT_RULES: &[(&str, PermittedCallers)] =
+    &[(routes::CHUNK_PUT, VENDOR), (routes::SHARD_READ, VENDOR)];
 
 /// The users that may call a route of a gateway's admin API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -235,6 +243,8 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("PUT", "/v1/repair", AdminAccess::Root),
     ("GET", "/v1/rebalance", AdminAccess::Root),
     ("PUT", "/v1/rebalance", AdminAccess::Root),
+    ("GET", "/v1/conversion", AdminAccess::Root),
+    ("PUT", "/v1/conversion", AdminAccess::Root),
     ("GET", "/v1/reservation-limits", AdminAccess::Root),
     ("PUT", "/v1/reservation-limits", AdminAccess::Root),
     ("GET", "/v1/users", AdminAccess::Root),

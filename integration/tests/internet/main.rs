@@ -7,5 +7,6 @@ mod nat;
 mod outbound;
 mod owner;
 mod reads;
+mod rebuilds;
 mod trust;
 mod writes;

@@ -1,19 +1,21 @@
-//! The whole-cluster scenario: three metadata nodes, four vendors, and two gateways with their clients. They
+//! The whole-cluster scenario: three metadata nodes, several vendors, and two gateways with their clients. They
 //! are started and killed like real processes.
 
 use crate::driver::Scenario;
 use crate::gateway::{self, GatewayHost};
 use crate::history::History;
 use crate::metad::{self, MetadHost};
-use crate::plan::{GATEWAYS, Host, METADS, Plan, VENDORS};
+use crate::plan::{GATEWAYS, Host, METADS, Plan};
 use crate::progress::{Milestone, Progress};
 use crate::raft::disk_of;
 use crate::register::all_rows;
+use crate::stripes;
 use crate::vendor::{self, VendorHost};
 use anyhow::{Context, ensure};
 use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
+use ullage_metad::node::Metad;
 use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::query;
 use ullage_model::invariants;
@@ -24,6 +26,9 @@ pub struct ClusterScenario {
     vendors: Vec<VendorHost>,
     gateways: Vec<GatewayHost>,
     progress: Progress,
+    plan: Arc<Plan>,
+    /// The vendors that have failed permanently.
+    dead: Vec<usize>,
 }
 
 impl ClusterScenario {
@@ -31,15 +36,37 @@ impl ClusterScenario {
     pub fn new(plan: &Plan, progress: &Progress, history: &History, scratch: &Path) -> Self {
         let plan = Arc::new(plan.clone());
         let metads = (0..METADS).map(|number| MetadHost::new(number, &plan, disk_of(&plan, number, scratch)));
-        let vendors = (0..VENDORS).map(|number| VendorHost::new(number, &plan, scratch));
+        let vendors =
+            (0..plan.shape.vendors()).map(|number| VendorHost::new(number, &plan, progress, scratch));
         let gateways =
             (0..GATEWAYS).map(|number| GatewayHost::new(number, &plan, progress, history, scratch));
+        if let Some(erasure) = &plan.erasure {
+            progress.want_layout(erasure.first);
+        }
         Self {
             metads: metads.collect(),
             vendors: vendors.collect(),
             gateways: gateways.collect(),
             progress: progress.clone(),
+            plan: Arc::clone(&plan),
+            dead: Vec::new(),
         }
+    }
+
+    /// Returns the node that leads in the highest term, with its number.
+    fn leading_metad(&self) -> Option<(usize, Arc<Metad>)> {
+        let running = self
+            .metads
+            .iter()
+            .filter_map(|host| Some((host.number, host.metad()?)));
+        let term_if_leading = |(number, metad): (usize, Arc<Metad>)| {
+            let status = metad.status().ok()?;
+            (status.leader == Some(status.node)).then_some((status.term, number, metad))
+        };
+        let (_, number, metad) = running
+            .filter_map(term_if_leading)
+            .max_by_key(|(term, ..)| *term)?;
+        Some((number, metad))
     }
 }
 
@@ -98,6 +125,47 @@ impl Scenario for ClusterScenario {
         self.vendors[vendor].lose_device();
     }
 
+    fn on_death(&mut self, vendor: usize) {
+        self.dead.push(vendor);
+    }
+
+    fn leader(&self) -> Option<Host> {
+        self.leading_metad().map(|(number, _)| Host::Metad(number))
+    }
+
+    fn check_safety(&self) -> anyhow::Result<()> {
+        match self
+            .plan
+            .erasure
+            .as_ref()
+            .and_then(|plan| Some((plan, self.leading_metad()?)))
+        {
+            Some((plan, (_, metad))) => stripes::check_safety(&metad.rows().snapshot(), plan.liar),
+            None => Ok(()),
+        }
+    }
+
+    fn has_queued_job(&self) -> bool {
+        self.leading_metad().is_some_and(|(_, metad)| {
+            let state = metad.rows();
+            let rows = state.snapshot();
+            let counts = query::chunk_counts(&rows).expect("read the chunk counts");
+            let unconverted = query::unconverted_count(&rows).expect("read the conversion queue");
+            counts.degraded + counts.last + unconverted > 0
+        })
+    }
+
+    fn check_idle(&self) -> anyhow::Result<()> {
+        let Some(layout) = self.progress.wanted_layout() else {
+            return Ok(());
+        };
+        let (_, metad) = self.leading_metad().context("there is no leader")?;
+        let state = metad.rows();
+        let rows = state.snapshot();
+        invariants::check(&rows)?;
+        stripes::check_idle(&rows, layout, &self.dead)
+    }
+
     fn is_ready(&self) -> bool {
         self.progress.all_reached(Milestone::Ready)
     }
@@ -111,6 +179,7 @@ impl Scenario for ClusterScenario {
     }
 
     fn verify(&mut self) -> anyhow::Result<()> {
+        self.check_idle()?;
         let mut states = Vec::new();
         for host in &self.metads {
             let number = host.number;

@@ -1,6 +1,8 @@
 //! Drives a run: advances simulated time, injects and clears faults on schedule, and enforces a timeout on
 //! each phase. The driver knows nothing about the services.
 
+mod interruptions;
+
 use crate::history::History;
 use crate::plan::{Event, FAULTS_MS, Fault, Host, Plan};
 use crate::progress::{Phase, Progress};
@@ -16,6 +18,8 @@ pub const TICK: Duration = Duration::from_millis(5);
 const PHASE_TIMEOUT_MS: u64 = 180_000;
 /// How long the cluster stays idle before the replicas are compared, in ms.
 const QUIET_MS: u64 = 3_000;
+/// The interval between calls of [`Scenario::check_safety`], in ms.
+const SAFETY_INTERVAL_MS: u64 = 250;
 
 /// The hosts that a run simulates, and the effect of a crash on them.
 pub trait Scenario {
@@ -35,6 +39,24 @@ pub trait Scenario {
     fn verify(&mut self) -> anyhow::Result<()>;
     /// Describes the state of the hosts, for debugging a run that is stuck.
     fn describe(&self) -> String;
+    /// Checks what must hold at every moment of a run.
+    fn check_safety(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+    /// Checks that no rebuild or conversion is pending.
+    fn check_idle(&self) -> anyhow::Result<()> {
+        Ok(())
+    }
+    /// Returns whether a chunk waits for a rebuild or conversion.
+    fn has_queued_job(&self) -> bool {
+        false
+    }
+    /// Called when a vendor has failed permanently.
+    fn on_death(&mut self, _vendor: usize) {}
+    /// Returns the metadata leader, if the scenario has interruptions and there is a leader.
+    fn leader(&self) -> Option<Host> {
+        None
+    }
 }
 
 /// A run in progress.
@@ -98,6 +120,9 @@ impl<S: Scenario> Driver<'_, S> {
         let faults_began = self.sim.elapsed();
         self.run_faults()?;
         self.heal();
+        if let Some(plan) = self.plan.erasure.clone() {
+            self.run_interruptions(&plan)?;
+        }
         self.progress.enter(Phase::Healed);
         self.run_until("the cluster has recovered", S::has_recovered)?;
         self.progress.enter(Phase::Reading);
@@ -108,28 +133,29 @@ impl<S: Scenario> Driver<'_, S> {
             bail!("{key} is not linearizable: {violation}");
         }
         self.progress.enter(Phase::Quiet);
-        let quiet = self.now() + QUIET_MS;
-        while self.now() < quiet {
-            self.step()?;
-        }
-        self.verify_with_retries()
+        self.run_for(QUIET_MS)?;
+        // Replicas may still be catching up.
+        self.retry(S::verify)
     }
 
-    /// Retries the verification until the phase times out, because replicas may still be catching up.
-    fn verify_with_retries(&mut self) -> anyhow::Result<()> {
+    /// Repeats `check` every second until it succeeds or the phase times out.
+    fn retry(&mut self, check: impl Fn(&mut S) -> anyhow::Result<()>) -> anyhow::Result<()> {
         let deadline = self.now() + PHASE_TIMEOUT_MS;
         loop {
-            match self.scenario.verify() {
+            match check(&mut self.scenario) {
                 Ok(()) => return Ok(()),
                 Err(error) if self.now() >= deadline => return Err(error),
-                Err(_) => {
-                    let next = self.now() + 1_000;
-                    while self.now() < next {
-                        self.step()?;
-                    }
-                }
+                Err(_) => self.run_for(1_000)?,
             }
         }
+    }
+
+    fn run_for(&mut self, ms: u64) -> anyhow::Result<()> {
+        let end = self.now() + ms;
+        while self.now() < end {
+            self.step()?;
+        }
+        Ok(())
     }
 
     fn now(&self) -> u64 {
@@ -141,6 +167,9 @@ impl<S: Scenario> Driver<'_, S> {
         system_clock::set(self.sim.elapsed());
         if let Err(error) = self.sim.step() {
             bail!("a host exited: {error}");
+        }
+        if self.now().is_multiple_of(SAFETY_INTERVAL_MS) {
+            self.scenario.check_safety()?;
         }
         Ok(())
     }
@@ -213,7 +242,11 @@ impl<S: Scenario> Driver<'_, S> {
             Fault::Hold(one, other) => for_each_pair(one, other, |one, other| self.sim.hold(one, other)),
             Fault::Slow(ms) => self.sim.set_max_message_latency(Duration::from_millis(*ms)),
             Fault::Loss(one_in) => self.sim.set_fail_rate(1.0 / f64::from(*one_in)),
-            Fault::Death(vendor) => self.crash(&[Host::Vendor(*vendor)]),
+            Fault::Death(vendor) => {
+                self.crash(&[Host::Vendor(*vendor)]);
+                self.scenario.on_death(*vendor);
+            }
+            Fault::ClassChange(layout) => self.progress.want_layout(*layout),
             Fault::DeviceLoss(vendor) => {
                 self.crash(&[Host::Vendor(*vendor)]);
                 self.scenario.on_device_loss(*vendor);
@@ -226,7 +259,7 @@ impl<S: Scenario> Driver<'_, S> {
         match fault {
             Fault::Crash(hosts) => self.restart(hosts),
             Fault::DeviceLoss(vendor) => self.restart(&[Host::Vendor(*vendor)]),
-            Fault::Death(_) => {}
+            Fault::Death(_) | Fault::ClassChange(_) => {}
             Fault::Partition(..) | Fault::OneWay(..) | Fault::Hold(..) => {
                 self.reapply_link_faults();
             }

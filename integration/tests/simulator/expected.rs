@@ -1,11 +1,11 @@
 //! Decides which logged errors are explained by the plan's faults. Any other error fails the seed.
 
 use crate::monitor::LoggedError;
-use crate::plan::{Event, Fault, GATEWAYS, Host, Plan, VENDORS};
+use crate::plan::{Event, Fault, GATEWAYS, Host, Plan};
 use std::time::Duration;
 
-/// Every chunk has this many copies, so fewer unreachable vendors do not make it unreadable.
-const COPIES: usize = 2;
+/// Every acknowledged write survives the loss of one vendor, so it takes this many to make a chunk unreadable.
+const UNREACHABLE_MIN: usize = 2;
 /// How long a fault can still have effects after it ends: dead connections must time out, and vendors must
 /// reconnect.
 const RECOVERY: Duration = Duration::from_secs(30);
@@ -35,11 +35,11 @@ pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedE
         let permanent = matches!(event.fault, Fault::Death(_) | Fault::DeviceLoss(_));
         error.at >= start && (permanent || error.at <= end)
     };
-    let unreachable = (0..VENDORS).filter(|&vendor| {
+    let unreachable = (0..plan.shape.vendors()).filter(|&vendor| {
         let mut events = plan.events.iter().filter(in_effect);
-        events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
+        plan.liar() == Some(vendor) || events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
     });
-    error.text.contains("no copy of a chunk can be read") && unreachable.count() >= COPIES
+    error.text.contains("no copy of a chunk can be read") && unreachable.count() >= UNREACHABLE_MIN
 }
 
 fn cuts_off(plan: &Plan, fault: &Fault, gateway: Host, number: usize) -> bool {
@@ -53,7 +53,7 @@ fn cuts_off(plan: &Plan, fault: &Fault, gateway: Host, number: usize) -> bool {
             one.contains(&gateway) && other.contains(&vendor)
                 || one.contains(&vendor) && other.contains(&gateway)
         }
-        Fault::Slow(_) => false,
+        Fault::Slow(_) | Fault::ClassChange(_) => false,
         Fault::Loss(_) => true,
         Fault::Death(lost) | Fault::DeviceLoss(lost) => *lost == number,
     }

@@ -2,14 +2,14 @@
 //! S3 API over HTTP is not simulated.
 
 use crate::history::History;
-use crate::linearizability::{Action, Condition};
+use crate::linearizability::{Action, Condition, Value};
 use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
-use crate::plan::{GATEWAYS, Host, Plan, VENDORS, sub_generator};
+use crate::plan::{GATEWAYS, Host, Plan, sub_generator};
 use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, SeededRandomness};
-use crate::traffic::{BUCKET, Client, ROOT, body_of};
+use crate::traffic::{BUCKET, CLASS, Client, ROOT, body_of, fresh_large_value};
 use crate::vendor::token_path;
 use anyhow::Context;
 use prometheus::Registry;
@@ -28,6 +28,7 @@ use ullage_gateway::error::Error;
 use ullage_gateway::kek::Kek;
 use ullage_gateway::metrics::Metrics;
 use ullage_gateway::{ClusterConnections, Environment, connect};
+use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::limits::INLINE_BYTES_MAX;
 use ullage_model::namespace::rows::Versioning;
@@ -40,6 +41,8 @@ use ullage_transport::certificate_authority::ClusterSecret;
 const VENDOR_PORT: u16 = 9330;
 /// The number of clients per gateway.
 const CLIENTS: usize = 3;
+/// With erasure coding, each gateway first stores this many large objects, which no client overwrites.
+const LASTING_OBJECTS: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The memory for request bodies, in bytes.
 const UPLOAD_MEMORY: u64 = 64 << 20;
@@ -131,6 +134,9 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     };
     if host.number == 0 {
         prepare(&host, &connected, &store).await?;
+        if host.plan.erasure.is_some() {
+            tokio::spawn(follow_wanted_layout(host.clone(), store.clone()));
+        }
     }
     let stop = Arc::new(AtomicBool::new(false));
     let mut clients_started = false;
@@ -138,10 +144,12 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     loop {
         match host.progress.phase() {
             Phase::Starting => {
+                store_lasting_objects(&host, &checker).await;
                 check_write_and_read(&host, &store, &checker, Milestone::Ready(host.number)).await
             }
             Phase::Faults | Phase::Healed => {
-                if !clients_started {
+                let has_stopped = host.plan.erasure.is_some() && host.progress.phase() == Phase::Healed;
+                if !clients_started && !has_stopped {
                     clients_started = true;
                     for _ in 0..CLIENTS {
                         tokio::spawn(client(&host, &store, &mut random).run(Arc::clone(&stop)));
@@ -155,7 +163,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
                 stop.store(true, Ordering::Relaxed);
                 read_all(&host, &checker).await;
             }
-            Phase::Quiet => stop.store(true, Ordering::Relaxed),
+            Phase::Interruptions | Phase::Quiet => stop.store(true, Ordering::Relaxed),
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -168,12 +176,61 @@ fn client(host: &GatewayHost, store: &Store, random: &mut impl RngCore) -> Clien
         store: store.clone(),
         history: host.history.clone(),
         random: sub_generator(random.next_u64(), number as u64),
+        writes_stripes: host.plan.erasure.is_some(),
     }
+}
+
+/// Acts as the operator who changes the class.
+async fn follow_wanted_layout(host: GatewayHost, store: Store) {
+    loop {
+        apply_wanted_layout(&host, &store).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns whether the class already has the layout that the run needs now, and otherwise changes it.
+async fn apply_wanted_layout(host: &GatewayHost, store: &Store) -> bool {
+    let Some(layout) = host.progress.wanted_layout() else {
+        return true;
+    };
+    if store
+        .view()
+        .classes
+        .get(CLASS)
+        .is_some_and(|class| layout.matches(class))
+    {
+        return true;
+    }
+    let update = AdminCommand::UpdateClass(CLASS.to_owned(), layout.change());
+    if let Err(error) = store.administer(update).await {
+        host.record_failure("cannot change the class", &error);
+    }
+    false
+}
+
+/// Stores the objects that give every rebuild and conversion some work, whatever the clients delete.
+async fn store_lasting_objects(host: &GatewayHost, checker: &Client) {
+    let stored = Milestone::StoredLastingObjects(host.number);
+    if host.plan.erasure.is_none() || host.progress.reached(stored) {
+        return;
+    }
+    while !host.progress.reached(Milestone::Prepared) {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    checker.store.refresh().await.expect("refresh the cluster view");
+    let bucket = bucket(host, &checker.store).await.expect("look up the bucket");
+    for number in 0..LASTING_OBJECTS {
+        let key = format!("lasting-{}-{number}", host.number);
+        while !write(host, checker, &bucket, &key, fresh_large_value(&host.history)).await {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+    host.progress.reach(stored);
 }
 
 /// Acts as the operator: invites the vendors, waits for them to join, and creates the bucket.
 async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Store) -> anyhow::Result<()> {
-    for vendor in 0..VENDORS {
+    for vendor in 0..host.plan.shape.vendors() {
         let path = token_path(&host.scratch, vendor);
         while !path.exists() {
             let invite = InviteRequest {
@@ -190,7 +247,7 @@ async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Sto
         let healthy = |row: &&Arc<VendorInfo>| row.row.state == VendorState::Healthy;
         let view = store.view();
         let vendors = view.vendors.values().filter(healthy).count();
-        if vendors < VENDORS {
+        if vendors < host.plan.shape.vendors() {
             host.record_failure("vendors are missing", &format!("{vendors} are healthy"));
             if let Err(error) = store.refresh().await {
                 host.record_failure("cannot refresh the cluster view", &error);
@@ -201,6 +258,7 @@ async fn prepare(host: &GatewayHost, connected: &ClusterConnections, store: &Sto
                 Ok(_) | Err(Error::Rejected(Rejection::BucketExists { .. })) => {
                     if let Some(bucket) = bucket(host, store).await
                         && configure_versioning(host, store, &bucket).await
+                        && apply_wanted_layout(host, store).await
                     {
                         host.progress.reach(Milestone::Prepared);
                     }
@@ -255,24 +313,30 @@ async fn check_write_and_read(host: &GatewayHost, store: &Store, checker: &Clien
         }
     };
     let key = format!("works-{}", host.number);
-    let write = |done| Action::Write {
-        value,
-        condition: Condition::Always,
-        done,
-    };
-    let pending = host.history.begin(checker.number, &key, write(None));
-    match checker.try_put(&bucket, &key, value, Condition::Always).await {
-        Ok(()) => host.history.end(&pending, write(Some(true))),
-        Err(error) => {
-            host.record_failure("cannot write an object", &error);
-            return;
-        }
+    if !write(host, checker, &bucket, &key, value).await {
+        return;
     }
     if checker.get(&bucket, &key, None).await {
         host.progress.reach(milestone);
     } else {
         host.record_failure("cannot read an object back", &key);
     }
+}
+
+/// Writes `value` to `key`, records the write in the history, and returns whether it succeeded.
+async fn write(host: &GatewayHost, checker: &Client, bucket: &Bucket, key: &str, value: Value) -> bool {
+    let write = |done| Action::Write {
+        value,
+        condition: Condition::Always,
+        done,
+    };
+    let pending = host.history.begin(checker.number, key, write(None));
+    let result = checker.try_put(bucket, key, value, Condition::Always).await;
+    match &result {
+        Ok(()) => host.history.end(&pending, write(Some(true))),
+        Err(error) => host.record_failure("cannot write an object", error),
+    }
+    result.is_ok()
 }
 
 /// Reads every key that any client has accessed.

@@ -8,6 +8,7 @@
 //! - [`network`], [`slow_link`], [`time`], [`system_clock`] and [`entropy`] replace the machine's network,
 //!   clocks and randomness.
 //! - [`history`] records what the clients observed, and [`linearizability`] checks it.
+//! - [`stripes`] checks erasure-coded chunks, and [`watched_device`] observes and falsifies their shards.
 //! - [`process`] runs each seed in its own process.
 //! - [`monitor`] collects panics and errors, and computes the digest of a run.
 //! - [`expected`] decides which errors are explained by a fault.
@@ -37,10 +38,12 @@ mod progress;
 mod raft;
 mod register;
 mod slow_link;
+mod stripes;
 mod system_clock;
 mod time;
 mod traffic;
 mod vendor;
+mod watched_device;
 
 use cluster::ClusterScenario;
 use driver::Driver;
@@ -48,6 +51,7 @@ use history::History;
 use plan::{Defect, Plan, Shape};
 use progress::Progress;
 use raft::RaftScenario;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
@@ -57,9 +61,13 @@ use tracing::Level;
 const RAFT_SEEDS: u64 = 300;
 /// The default number of seeds for the whole-cluster simulation. The environment can override it.
 const CLUSTER_SEEDS: u64 = 120;
+/// The default number of seeds for the simulation of erasure coding. The environment can override it.
+const ERASURE_SEEDS: u64 = 9;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
 /// environment can override it.
 const REPLAYED_SEEDS: u64 = 6;
+/// The same for erasure coding, whose runs are longer. One of the two has a dishonest vendor.
+const REPLAYED_ERASURE_SEEDS: u64 = 2;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -72,7 +80,7 @@ fn one_seed() {
     let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED must be set");
     let shape = std::env::var(process::SHAPE).ok();
     let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
-    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster or raft");
+    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure or raft");
     let defect = std::env::var(process::DEFECT).ok();
     let defect =
         defect.map(|name| Defect::from_name(&name).expect("ULLAGE_SIM_DEFECT must name a known defect"));
@@ -147,7 +155,7 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
             let scenario = RaftScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
-        Shape::Cluster => {
+        Shape::Cluster | Shape::Erasure => {
             let scenario = ClusterScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
@@ -157,7 +165,7 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
     Ok(history.transcript())
 }
 
-fn assert_seeds_pass(shape: Shape, count: u64) {
+fn assert_seeds_pass(shape: Shape, count: u64, replayed: u64) {
     let seeds = match process::number(process::SEED) {
         Some(seed) => vec![seed],
         None => {
@@ -166,7 +174,7 @@ fn assert_seeds_pass(shape: Shape, count: u64) {
             (first..first + count).collect()
         }
     };
-    let replayed = process::number(process::REPLAYED).unwrap_or(REPLAYED_SEEDS);
+    let replayed = process::number(process::REPLAYED).unwrap_or(replayed);
     let replayed = seeds.len().min(replayed as usize);
     if let Some(failed) = process::run_all(shape, &seeds, replayed) {
         panic!("{}", failed.report(shape));
@@ -180,13 +188,31 @@ fn assert_seeds_pass(shape: Shape, count: u64) {
 /// A Raft group loses no acknowledged write, whichever faults occur.
 #[test]
 fn raft_seeds() {
-    assert_seeds_pass(Shape::Raft, RAFT_SEEDS);
+    assert_seeds_pass(Shape::Raft, RAFT_SEEDS, REPLAYED_SEEDS);
 }
 
 /// A cluster loses no acknowledged write, whichever faults occur, and accepts writes again afterwards.
 #[test]
 fn cluster_seeds() {
-    assert_seeds_pass(Shape::Cluster, CLUSTER_SEEDS);
+    assert_seeds_pass(Shape::Cluster, CLUSTER_SEEDS, REPLAYED_SEEDS);
+}
+
+/// Rebuilds and conversions finish, lose nothing and blame no honest vendor, wherever a crash interrupts them.
+#[test]
+fn erasure_seeds() {
+    assert_seeds_pass(Shape::Erasure, ERASURE_SEEDS, REPLAYED_ERASURE_SEEDS);
+}
+
+#[test]
+fn erasure_seeds_crash_every_kind_of_host_at_every_step() {
+    let plans = (1..=ERASURE_SEEDS).map(|seed| Plan::generate(Shape::Erasure, seed, None));
+    let plans: Vec<_> = plans.filter_map(|plan| plan.erasure).collect();
+    // A rebuild has two steps and a conversion has three, and there are three kinds of victim.
+    for (job, pairs) in [6, 9, 9].into_iter().enumerate() {
+        let interruptions = plans.iter().map(|plan| plan.interruptions[job]);
+        let covered: BTreeSet<_> = interruptions.map(|it| (it.step, it.victim)).collect();
+        assert_eq!(covered.len(), pairs, "job {job}: {covered:?}");
+    }
 }
 
 /// The replayed seeds must include the kinds of vendor whose timing is sensitive to every byte sent.

@@ -1,12 +1,14 @@
 //! The plan of a run: which faults occur and when. Everything is derived from the seed.
 
+pub mod erasure;
+
+use erasure::{ErasurePlan, Layout};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::fmt;
 
 pub const METADS: usize = 3;
-pub const VENDORS: usize = 4;
 pub const GATEWAYS: usize = 2;
 /// The duration of the fault phase.
 pub const FAULTS_MS: u64 = 20_000;
@@ -37,16 +39,26 @@ pub enum Shape {
     Raft,
     /// All services.
     Cluster,
+    /// All services, with more vendors and a class that changes between erasure coding and copies.
+    Erasure,
 }
 
 impl Shape {
+    pub fn vendors(self) -> usize {
+        match self {
+            Self::Raft => 0,
+            Self::Cluster => 4,
+            Self::Erasure => 7,
+        }
+    }
+
     pub fn hosts(self) -> Vec<Host> {
         let metads = (0..METADS).map(Host::Metad);
-        let vendors = (0..VENDORS).map(Host::Vendor);
+        let vendors = (0..self.vendors()).map(Host::Vendor);
         let gateways = (0..GATEWAYS).map(Host::Gateway);
         match self {
             Self::Raft => metads.collect(),
-            Self::Cluster => metads.chain(vendors).chain(gateways).collect(),
+            Self::Cluster | Self::Erasure => metads.chain(vendors).chain(gateways).collect(),
         }
     }
 
@@ -55,6 +67,7 @@ impl Shape {
         match self {
             Self::Raft => "raft",
             Self::Cluster => "cluster",
+            Self::Erasure => "erasure",
         }
     }
 
@@ -63,6 +76,7 @@ impl Shape {
         match name {
             "raft" => Some(Self::Raft),
             "cluster" => Some(Self::Cluster),
+            "erasure" => Some(Self::Erasure),
             _ => None,
         }
     }
@@ -87,6 +101,8 @@ pub enum Fault {
     Death(usize),
     /// This vendor restarts without one of its devices.
     DeviceLoss(usize),
+    /// The operator changes the class, so that all chunks must be converted.
+    ClassChange(Layout),
 }
 
 /// A scheduled fault.
@@ -160,7 +176,9 @@ pub struct Plan {
     pub drifts_permille: Vec<i32>,
     /// A vendor with so little capacity that it fills up.
     pub small_vendor: Option<usize>,
-    pub connectivity: [Connectivity; VENDORS],
+    /// One entry for each vendor.
+    pub connectivity: Vec<Connectivity>,
+    pub erasure: Option<ErasurePlan>,
     pub defect: Option<Defect>,
 }
 
@@ -194,13 +212,22 @@ impl Plan {
             drifts_permille: hosts.iter().map(|_| random.random_range(-5..=5)).collect(),
             versioned: random.random_bool(0.4),
             small_vendor: None,
-            connectivity: Default::default(),
+            connectivity: connectivity(shape, &mut sub_generator(seed, 2)),
+            erasure: None,
             defect,
         };
         if shape == Shape::Cluster {
             plan.events.extend(permanent_loss(&mut random));
-            plan.small_vendor = random.random_bool(0.3).then(|| random.random_range(0..VENDORS));
-            plan.connectivity = connectivity(&mut sub_generator(seed, 2));
+            plan.small_vendor = random
+                .random_bool(0.3)
+                .then(|| random.random_range(0..shape.vendors()));
+        }
+        if shape == Shape::Erasure {
+            let (erasure, class_changes) = ErasurePlan::generate(seed, plan.latency_ms);
+            plan.events.extend(class_changes);
+            plan.erasure = Some(erasure);
+            // Every version would be converted four times, which makes a run much longer.
+            plan.versioned = false;
         }
         plan.events.sort_by_key(|event| event.at_ms);
         plan
@@ -209,15 +236,21 @@ impl Plan {
 
 /// Four seeds in ten have slow vendors, and independently four in ten have outbound-only ones: either about half of the
 /// vendors or all of them.
-fn connectivity(random: &mut StdRng) -> [Connectivity; VENDORS] {
+fn connectivity(shape: Shape, random: &mut StdRng) -> Vec<Connectivity> {
     let mut share = || match random.random_range(0..10) {
         0..6 => 0.0,
         6..9 => 0.5,
         _ => 1.0,
     };
     let (slow, outbound_only) = (share(), share());
-    std::array::from_fn(|_| {
-        let uplink = 500_000 << random.random_range(0..5_u32);
+    // Runs with erasure coding store larger objects, and transfer each of them several times.
+    let slowest_uplink: u64 = if shape == Shape::Erasure {
+        4_000_000
+    } else {
+        500_000
+    };
+    let vendor = |_| {
+        let uplink = slowest_uplink << random.random_range(0..5_u32);
         let link = SlowLink {
             to_vendor_bits_per_s: uplink * random.random_range(1..=10_u64),
             from_vendor_bits_per_s: uplink,
@@ -227,12 +260,13 @@ fn connectivity(random: &mut StdRng) -> [Connectivity; VENDORS] {
             slow: random.random_bool(slow).then_some(link),
             outbound_only: random.random_bool(outbound_only),
         }
-    })
+    };
+    (0..shape.vendors()).map(vendor).collect()
 }
 
 /// Picks a permanent loss, if any. It affects only one vendor, so that the other copy of each chunk survives.
 fn permanent_loss(random: &mut StdRng) -> Option<Event> {
-    let vendor = random.random_range(0..VENDORS);
+    let vendor = random.random_range(0..Shape::Cluster.vendors());
     let fault = match random.random_range(0..10) {
         0..4 => Fault::Death(vendor),
         4..7 => Fault::DeviceLoss(vendor),
@@ -246,6 +280,11 @@ fn permanent_loss(random: &mut StdRng) -> Option<Event> {
 }
 
 impl Plan {
+    /// Returns the dishonest vendor, if there is one.
+    pub fn liar(&self) -> Option<usize> {
+        self.erasure.as_ref()?.liar
+    }
+
     /// Returns the drift of a host's clock.
     pub fn drift_permille(&self, host: Host) -> i32 {
         let hosts = self.shape.hosts();

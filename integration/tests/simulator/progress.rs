@@ -2,7 +2,8 @@
 //! the hosts report the milestones that they have reached.
 
 use crate::plan::GATEWAYS;
-use std::collections::BTreeSet;
+use crate::plan::erasure::{Layout, Step};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The phases of a run, in order.
@@ -13,6 +14,8 @@ pub enum Phase {
     Starting,
     /// Clients send requests while faults are injected.
     Faults,
+    /// The clients have stopped, and crashes interrupt rebuilds and conversions. Only with erasure coding.
+    Interruptions,
     /// All faults have been cleared. Each gateway must write and read an object.
     Healed,
     /// The clients have stopped. Each gateway reads every key.
@@ -25,6 +28,8 @@ pub enum Phase {
 pub enum Milestone {
     /// The vendors have been invited and the bucket exists.
     Prepared,
+    /// A gateway has stored the large objects of a run with erasure coding.
+    StoredLastingObjects(usize),
     /// A gateway has written its first object to vendors and read it back.
     Ready(usize),
     /// A gateway has written and read an object after all faults were cleared.
@@ -43,6 +48,9 @@ struct Inner {
     marks: BTreeSet<Milestone>,
     clients: usize,
     failures: Vec<String>,
+    layout: Option<Layout>,
+    /// The first vendor that took each step.
+    steps: BTreeMap<Step, usize>,
 }
 
 impl Progress {
@@ -65,6 +73,28 @@ impl Progress {
     /// Returns whether all gateways have reached the milestone.
     pub fn all_reached(&self, milestone: impl Fn(usize) -> Milestone) -> bool {
         (0..GATEWAYS).all(|gateway| self.reached(milestone(gateway)))
+    }
+
+    /// Makes the operator change the class to `layout`.
+    pub fn want_layout(&self, layout: Layout) {
+        self.inner().layout = Some(layout);
+    }
+
+    pub fn wanted_layout(&self) -> Option<Layout> {
+        self.inner().layout
+    }
+
+    pub fn record_step(&self, step: Step, vendor: usize) {
+        self.inner().steps.entry(step).or_insert(vendor);
+    }
+
+    /// Returns the first vendor that has taken `step` since [`Progress::forget_steps`].
+    pub fn first_at(&self, step: Step) -> Option<usize> {
+        self.inner().steps.get(&step).copied()
+    }
+
+    pub fn forget_steps(&self) {
+        self.inner().steps.clear();
     }
 
     /// Returns a new, unique client number.

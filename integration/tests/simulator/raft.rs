@@ -262,7 +262,7 @@ impl RunningMember {
                 Phase::Starting => Milestone::Ready(number),
                 Phase::Healed => Milestone::Recovered(number),
                 Phase::Reading => Milestone::ReadAllKeys(number),
-                Phase::Faults | Phase::Quiet => {
+                Phase::Faults | Phase::Interruptions | Phase::Quiet => {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                     continue;
                 }

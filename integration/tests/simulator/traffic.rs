@@ -32,9 +32,11 @@ use ullage_model::rejection::Rejection;
 /// The bucket that all clients use.
 pub const BUCKET: &str = "bucket";
 /// The storage class of all objects.
-const CLASS: &str = "STANDARD";
+pub const CLASS: &str = "STANDARD";
 /// The number of keys that the clients use.
 const KEYS: u64 = 8;
+/// A chunk must be larger than this to be split into shards.
+const STRIPE_BYTES_MIN: u64 = 128 << 10;
 /// How long a client waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// The user that all clients act as.
@@ -49,6 +51,8 @@ pub struct Client {
     pub store: Store,
     pub history: History,
     pub random: StdRng,
+    /// Whether every fourth put is large enough to be erasure-coded.
+    pub writes_stripes: bool,
 }
 
 fn md5_of(value: Value) -> [u8; 16] {
@@ -80,6 +84,17 @@ fn expect_value(key: &str, etag: &Etag) -> Value {
 /// Derives a body, including its length, from the value. Some bodies are small enough to be stored inline,
 /// and some are large enough to be split into pieces.
 pub fn body_of(value: Value) -> Bytes {
+    let (length, mut state) = length_of(value);
+    let mut body = Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 8);
+    while (body.len() as u64) < length {
+        body.extend_from_slice(&crate::entropy::mix(&mut state).to_be_bytes());
+    }
+    body.truncate(usize::try_from(length).unwrap_or(0));
+    Bytes::from(body)
+}
+
+/// Returns the length of a value's body, and the seed of its bytes.
+fn length_of(value: Value) -> (u64, u64) {
     let mut state = value;
     let length = match crate::entropy::mix(&mut state) % 10 {
         0 => 0,
@@ -87,12 +102,17 @@ pub fn body_of(value: Value) -> Bytes {
         5..9 => 4_097 + crate::entropy::mix(&mut state) % 60_000,
         _ => 65_536 + crate::entropy::mix(&mut state) % 250_000,
     };
-    let mut body = Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 8);
-    while (body.len() as u64) < length {
-        body.extend_from_slice(&crate::entropy::mix(&mut state).to_be_bytes());
+    (length, state)
+}
+
+/// Returns a new value whose body is large enough to be erasure-coded.
+pub fn fresh_large_value(history: &History) -> Value {
+    loop {
+        let value = history.fresh_value();
+        if length_of(value).0 > STRIPE_BYTES_MIN {
+            return value;
+        }
     }
-    body.truncate(usize::try_from(length).unwrap_or(0));
-    Bytes::from(body)
 }
 
 /// A request body that arrives in fragments, as it would from a socket.
@@ -190,7 +210,10 @@ impl Client {
 
     /// Writes a new value and records the outcome in the history.
     pub async fn put(&self, bucket: &BucketRow, key: &str, condition: Condition) {
-        let value = self.history.fresh_value();
+        let mut value = self.history.fresh_value();
+        if self.writes_stripes && value.is_multiple_of(4) {
+            value = fresh_large_value(&self.history);
+        }
         let write = |done| Action::Write {
             value,
             condition,

@@ -3,8 +3,10 @@
 use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
 use crate::plan::{Host, Plan, sub_generator};
+use crate::progress::Progress;
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, wall_clock};
+use crate::watched_device::WatchedDevice;
 use prometheus::Registry;
 use rand::RngCore;
 use std::path::{Path, PathBuf};
@@ -28,6 +30,7 @@ const SEGMENT_BYTES: u64 = 4 << 20;
 pub struct VendorHost {
     pub number: usize,
     plan: Arc<Plan>,
+    progress: Progress,
     data: PathBuf,
     index: MemoryIndex,
     devices: Arc<Mutex<Vec<Arc<MemoryDevice>>>>,
@@ -41,7 +44,7 @@ pub fn token_path(scratch: &Path, number: usize) -> PathBuf {
 
 impl VendorHost {
     /// Creates vendor `number` with empty devices.
-    pub fn new(number: usize, plan: &Arc<Plan>, scratch: &Path) -> Self {
+    pub fn new(number: usize, plan: &Arc<Plan>, progress: &Progress, scratch: &Path) -> Self {
         let capacity = if plan.small_vendor == Some(number) {
             CAPACITY_SMALL
         } else {
@@ -52,6 +55,7 @@ impl VendorHost {
         Self {
             number,
             plan: Arc::clone(plan),
+            progress: progress.clone(),
             data: scratch.join(Host::Vendor(number).to_string()),
             index: MemoryIndex::default(),
             devices: Arc::new(Mutex::new(devices.collect())),
@@ -95,9 +99,15 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .clone();
-    let devices = devices
-        .into_iter()
-        .map(|device| ("ssd".to_owned(), device as Arc<dyn Device>));
+    let devices = devices.into_iter().map(|inner| {
+        let device = WatchedDevice {
+            inner,
+            vendor: host.number,
+            progress: host.progress.clone(),
+            lies: host.plan.liar() == Some(host.number),
+        };
+        ("ssd".to_owned(), Arc::new(device) as Arc<dyn Device>)
+    });
     let connectivity = host.plan.connectivity[host.number];
     let config = Config {
         listen: format!("0.0.0.0:{PORT}"),

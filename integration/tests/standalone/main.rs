@@ -22,6 +22,7 @@ mod config;
 mod crash;
 mod doctor;
 mod durability_strace;
+mod erasure_classes;
 mod file_systems;
 mod first_hour;
 mod full_store;

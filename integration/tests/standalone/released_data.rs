@@ -322,6 +322,12 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
     );
     // Replicas of two releases must store the same text. From level 7 on, they store a typed reason instead.
     expect_class_rejection(&admin, ": more zones than copies")?;
+    let coded = admin.output(&["class", "set", "CODED", "--data-shards=2", "--parity-shards=1"])?;
+    let message = String::from_utf8(coded.stderr)?;
+    ensure!(
+        message.contains("erasure coding requires format level 7"),
+        "{message}"
+    );
     let finalized = run_upgrade(&admin, "finalize")?;
     expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
     ensure!(

@@ -3,6 +3,7 @@
 use super::Inputs;
 use crate::leader::leadership::Leadership;
 use crate::node::DEFAULT_CLASS;
+use ullage_model::fat::capacity::full_chunk_rule;
 use ullage_model::fat::choice;
 use ullage_model::fat::choice::Outlook;
 use ullage_model::fat::rows::{ClassRow, VendorState};
@@ -40,11 +41,16 @@ pub(super) fn impaired(
 }
 
 fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
-    let (name, zones) = (&class.name, placement::required_zones(class));
+    let (name, rule) = (&class.name, full_chunk_rule(class));
+    let zones = placement::required_zones(&rule);
     let (code, effect) = if !outlook.is_writable {
         (Code::ClassUnwritable, "cannot be written")
-    } else if outlook.vendors < class.copies as usize || outlook.zones < zones || outlook.limit.is_some() {
-        (Code::ClassDegraded, "is written with reduced redundancy")
+    } else if outlook.vendors < rule.copies as usize || outlook.zones < zones || outlook.limit.is_some() {
+        let effect = match class.data_shards {
+            Some(_) => "is written with fewer shards or zones than configured",
+            None => "is written with reduced redundancy",
+        };
+        (Code::ClassDegraded, effect)
     } else {
         return None;
     };
@@ -56,16 +62,19 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
             count(in_zones as u64, "zone")
         ),
     };
+    let shards = rule.data_shards.map_or_else(String::new, |data| {
+        format!(" for {data}+{} shards", class.parity_shards())
+    });
     let mut cause = format!(
-        "class {name} {effect}: it needs {}, and {} can accept its data{}",
-        spread(class.copies.into(), zones),
+        "class {name} {effect}: it needs {}{shards}, and {} can accept its data{}",
+        spread(rule.copies.into(), zones),
         spread(outlook.vendors as u64, outlook.zones),
         excluded(&outlook.left_out),
     );
     if let Some(limit) = outlook.limit {
         cause = format!("{cause}, but {limit}");
     }
-    if !outlook.is_writable && class.write_quorum < class.copies {
+    if !outlook.is_writable && class.data_shards.is_none() && class.write_quorum < class.copies {
         cause = format!("{cause}; its write quorum is {}", class.write_quorum);
     }
     let next_step = match outlook.limit {
@@ -73,6 +82,13 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
             "Bring vendors of other owners back, invite some (`ullage admin invite vendor --owner NAME`), or assign owners \
              with `ullage admin vendor set-owner`. Otherwise raise the limit with `ullage admin class update {name} \
              --max-copies-per-owner N`."
+        ),
+        Some(Limit::Zone(per_zone)) => format!(
+            "Add or bring back vendors in other zones: {} shards with at most {per_zone} per zone need at least {}. Otherwise \
+             choose fewer data shards or more parity shards, or accept that the loss of one zone can lose data with \
+             `ullage admin class update {name} --zones 1`.",
+            rule.copies,
+            count(u64::from(rule.copies.div_ceil(per_zone.max(1))), "zone"),
         ),
         Some(Limit::Probation) => {
             "Bring back or add vendors that are not on probation, or end a probation with \
@@ -159,6 +175,7 @@ mod tests {
             pieces: 1,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         };
         let outlook = |is_writable, vendors, zones| Outlook {
             is_writable,

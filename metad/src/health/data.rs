@@ -5,6 +5,7 @@ use super::text::{chunks_have, time_left};
 use ullage_model::fat::move_controls;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, MoveReason};
+use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::health::{Code, Finding, Subject, Unreadable};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::store::{Read, StoreError};
@@ -15,17 +16,53 @@ const RESTORE_ACCESS: &str = "Bring the offline vendors and devices back (`ullag
 const WATCH_REPAIR: &str = "Repair is automatic. Bring offline vendors and devices back, and take no other vendor \
     offline until it ends.";
 
+/// What chunks in each state have. The counts do not distinguish replicated from erasure-coded chunks, so
+/// shards are mentioned whenever the cluster may have any.
+pub(super) struct Wording {
+    lost: &'static str,
+    pub(super) last: &'static str,
+    degraded: &'static str,
+    unreadable: &'static str,
+    repaired: &'static str,
+}
+
+impl Wording {
+    const COPIES: Self = Self {
+        lost: "no readable copy left",
+        last: "only one copy left",
+        degraded: "too few copies",
+        unreadable: "copies only on offline vendors or devices",
+        repaired: "re-replicated",
+    };
+    const SHARDS: Self = Self {
+        lost: "no readable copy left, or too few shards to be decoded",
+        last: "no spare copy or shard left",
+        degraded: "too few copies or shards",
+        unreadable: "all copies or too many shards on offline vendors or devices",
+        repaired: "rebuilt",
+    };
+
+    pub(super) fn of(rows: &dyn Read) -> Result<Self, StoreError> {
+        Ok(if may_have_shards(rows)? {
+            Self::SHARDS
+        } else {
+            Self::COPIES
+        })
+    }
+}
+
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let wording = Wording::of(inputs.rows)?;
     let counts = query::chunk_counts(inputs.rows)?;
     let mut add = |code, cause: String, next_step: &str| {
         findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
     };
     if counts.lost > 0 {
-        let cause = format!("{} no readable copy left", chunks_have(counts.lost));
+        let cause = format!("{} {}", chunks_have(counts.lost), wording.lost);
         add(Code::DataLost, cause, RESTORE_ACCESS);
     }
     if counts.last > 0 {
-        let cause = format!("{} only one copy left", chunks_have(counts.last));
+        let cause = format!("{} {}", chunks_have(counts.last), wording.last);
         add(Code::DataOnLastCopy, cause, WATCH_REPAIR);
     }
     let missing = counts.last + counts.degraded;
@@ -34,7 +71,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let waiting = waiting(inputs, &counts).filter(|_| !is_paused);
     if missing > 0 {
         let postponed = inputs.leadership.moves.lock().postponed;
-        let progress = match (progress(inputs, missing.saturating_sub(postponed)), &waiting) {
+        let progress = match (
+            progress(inputs, missing.saturating_sub(postponed), &wording),
+            &waiting,
+        ) {
             (Some(progress), _) => progress,
             (None, Some(_)) => "repair is blocked".to_owned(),
             (None, None) if is_paused => "repair is paused".to_owned(),
@@ -49,7 +89,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 ullage_model::units::format_bytes(limit.get())
             )
         });
-        let cause = format!("{} too few copies; {progress}{limit}", chunks_have(missing));
+        let cause = format!("{} {}; {progress}{limit}", chunks_have(missing), wording.degraded);
         add(Code::DataUnderReplicated, cause, WATCH_REPAIR);
     }
     if let Some(reasons) = waiting {
@@ -73,12 +113,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 pub(super) fn unreadable(
     Unreadable { chunks, scanning }: Unreadable,
     is_any_at_limit: bool,
+    wording: &Wording,
 ) -> Option<Finding> {
     let bound = if scanning { "at least " } else { "" };
-    let mut cause = format!(
-        "{bound}{} copies only on offline vendors or devices",
-        chunks_have(chunks)
-    );
+    let mut cause = format!("{bound}{} {}", chunks_have(chunks), wording.unreadable);
     let mut next_step = RESTORE_ACCESS.to_owned();
     if is_any_at_limit {
         cause.push_str(", or on vendors at their monthly traffic limit");
@@ -105,7 +143,7 @@ fn waiting(inputs: &Inputs<'_, impl Read>, counts: &ChunkCounts) -> Option<Strin
 }
 
 /// Describes the progress of repair. Returns `None` while no repair is in flight.
-fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
+fn progress(inputs: &Inputs<'_, impl Read>, missing: u64, wording: &Wording) -> Option<String> {
     let moves = &inputs.leadership.moves;
     let mut done = moves.done().into_iter();
     let repairs = done.find(|done| done.reason == MoveReason::Repair && done.in_flight > 0)?;
@@ -120,8 +158,8 @@ fn progress(inputs: &Inputs<'_, impl Read>, missing: u64) -> Option<String> {
         .iter()
         .map(|(row, _)| moves.tally.rate(row.vendor, now));
     Some(match time_left(missing.saturating_mul(average), rates.sum()) {
-        Some(time) => format!("they are being re-replicated, {time} left"),
-        None => "they are being re-replicated".to_owned(),
+        Some(time) => format!("they are being {}, {time} left", wording.repaired),
+        None => format!("they are being {}", wording.repaired),
     })
 }
 

@@ -9,6 +9,7 @@ mod prices;
 mod probation;
 
 mod classes;
+mod conversion;
 mod data;
 mod departures;
 mod metadata;
@@ -76,7 +77,11 @@ impl Metad {
             .health
             .unreadable(&traffic::unavailable(leadership, rows)?);
         let mut findings: Vec<Finding> = Vec::new();
-        findings.extend(data::unreadable(unreadable, traffic::is_any_at_limit(&inputs)));
+        findings.extend(data::unreadable(
+            unreadable,
+            traffic::is_any_at_limit(&inputs),
+            &data::Wording::of(rows)?,
+        ));
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
@@ -88,6 +93,7 @@ impl Metad {
         departures::check(&inputs, &mut findings)?;
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
+        conversion::check(&inputs, &mut findings)?;
         paused::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;

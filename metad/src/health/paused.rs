@@ -1,6 +1,7 @@
 //! Findings about repair or rebalancing that the operator has paused, so that a forgotten pause is noticed.
 
 use super::Inputs;
+use super::data::Wording;
 use ullage_model::fat::{move_controls, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
@@ -12,7 +13,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let cause = match counts.last + counts.degraded + counts.misplaced {
             0 => "repair is paused: lost copies will not be rebuilt, and drains will not proceed".to_owned(),
             waiting => format!(
-                "repair is paused (chunks waiting: {waiting}; with only one copy left: {})",
+                "repair is paused (chunks waiting: {waiting}; with {}: {})",
+                Wording::of(inputs.rows)?.last,
                 counts.last
             ),
         };

@@ -1,7 +1,7 @@
 //! Tracks open audits and verifies the vendors' proofs.
 //!
 //! Each vendor has at most one open audit. Its order is repeated in every heartbeat response until the vendor
-//! responds or the audit ends. A proof passes if it reproduces the chunk's digest in the FAT. Responses with
+//! responds or the audit ends. A proof passes if it reproduces the copy's digest in the FAT. Responses with
 //! another nonce are ignored, so a repeated response does not count twice. A vendor that stops supporting
 //! audits while one is open gets an inconclusive outcome.
 //!
@@ -19,7 +19,7 @@ use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OpenAudit {
     pub(crate) order: AuditOrder,
-    /// The BLAKE3 digest of the chunk's stored bytes, as recorded in the FAT.
+    /// The BLAKE3 digest of the stored bytes of the chunk or shard, as recorded in the FAT.
     pub(crate) digest: Digest,
     /// When the audit started, by the leader's clock.
     pub(crate) since: Duration,
@@ -41,6 +41,8 @@ struct Inner {
     unsupported: BTreeSet<VendorId>,
     /// The outcomes to commit, oldest first. There is at most one per vendor and response.
     finished: VecDeque<FinishedAudit>,
+    /// For each vendor, a copy that another vendor claims to be wrong.
+    requested: BTreeMap<VendorId, CopyId>,
 }
 
 /// The audits of one leadership.
@@ -55,6 +57,16 @@ impl Audits {
     /// Starts an audit, replacing any open audit of `vendor`.
     pub(crate) fn begin(&self, vendor: VendorId, audit: OpenAudit) {
         self.lock().vendors.insert(vendor, Some(audit));
+    }
+
+    /// Requests an audit of `copy` ahead of the schedule, unless one is already requested for `vendor`.
+    pub(crate) fn request(&self, vendor: VendorId, copy: CopyId) {
+        self.lock().requested.entry(vendor).or_insert(copy);
+    }
+
+    /// Removes and returns the copy of `vendor` whose audit was requested.
+    pub(crate) fn take_request(&self, vendor: VendorId) -> Option<CopyId> {
+        self.lock().requested.remove(&vendor)
     }
 
     /// Returns whether `vendor` supports audits, or `None` if it has not reported to this leader.

@@ -1,8 +1,9 @@
 //! Approves vendor shutdowns, so that no two failure zones are offline at the same time.
 //!
 //! A vendor that receives SIGTERM first requests the leader's approval. It must wait while a vendor of
-//! another zone is offline or has been approved, and while any chunk is on its last copy. The only vendor of
-//! a cluster, or a vendor in a cluster without gateways, is approved immediately.
+//! another zone is offline or has been approved, and while any chunk is on its last copy or has no spare
+//! shard. The only vendor of a cluster, or a vendor in a cluster without gateways, is approved
+//! immediately.
 //!
 //! This state is not replicated and is lost when the leader changes. An approval expires if the vendor does
 //! not shut down.
@@ -46,7 +47,7 @@ pub struct ShutdownRequest {
     pub others: Vec<Neighbour>,
     /// Whether any gateway is connected, and so needs the vendors.
     pub has_gateways: bool,
-    /// The number of replicated chunks that have only one copy left.
+    /// The number of chunks that are down to their last copy, or to as many shards as a read needs.
     pub last_copies: u64,
     /// How long an approval stays valid if the vendor does not shut down.
     pub approval_ttl: Duration,
@@ -106,7 +107,7 @@ impl ShutdownApprovals {
             Some(format!("{} is offline", offline.name))
         } else if request.last_copies > 0 {
             Some(format!(
-                "{} chunks have only one copy left and are being re-replicated",
+                "{} chunks have no spare copy or shard and are being repaired",
                 request.last_copies
             ))
         } else {
@@ -237,7 +238,7 @@ mod tests {
         request.last_copies = 7;
         assert_waits(
             &approvals.decide(&request, at(0)),
-            "7 chunks have only one copy left and are being re-replicated",
+            "7 chunks have no spare copy or shard and are being repaired",
         );
         request.others.clear();
         assert_eq!(approvals.decide(&request, at(0)), ShutdownApproval::Now);

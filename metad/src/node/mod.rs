@@ -94,7 +94,7 @@ pub struct Metad {
 impl Metad {
     /// Whether this process bootstrapped the cluster. If so, no earlier release has ever run it, and its
     /// format level can be raised automatically.
-    pub(crate) fn bootstrapped_cluster(&self) -> bool {
+    pub fn bootstrapped_cluster(&self) -> bool {
         self.bootstrapped_cluster.load(Ordering::Relaxed)
     }
 

@@ -164,6 +164,12 @@ impl Metad {
         if !heartbeat.sent.is_empty() {
             self.sent(&leadership.moves, vendor, heartbeat.sent).await?;
         }
+        if let Some(rebuilds) = heartbeat
+            .rebuilds
+            .filter(|rebuilds| !rebuilds.finished.is_empty())
+        {
+            self.rebuilt(&leadership, vendor, rebuilds.finished).await?;
+        }
         if leadership.audits.record_responses(vendor, heartbeat.audits) {
             self.wake();
         }
@@ -422,7 +428,8 @@ impl Metad {
         let busy =
             deletions.len() == COPIES_PER_BATCH && !has_missing_device || close.len() == CLOSES_PER_REPLY;
         let send = leadership.moves.orders(vendor);
-        let directory = directory_for(&rows, row, traffic, &send).map_err(unavailable)?;
+        let rebuild = leadership.moves.rebuild_orders(vendor);
+        let directory = directory_for(&rows, row, traffic, (&send, &rebuild)).map_err(unavailable)?;
         let reply = HeartbeatReply {
             epoch,
             term: leadership.term,
@@ -437,6 +444,7 @@ impl Metad {
             leader: self.node(),
             urgent: leadership.moves.urgent(vendor),
             send,
+            rebuild,
             leave: None,
             quarantine_ends: query::quarantine_ends(&rows).map_err(unavailable)?,
             founded: query::incarnation(&rows).map_err(unavailable)?.founded,
@@ -521,6 +529,8 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         .as_ref()
         .map_or(0, |offload| offload.copies.len());
     let scrubs = &heartbeat.scrubs;
+    let rebuilds = heartbeat.rebuilds.as_ref();
+    let rebuilds = rebuilds.map_or(0, |report| report.running.len().max(report.finished.len()));
     let limits = [
         ("devices", heartbeat.devices.len(), DEVICES_PER_VENDOR),
         ("file systems", heartbeat.disks.devices.len(), DEVICES_PER_VENDOR),
@@ -536,6 +546,7 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         ("scrub orders", scrubs.acknowledged.len(), DAMAGED_PER_ORDER),
         ("found copies", heartbeat.found.len(), COPIES_PER_REPORT),
         ("moves", heartbeat.line.sending.len(), SENDS_PER_REPLY),
+        ("rebuilds", rebuilds, SENDS_PER_REPLY),
         ("sent copies", heartbeat.sent.len(), 4 * SENDS_PER_REPLY),
         ("copies to offload", offload, COPIES_PER_OFFLOAD_REQUEST),
         (

@@ -162,7 +162,7 @@ impl Gauges {
             )?,
             chunks: gauge_vec(
                 "chunks",
-                "Chunks by replication health: full, misplaced, degraded (under-replicated), last (one copy left), lost.",
+                "Chunks by replication health: full, misplaced, degraded (under-replicated), last (one copy left, or no spare shard), lost.",
                 &["copies"],
             )?,
             oldest_under_replicated: single_gauge(
@@ -231,7 +231,7 @@ impl Gauges {
             )?,
             class_free: gauge_vec(
                 "class_free_bytes",
-                "Plaintext bytes that can still be stored in a storage class at its full replication factor.",
+                "Plaintext bytes that can still be stored in a storage class with all its copies or shards.",
                 &["class"],
             )?,
             repair_headroom: single_gauge(

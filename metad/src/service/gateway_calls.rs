@@ -168,6 +168,7 @@ impl Metad {
             class.write_quorum = placement::write_quorum(class, level);
         }
         Ok(RenewSessionReply {
+            unconverted: query::unconverted_count(&rows).map_err(unavailable)?,
             cluster_time: now,
             index,
             leases: query::session_leases(&rows, session).map_err(unavailable)?,
@@ -413,6 +414,7 @@ fn adds_data(command: &SessionCommand) -> bool {
         | SessionCommand::AllocateReserved { .. }
         | SessionCommand::Reserve { .. }
         | SessionCommand::Edit(_)
+        | SessionCommand::Conversion(_)
         | SessionCommand::Slice(_)
         | SessionCommand::NotedSlice { .. }
         | SessionCommand::FinalizeObject(_)

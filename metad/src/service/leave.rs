@@ -6,9 +6,10 @@ use crate::leader::shutdown_approval::{Neighbour, ShutdownRequest};
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
+use ullage_model::fat::tolerance::{self, Tolerance};
 use ullage_model::fat::{placement, query};
 use ullage_model::limits::MOVER_INSTANCE;
-use ullage_model::store::StoreError;
+use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::ShutdownApproval;
 
@@ -37,8 +38,13 @@ impl Metad {
         let rows = state.snapshot();
         let classes = query::classes(&rows)?;
         let chunks = query::chunk_counts(&rows)?;
-        // An under-replicated chunk may be missing from a zone.
-        let by_zone = copies_span_zones(&classes) && chunks.misplaced + chunks.degraded + chunks.last == 0;
+        let has_shards = tolerance::may_have_shards(&rows)?;
+        // A chunk that is under-replicated, misplaced, not yet evaluated or still in an earlier layout may
+        // depend on one zone, whatever its class requires.
+        let by_zone = survive_loss_of_zone(&classes)
+            && chunks.misplaced + chunks.degraded + chunks.last == 0
+            && query::unconverted_count(&rows)? == 0
+            && !(has_shards && is_scanning(&rows)?);
         let now = self.clock().now();
         let timeout = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED;
         let neighbour = |row: &VendorRow| {
@@ -54,17 +60,22 @@ impl Metad {
         };
         let mut others = Vec::new();
         for other in query::vendor_rows(&rows)? {
-            if other.vendor == row.vendor || other.state == VendorState::Revoked {
+            if other.vendor == row.vendor {
                 continue;
             }
-            // Ignore vendors that were declared lost or fully drained, because nothing relies on their
-            // copies.
+            // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
+            // their copies.
             let plan = query::vendor_plan(&rows, other.vendor)?;
             let used = query::spaces(&rows, other.vendor)?;
             let is_empty = used.iter().all(|(_, space)| space.used == 0);
             let is_drained = plan.drain.is_some() && is_empty;
-            if !plan.declared_lost && !is_drained {
-                others.push(neighbour(&other));
+            let is_lost = plan.declared_lost || other.state == VendorState::Revoked;
+            // Until the scan of a lost vendor has ended, the chunk counts treat some of its shards as readable.
+            let is_still_counted = has_shards && plan.scan.is_some() && !is_empty;
+            if (!is_lost || is_still_counted) && !is_drained {
+                let mut other_vendor = neighbour(&other);
+                other_vendor.is_unresponsive |= is_lost;
+                others.push(other_vendor);
             }
         }
         let mut sessions = query::sessions(&rows)?.into_iter();
@@ -79,8 +90,15 @@ impl Metad {
     }
 }
 
-/// Whether no zone ever holds all copies of a chunk. If so, the vendors of one zone may be offline together.
-fn copies_span_zones(classes: &[ClassRow]) -> bool {
-    let mut replicated = classes.iter().filter(|class| class.copies > 1);
-    replicated.all(|class| class.zones > 1)
+/// Whether every class with redundancy survives the loss of a zone. If so, the vendors of one zone may be
+/// offline together.
+fn survive_loss_of_zone(classes: &[ClassRow]) -> bool {
+    let mut tolerances = classes.iter().map(Tolerance::of);
+    tolerances.all(|tolerance| tolerance.vendors == 0 || tolerance.zones > 0)
+}
+
+/// Whether chunks are being evaluated again after a change of a class or a vendor.
+fn is_scanning(rows: &dyn Read) -> Result<bool, StoreError> {
+    let plans = query::vendor_plans(rows)?;
+    Ok(query::placement_scan(rows)?.is_some() || plans.iter().any(|(_, plan)| plan.scan.is_some()))
 }

@@ -14,7 +14,7 @@ fn has_usable_space(state: VendorState) -> bool {
 }
 
 /// Returns the plaintext bytes, in whole chunks, that `vendors` can still store in `class` with all required
-/// copies.
+/// copies or shards.
 pub(super) fn class_free_bytes(class: &ClassRow, vendors: &[VendorWithSpace], trust: &TrustRules) -> u64 {
     let mut spaces = Vec::new();
     for (vendor, by_device_class) in vendors {
@@ -27,7 +27,8 @@ pub(super) fn class_free_bytes(class: &ClassRow, vendors: &[VendorWithSpace], tr
         let free = allowed.fold(0u64, |sum, (_, space)| sum.saturating_add(space.free()));
         spaces.push((trust.site(vendor), free));
     }
-    let chunks = capacity::space_per_copy(class, spaces.into_iter()) / capacity::chunk_space(class);
+    let chunks =
+        capacity::space_per_copy(class, spaces.into_iter()) / capacity::share_space(class, class.chunk_bytes);
     chunks.saturating_mul(class.chunk_bytes)
 }
 
@@ -76,6 +77,7 @@ mod tests {
             pieces: 1,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         }
     }
 

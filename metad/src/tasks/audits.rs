@@ -20,8 +20,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::audit::AUDITS_LEVEL;
+use ullage_model::fat::chunks;
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{AuditOutcome, ChunkRow, VendorRow, VendorState};
+use ullage_model::fat::rows::{AuditOutcome, ChunkRow, Contents, VendorRow, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
@@ -31,12 +32,17 @@ use ullage_protocol::audit::AuditOrder;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The maximum number of random picks to find a readable copy.
 const PICK_ATTEMPTS: usize = 8;
+/// The minimum time between two requested audits of a vendor, which bounds the work that false accusations
+/// can cause.
+const REQUESTED_AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Chooses the copies to audit and commits the outcomes.
 #[derive(Debug, Default)]
 pub(super) struct AuditScheduler {
     /// The time of each vendor's next audit, by the leader's clock.
     due: BTreeMap<VendorId, Duration>,
+    /// When each vendor's last requested audit started.
+    last_requested: BTreeMap<VendorId, Duration>,
 }
 
 impl Task for AuditScheduler {
@@ -89,6 +95,56 @@ impl Task for AuditScheduler {
 }
 
 impl AuditScheduler {
+    /// Starts the audit of a copy that a rebuilder has reported as wrong, if there is one. It is in addition
+    /// to the scheduled audits. Returns whether it started.
+    fn begin_requested_audit(
+        &mut self,
+        context: &TaskContext<'_>,
+        rows: &impl Read,
+        vendor: VendorId,
+    ) -> Result<bool, Error> {
+        let (metad, audits) = (context.metad, &context.leadership.audits);
+        let now = metad.clock().now();
+        let last = self.last_requested.get(&vendor);
+        let is_too_soon = last.is_some_and(|at| now.saturating_sub(*at) < REQUESTED_AUDIT_INTERVAL);
+        if is_too_soon || audits.supports_audits(vendor) != Some(true) {
+            return Ok(false);
+        }
+        let Some(copy) = audits.take_request(vendor) else {
+            return Ok(false);
+        };
+        // A proof that the vendor still owes comes first, so that another copy cannot replace it.
+        let copy = query::challenged_copy(rows, vendor)?.map_or(copy, |(owed, _)| owed);
+        let place = query::copy_place(rows, vendor, copy)?;
+        let chunk = place.map(|place| chunks::get(rows, place)).transpose()?.flatten();
+        let Some(contents) = chunk.and_then(|chunk| {
+            let row = chunk
+                .row
+                .find(vendor, copy)
+                .filter(|row| row.state.is_readable())?;
+            Some(chunk.row.contents(row))
+        }) else {
+            return Ok(false);
+        };
+        let stored_bytes = units::stored_bytes(contents.plaintext_bytes);
+        let order = AuditOrder {
+            nonce: metad.random(),
+            copy,
+            stored_bytes,
+            at: metad.random() % stored_bytes.max(1),
+        };
+        audits.begin(
+            vendor,
+            OpenAudit {
+                order,
+                digest: contents.digest,
+                since: now,
+            },
+        );
+        self.last_requested.insert(vendor, now);
+        Ok(true)
+    }
+
     /// Starts the vendor's next audit if it is due, or ends an open audit that will get no response. Returns
     /// true if an audit ended.
     fn poll_vendor(
@@ -116,6 +172,9 @@ impl AuditScheduler {
             audits.end(vendor, &open, outcome);
             return Ok(true);
         }
+        if is_online && self.begin_requested_audit(context, rows, vendor)? {
+            return Ok(false);
+        }
         // Randomize the interval around its mean, so that the vendor cannot predict its next audit.
         let mut next = || now + interval.mul_f64(2.0 * metad.random() as f64 / u64::MAX as f64);
         if *self.due.entry(vendor).or_insert_with(&mut next) > now {
@@ -129,10 +188,10 @@ impl AuditScheduler {
         {
             return Ok(false);
         }
-        let Some((copy, chunk)) = choose_copy(rows, vendor, &|| metad.random())? else {
+        let Some((copy, contents)) = choose_copy(rows, vendor, &|| metad.random())? else {
             return Ok(false);
         };
-        let stored_bytes = units::stored_bytes(chunk.plaintext_bytes);
+        let stored_bytes = units::stored_bytes(contents.plaintext_bytes);
         let open = OpenAudit {
             order: AuditOrder {
                 nonce: metad.random(),
@@ -140,7 +199,7 @@ impl AuditScheduler {
                 stored_bytes,
                 at: metad.random() % stored_bytes.max(1),
             },
-            digest: chunk.digest,
+            digest: contents.digest,
             since: now,
         };
         match (is_online, supports_audits) {
@@ -154,24 +213,26 @@ impl AuditScheduler {
     }
 }
 
-/// Chooses the copy to audit: the one for which `vendor` still owes a proof, or else a random one.
+/// Chooses the copy to audit: the one for which `vendor` still owes a proof, or else a random one. Returns it
+/// with its expected contents, which for a shard differ from those of its chunk.
 fn choose_copy(
     rows: &impl Read,
     vendor: VendorId,
     random: &dyn Fn() -> u64,
-) -> Result<Option<(CopyId, ChunkRow)>, StoreError> {
-    let is_readable = |(copy, chunk): &(CopyId, ChunkRow)| {
-        let mut copies = chunk.copies.iter();
-        copies.any(|it| it.vendor == vendor && it.lease == copy.lease && it.state.is_readable())
+) -> Result<Option<(CopyId, Contents)>, StoreError> {
+    let if_readable = |(copy, chunk): (CopyId, ChunkRow)| {
+        let row = chunk.find(vendor, copy).filter(|row| row.state.is_readable())?;
+        Some((copy, chunk.contents(row)))
     };
-    if let Some(owed) = query::challenged_copy(rows, vendor)?.filter(is_readable) {
+    if let Some(owed) = query::challenged_copy(rows, vendor)?.and_then(if_readable) {
         return Ok(Some(owed));
     }
     for _ in 0..PICK_ATTEMPTS {
-        match query::random_copy(rows, vendor, random)? {
-            Some(picked) if is_readable(&picked) => return Ok(Some(picked)),
-            Some(_) => {}
-            None => break,
+        let Some(picked) = query::random_copy(rows, vendor, random)? else {
+            break;
+        };
+        if let Some(picked) = if_readable(picked) {
+            return Ok(Some(picked));
         }
     }
     Ok(None)

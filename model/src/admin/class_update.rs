@@ -1,7 +1,7 @@
 //! Changing some settings of a class. The changes apply to the stored rule, so concurrent updates of
 //! different settings all take effect.
 
-use crate::fat::rows::majority;
+use crate::fat::rows::default_write_quorum;
 use crate::fat::{class, query};
 use crate::rejection::Rejection;
 use crate::reply::Reply;
@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 /// A new value for one field of a `ClassRow`. `None` or an empty list removes a constraint.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ClassChange {
-    /// The replication factor.
+    /// The replication factor. An erasure-coded class becomes replicated.
     Copies(u32),
-    /// The write quorum; `None` is a majority of the copies.
+    /// The write quorum; `None` is the default for the layout.
     WriteQuorum(Option<u32>),
     /// The minimum number of distinct zones.
     Zones(u32),
@@ -33,6 +33,8 @@ pub enum ClassChange {
     MinAvailability(Option<u32>),
     /// The maximum number of copies of a chunk on vendors with the same owner.
     MaxCopiesPerOwner(Option<u32>),
+    /// Erasure coding with this many data and parity shards.
+    Shards { data: u32, parity: u32 },
 }
 
 /// A built-in class without a definition gets one, starting from the rule of `STANDARD`.
@@ -45,7 +47,10 @@ pub(super) fn update(
     let mut write_quorum = Some(row.write_quorum);
     for change in changes.iter().cloned() {
         match change {
-            ClassChange::Copies(copies) => row.copies = copies,
+            ClassChange::Copies(copies) => (row.copies, row.data_shards) = (copies, None),
+            ClassChange::Shards { data, parity } => {
+                (row.copies, row.data_shards) = (data.saturating_add(parity), Some(data));
+            }
             ClassChange::WriteQuorum(quorum) => write_quorum = quorum,
             ClassChange::Zones(zones) => row.zones = zones,
             ClassChange::DeviceClass(device_class) => row.device_class = device_class,
@@ -58,6 +63,6 @@ pub(super) fn update(
             ClassChange::MaxCopiesPerOwner(max) => row.bounds.max_copies_per_owner = max,
         }
     }
-    row.write_quorum = write_quorum.unwrap_or(majority(row.copies));
+    row.write_quorum = write_quorum.unwrap_or(default_write_quorum(row.copies, row.data_shards));
     class::set(step, &row)
 }

@@ -7,9 +7,10 @@ use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::fat::ADMIN_LEVEL;
 use crate::fat::checkout::CHECKOUT_LEVEL;
+use crate::fat::conversion::ConversionCommand;
 use crate::fat::ledger::{LEDGER_LEVEL, Transfers};
 use crate::fat::reservation::{NewReservation, RESERVATION_LEVEL};
-use crate::fat::rows::ChunkNote;
+use crate::fat::rows::{ChunkNote, ERASURE_LEVEL};
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
@@ -22,6 +23,7 @@ use crate::namespace::reports::ReportsCommand;
 use crate::namespace::request::{
     Actor, BucketRef, CheckOut, CompleteSlice, CompleteUpload, CopyObject, CopyPart, CopySource,
     DeleteObject, FinalizeObject, FinalizePart, NOTES_LEVEL, ObservedVersion, SetObjectTags, SliceCommand,
+    has_shards,
 };
 use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, Metadata, Quota, UserPolicy, Versioning, WrappedKey,
@@ -232,6 +234,8 @@ pub enum SessionCommand {
     RecordKeyUses(Vec<(String, KeyUseRow)>),
     /// The operator's changes to prices, classes and users.
     Admin(Box<AdminCommand>),
+    /// Converts chunks between whole copies and shards.
+    Conversion(Box<ConversionCommand>),
 }
 
 impl SessionCommand {
@@ -241,6 +245,9 @@ impl SessionCommand {
         let checksum_level =
             |checksum: &Option<Checksum>| checksum.as_ref().map_or(1, |it| it.algorithm.level());
         match self {
+            Self::Conversion(_) => ERASURE_LEVEL,
+            Self::Slice(slice) | Self::NotedSlice { slice, .. } if has_shards(&slice.chunks) => ERASURE_LEVEL,
+            Self::FinalizeObject(finalize) if finalize.body.level() >= ERASURE_LEVEL => ERASURE_LEVEL,
             Self::FinalizeObject(FinalizeObject { metadata, .. })
             | Self::CopyObject(CopyObject { metadata, .. })
             | Self::CreateUpload { metadata, .. }

@@ -8,8 +8,12 @@
 //! offer their copies of under-replicated chunks, and this module adds them to the chunk rows. An offer is
 //! skipped if the digest does not match, the chunk already has enough copies, or the vendor has another copy
 //! of it that must stay.
+//!
+//! Each shard of an erasure-coded chunk has its own id and digest, so a shard that was moved or rebuilt is
+//! adopted in the same way, unless that shard already has a readable copy. Copies from a conversion after the
+//! backup cannot be adopted, because the restored FAT knows neither their ids nor their layout.
 
-use crate::fat::rows::{ChunkLocation, CopyRow, CopyState, StoredChunk, VendorState};
+use crate::fat::rows::{ChunkLocation, ChunkRow, CopyKind, CopyRow, CopyState, StoredChunk, VendorState};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{chunks, cluster, epoch, keys, query, vendor};
 use crate::ids::{CopyId, Digest, Epoch, VendorId};
@@ -63,7 +67,7 @@ pub fn adopt(
         if !quarantined.contains(&Epoch::of(offer.copy.lease.0)) || indexed.is_some() {
             continue;
         }
-        let Some(mut chunk) = under_replicated_chunk(step, offer)? else {
+        let Some((mut chunk, shard)) = under_replicated_chunk(step, offer)? else {
             continue;
         };
         let has_space_row = spaces.get(step, vendor, &offer.device_class)?.is_some();
@@ -71,7 +75,7 @@ pub fn adopt(
             continue;
         }
         // The copy is already on disk, so its space is charged even if none is free.
-        let bytes = disk_space(chunk.row.plaintext_bytes, offer.pieces);
+        let bytes = disk_space(chunk.row.contents_of(shard).plaintext_bytes, offer.pieces);
         let space_key = (vendor, offer.device_class.as_str());
         spaces.shift(step, space_key, bytes, Holder::Free, Holder::Used)?;
         step.put(Column::Copies, keys::copy(vendor, offer.copy), &offer.place);
@@ -82,6 +86,7 @@ pub fn adopt(
             pieces: offer.pieces,
             score: 0,
             state,
+            kind: shard.map_or(CopyKind::Whole, CopyKind::Shard),
         });
         chunks::trim_surplus(step, &mut spaces, offer.place, chunk, None)?;
     }
@@ -89,15 +94,42 @@ pub fn adopt(
     Ok(Reply::Done)
 }
 
-/// Returns the chunk that `offer` is a copy of, if that chunk is under-replicated.
-fn under_replicated_chunk(rows: &dyn Read, offer: &OfferedCopy) -> Result<Option<StoredChunk>, StoreError> {
-    let is_whole = (1..=PIECES_MAX).contains(&offer.pieces);
-    let same = |chunk: &StoredChunk| chunk.row.chunk == offer.copy.chunk && chunk.row.digest == offer.digest;
-    let chunk = chunks::get(rows, offer.place)?.filter(|chunk| is_whole && same(chunk));
-    Ok(match chunk {
-        Some(chunk) if chunks::health(rows, &chunk)?.lacks_copies() => Some(chunk),
+/// Returns the chunk that `offer` belongs to and the shard that it contains, if the chunk needs it.
+fn under_replicated_chunk(
+    rows: &dyn Read,
+    offer: &OfferedCopy,
+) -> Result<Option<(StoredChunk, Option<u8>)>, StoreError> {
+    let is_complete = (1..=PIECES_MAX).contains(&offer.pieces);
+    let Some(chunk) = chunks::get(rows, offer.place)?.filter(|_| is_complete) else {
+        return Ok(None);
+    };
+    let shard = adoptable(&chunk.row).into_iter().find(|shard| {
+        let contents = chunk.row.contents_of(*shard);
+        contents.chunk == offer.copy.chunk && contents.digest == offer.digest
+    });
+    Ok(match shard {
+        Some(shard) if chunks::health(rows, &chunk)?.lacks_copies() => Some((chunk, shard)),
         _ => None,
     })
+}
+
+/// Returns what an under-replicated chunk can adopt: its shards that have no readable copy, or a single
+/// `None`, meaning a whole copy, if it is not erasure-coded.
+pub(crate) fn adoptable(chunk: &ChunkRow) -> Vec<Option<u8>> {
+    let Some(shape) = chunk.shape() else {
+        return vec![None];
+    };
+    let is_missing = |shard: &Option<u8>| {
+        let mut readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
+        readable.all(|copy| copy.shard() != *shard)
+    };
+    (0..shape.shards()).map(Some).filter(is_missing).collect()
+}
+
+/// Returns whether `copy` is on `vendor` and belongs to the chunk's present layout. A vendor can hold only
+/// one such copy, in addition to any that a conversion superseded.
+pub(crate) fn occupies(copy: &CopyRow, vendor: VendorId) -> bool {
+    copy.vendor == vendor && !copy.is_superseded()
 }
 
 /// Ensures that `vendor` has no other copy of the chunk. A damaged or lost copy from an earlier epoch is
@@ -110,7 +142,7 @@ fn remove_conflicting_copy(
     chunk: &mut StoredChunk,
     quarantined: &std::ops::Range<Epoch>,
 ) -> Result<bool, StoreError> {
-    let Some(at) = chunk.row.copies.iter().position(|copy| copy.vendor == vendor) else {
+    let Some(at) = chunk.row.copies.iter().position(|copy| occupies(copy, vendor)) else {
         return Ok(true);
     };
     let other = &chunk.row.copies[at];
@@ -119,7 +151,7 @@ fn remove_conflicting_copy(
     }
     let other = chunk.row.copies.remove(at);
     let space_key = (vendor, other.device_class.as_str());
-    let bytes = disk_space(chunk.row.plaintext_bytes, other.pieces);
+    let bytes = chunk.row.copy_space(&other);
     spaces.shift(step, space_key, bytes, Holder::Used, Holder::Free)?;
     step.delete(Column::Copies, keys::copy(vendor, chunk.row.copy_id(&other)));
     Ok(true)

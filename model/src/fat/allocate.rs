@@ -75,9 +75,10 @@ pub(crate) fn lease(
     }
     // Space for additional copies of existing chunks does not have to be spread over vendors or zones.
     if !session::is_mover(step, session)? {
-        let write_quorum = placement::write_quorum(&class, step.level);
-        placement::check_spread(&class, write_quorum, &vendors)?;
-        placement::check_lease_limits(&class, write_quorum as usize, &query::sites(step, &vendors)?)?;
+        let rule = class.rule_for(None);
+        let write_quorum = placement::write_quorum(&rule, step.level);
+        placement::check_spread(&rule, write_quorum, &vendors)?;
+        placement::check_lease_limits(&rule, write_quorum as usize, &query::sites(step, &vendors)?)?;
     }
     spaces.write(step);
     let lease = LeaseId(cluster::mint(step, |counters| &mut counters.lease)?);

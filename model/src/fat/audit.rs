@@ -14,7 +14,7 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::damage::DamagedCopy;
-use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyRow, CopyState, OutstandingChallenge, StandingRow};
+use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyState, OutstandingChallenge, StandingRow};
 use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
 use crate::ids::{CopyId, VendorId};
 use crate::rejection::ClusterReason;
@@ -189,9 +189,10 @@ fn expected_device_class(
         return Ok(None);
     };
     let chunk = chunks::require(rows, place)?;
-    let mut copies = chunk.row.copies.into_iter();
     // Damaged copies count too, because the vendor may have reported the damage in response to this audit.
-    let is_this_copy = |row: &CopyRow| row.vendor == vendor && row.lease == copy.lease;
-    let found = copies.find(|row| is_this_copy(row) && row.state != CopyState::Deleting);
-    Ok(found.map(|row| row.device_class))
+    let found = chunk
+        .row
+        .find(vendor, copy)
+        .filter(|row| row.state != CopyState::Deleting);
+    Ok(found.map(|row| row.device_class.clone()))
 }

@@ -174,13 +174,15 @@ pub(crate) struct OrderedDeletions(BTreeMap<VendorId, CheckoutVendor>);
 
 impl OrderedDeletions {
     /// Counts the copies of a chunk whose deletion was just ordered. `holders` had copies before. A holder
-    /// that is missing from the chunk's row got no deletion order, so its copy counts as forgotten.
+    /// that is missing from the chunk's row got no deletion order, so its copy counts as forgotten. Copies
+    /// that a conversion superseded also contain the object's data, so they need receipts too.
     pub(crate) fn add(&mut self, holders: &[VendorId], chunk: &ChunkRow) {
         for copy in &chunk.copies {
             self.entry(copy.vendor).copies += 1;
         }
         for vendor in holders {
-            if chunk.copies.iter().all(|copy| copy.vendor != *vendor) {
+            let mut current = chunk.copies.iter().filter(|copy| !copy.is_superseded());
+            if current.all(|copy| copy.vendor != *vendor) {
                 let entry = self.entry(*vendor);
                 entry.copies += 1;
                 entry.forgotten += 1;

@@ -7,9 +7,13 @@
 //! slow or failed ones. If the eligible vendors cannot hold enough copies, the result is a [`Shortage`] that
 //! explains why.
 //!
+//! A lease of an erasure-coded class spans the vendors for all K + M shards, within the limit per zone, if the
+//! cluster has them. Otherwise it is granted on fewer vendors, and the gateway writes fewer data shards.
+//!
 //! The choice is a pure function. Anything that the leader knows beyond the FAT is passed in as a
 //! [`VendorLoad`], and `decide` validates the result again.
 
+use crate::fat::capacity::full_chunk_rule;
 use crate::fat::placement::{self, ExclusionReason};
 use crate::fat::rows::{ClassRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::shortage::{ExcludedVendors, Shortage};
@@ -96,11 +100,24 @@ struct Eligible {
 }
 
 impl Eligible {
-    /// Returns the number of copies that a write must store. Vendors that are offline or leaving lower the
-    /// requirement, down to the write quorum. Vendors that are full, are near their traffic limits or never
-    /// existed do not.
-    fn copies_needed(&self, rows: &dyn Read, class: &ClassRow) -> Result<usize, StoreError> {
-        let (copies, limits) = (class.copies as usize, Limits::of(class));
+    /// Returns the number of vendors that a lease must have. Vendors that are offline or leaving lower the
+    /// requirement, down to the write quorum. Vendors that are full or near their traffic limits do not,
+    /// because repair could not complete what is written without them.
+    ///
+    /// Vendors that never existed lower it only for an erasure-coded class, and only to M + 1, which still
+    /// survives M losses. They do not lower it for a reservation, whose space is calculated for full stripes.
+    fn copies_needed(
+        &self,
+        rows: &dyn Read,
+        class: &ClassRow,
+        view: SpaceView<'_>,
+    ) -> Result<usize, StoreError> {
+        let rule = full_chunk_rule(class);
+        let limits = Limits::of(&rule);
+        let complete = match view {
+            SpaceView::Reserved(_) => rule.copies,
+            SpaceView::Free | SpaceView::AfterRecall(_) => class.parity_shards() + 1,
+        } as usize;
         let mut sites = sites(&self.candidates);
         sites.extend(query::sites(
             rows,
@@ -108,11 +125,14 @@ impl Eligible {
         )?);
         let online = limits.capacity(&[], &sites);
         sites.extend(query::sites(rows, self.offline.iter().chain(&self.leaving))?);
-        if online == copies || limits.capacity(&[], &sites) < copies {
-            return Ok(copies);
+        if online >= complete {
+            return Ok(online);
+        }
+        if limits.capacity(&[], &sites) < complete {
+            return Ok(complete);
         }
         let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
-        Ok(online.max(placement::write_quorum(class, level) as usize))
+        Ok(online.max(placement::write_quorum(&class.rule_for(None), level) as usize))
     }
 }
 
@@ -264,18 +284,15 @@ pub fn outlook(
         for_moves: false,
     };
     let leased_reserves = reservation::leased_of_all(rows)?;
-    let eligible = eligible(
-        rows,
-        class,
-        &request,
-        load,
-        SpaceView::AfterRecall(&leased_reserves),
-    )?;
-    let min_copies = eligible.copies_needed(rows, class)?;
+    let view = SpaceView::AfterRecall(&leased_reserves);
+    let eligible = eligible(rows, class, &request, load, view)?;
+    let min_copies = eligible.copies_needed(rows, class, view)?;
+    let rule = full_chunk_rule(class);
+    let class = rule.as_ref();
     let (limits, sites) = (Limits::of(class), sites(&eligible.candidates));
     let obstacle =
         |copies: usize| limits.obstacle(&sites, copies, placement::required_zones_for(class, copies));
-    let min_zones = placement::required_zones_for(class, min_copies);
+    let min_zones = lease_zones(class, min_copies);
     Ok(Outlook {
         is_writable: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         vendors: sites.len(),
@@ -375,8 +392,8 @@ fn candidates(
         true if !eligible.candidates.is_empty() => return Ok(Ok(eligible.candidates)),
         true => (1, 0),
         false => {
-            let min_copies = eligible.copies_needed(rows, class)?;
-            (min_copies, placement::required_zones_for(class, min_copies))
+            let min_copies = eligible.copies_needed(rows, class, view)?;
+            (min_copies, lease_zones(class, min_copies))
         }
     };
     let limits = Limits::of(class);
@@ -396,6 +413,13 @@ fn candidates(
         vendors_offline: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         limit,
     }))
+}
+
+/// Returns the number of zones that a lease on `vendors` vendors must cover. A lease of an erasure-coded class
+/// must also suit its small chunks, which are stored as whole copies.
+fn lease_zones(class: &ClassRow, vendors: usize) -> usize {
+    let of_copies = placement::required_zones_for(&class.rule_for(None), vendors);
+    placement::required_zones_for(&full_chunk_rule(class), vendors).max(of_copies)
 }
 
 /// Returns the allowed device class with the most free bytes on this vendor.

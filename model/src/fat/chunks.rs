@@ -7,6 +7,10 @@
 //! copies, and then on whether they are correctly placed. A copy is surplus only if the remaining copies
 //! satisfy the class by themselves, including its zones and limits. Chunks whose class is unknown are not
 //! evaluated.
+//!
+//! For an erasure-coded chunk, only distinct shards count, and [`super::stripes`] finds the surplus ones. A
+//! chunk is always evaluated in the layout that it has, so it is repaired even while it waits for
+//! [`super::conversion`].
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{
@@ -15,12 +19,11 @@ use crate::fat::rows::{
 };
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{history, keys, placement, query};
+use crate::fat::{conversion, history, keys, placement, query, stripes};
 use crate::ids::VendorId;
 use crate::planted::{Defect, is_planted};
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, Read, StoreError};
-use crate::units::disk_space;
 use bytes::Bytes;
 use std::cmp::Reverse;
 
@@ -67,8 +70,12 @@ pub(crate) fn write(
 ) -> Result<(), StoreError> {
     let before = chunk.health;
     if step.level >= REPAIR_LEVEL {
-        chunk.health = health(step, &chunk)?;
+        let class = class_of_live(step, &chunk)?;
+        chunk.health = health_in(step, class.as_ref(), &chunk.row)?;
         update_health_index(step, place, before, chunk.health)?;
+        let is_unconverted = class.is_some_and(|class| conversion::is_needed(&class, &chunk));
+        conversion::update_queue(step, place, chunk.unconverted, is_unconverted)?;
+        chunk.unconverted = is_unconverted;
     }
     step.put(Column::Chunks, keys::chunk(place.blob, place.index), &chunk);
     Ok(())
@@ -116,17 +123,33 @@ fn update_health_index(
 
 /// Evaluates a chunk's health against its class. A chunk without a known class is not evaluated.
 pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError> {
-    let copies = &chunk.row.copies;
-    if copies.iter().all(|copy| copy.state == CopyState::Deleting) {
+    health_in(rows, class_of_live(rows, chunk)?.as_ref(), &chunk.row)
+}
+
+pub(crate) fn is_released(chunk: &ChunkRow) -> bool {
+    chunk.copies.iter().all(|copy| copy.state == CopyState::Deleting)
+}
+
+/// Returns the class of a chunk, unless it is unknown or the chunk is being deleted.
+fn class_of_live(rows: &dyn Read, chunk: &StoredChunk) -> Result<Option<ClassRow>, StoreError> {
+    match is_released(&chunk.row) {
+        true => Ok(None),
+        false => query::class(rows, &chunk.class),
+    }
+}
+
+fn health_in(rows: &dyn Read, class: Option<&ClassRow>, chunk: &ChunkRow) -> Result<Health, StoreError> {
+    if is_released(chunk) {
         return Ok(Health::Released);
     }
-    let Some(class) = query::class(rows, &chunk.class)? else {
+    let Some(class) = class else {
         return Ok(Health::Unknown);
     };
-    let readable = copies.iter().filter(|copy| copy.state.is_readable()).count();
+    let (class, copies) = (class.rule_for(chunk.shape()), &chunk.copies);
+    let readable = chunk.count_distinct(|copy| copy.state.is_readable());
     Ok(match readable {
-        0 => Health::Lost,
-        1 if class.copies > 1 => Health::Last,
+        _ if readable < chunk.needed() => Health::Lost,
+        _ if readable == chunk.needed() && readable < class.copies as usize => Health::Last,
         _ if readable < class.copies as usize => Health::Degraded,
         // Fast path for almost all chunks, which avoids reading vendor rows.
         _ if copies.len() == class.copies as usize
@@ -136,7 +159,7 @@ pub fn health(rows: &dyn Read, chunk: &StoredChunk) -> Result<Health, StoreError
         {
             Health::Full
         }
-        _ => match surplus(rows, &class, &chunk.row, None)? {
+        _ => match surplus(rows, &class, chunk, None)? {
             Some(surplus) if surplus.is_empty() => Health::Full,
             _ => Health::Misplaced,
         },
@@ -149,6 +172,7 @@ fn is_unconstrained(class: &ClassRow) -> bool {
         && class.max_price.is_none()
         && class.bounds.regions.is_empty()
         && class.bounds.max_copies_per_owner.is_none()
+        && class.max_copies_per_zone().is_none()
         && placement::required_zones(class) == 0
 }
 
@@ -187,14 +211,24 @@ fn qualifying_vendors(
 ///
 /// If there are too many copies, those on unresponsive vendors are dropped first, because these vendors may
 /// never return. Next comes `instead_of`, and then the vendor with the least space. The remaining copies are
-/// within the class's [`Limits`].
+/// within the class's [`Limits`]. A stripe may have surplus copies of one shard while it lacks another.
 pub fn surplus(
     rows: &dyn Read,
     class: &ClassRow,
     chunk: &ChunkRow,
     instead_of: Option<VendorId>,
 ) -> Result<Option<Vec<VendorId>>, StoreError> {
+    let class = &*class.rule_for(chunk.shape());
     let mut qualifying = qualifying_vendors(rows, class, chunk)?;
+    if chunk.stripe.is_some() {
+        let is_good = |copy: &CopyRow| copy.state == CopyState::Good;
+        let has_duplicates =
+            chunk.copies.iter().filter(|copy| is_good(copy)).count() > chunk.count_distinct(is_good);
+        if has_duplicates {
+            qualifying = sort_for_deletion(rows, qualifying, instead_of)?;
+        }
+        return stripes::surplus(rows, class, chunk, &qualifying);
+    }
     let (wanted, zones) = (class.copies as usize, placement::required_zones(class));
     let wanted = if is_planted(Defect::RetiredTooEarly) {
         1
@@ -299,7 +333,7 @@ pub(crate) fn retire(
     };
     let copy = chunk.copies[at].clone();
     let name = chunk.copy_id(&copy);
-    let bytes = disk_space(chunk.plaintext_bytes, copy.pieces);
+    let bytes = chunk.copy_space(&copy);
     let space_key = (vendor, copy.device_class.as_str());
     let is_revoked = step.level >= REPAIR_LEVEL
         && query::vendor(step, vendor)?.is_some_and(|row| row.state == VendorState::Revoked);

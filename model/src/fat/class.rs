@@ -7,12 +7,12 @@
 //! definition.
 
 use crate::fat::chunks::REPAIR_LEVEL;
-use crate::fat::rows::{ClassRow, ClassRow3};
+use crate::fat::rows::{ClassRow, ClassRow3, ERASURE_LEVEL};
 use crate::fat::{cluster, keys, placement_scan, query};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
-use crate::rejection::{ClassReason, ClusterReason, Field, Reason, Rejection};
+use crate::rejection::{ClassReason, ClusterReason, Field, Reason, Rejection, check_level};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
@@ -49,6 +49,9 @@ pub fn built_in(name: &str, standard: &ClassRow) -> ClassRow {
 /// Rejected if a value is out of range or there are too many classes.
 pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionError> {
     check(class)?;
+    if class.data_shards.is_some() {
+        check_level(step.level, ERASURE_LEVEL)?;
+    }
     let before = query::class(step, &class.name)?;
     let previous = before.as_ref().map_or(0, |row| row.settings_version);
     let mut row = ClassRow {
@@ -70,11 +73,13 @@ pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionErr
     Ok(Reply::Done)
 }
 
-/// Converts a request that has no limit per owner into a rule. Older gateways do not send the limit, so the
-/// stored value is kept.
+/// Converts an older gateway's request into a rule. It has neither the limit per owner nor the data shards, so
+/// the stored values are kept. A request that changes the number of copies makes the class replicated.
 pub fn with_stored_owner_limit(rows: &dyn Read, class: &ClassRow3) -> Result<ClassRow, StoreError> {
     let mut row = ClassRow::from(class.clone());
     let stored = query::class(rows, &row.name)?;
+    let same_copies = stored.as_ref().filter(|stored| stored.copies == row.copies);
+    row.data_shards = same_copies.and_then(|stored| stored.data_shards);
     row.bounds.max_copies_per_owner = stored.and_then(|stored| stored.bounds.max_copies_per_owner);
     Ok(row)
 }
@@ -115,6 +120,15 @@ fn check(class: &ClassRow) -> Result<(), Rejection> {
         .all(|byte| byte.is_ascii_alphanumeric() || b"_-.".contains(&byte))
     {
         return invalid(ClassReason::Name);
+    }
+    if let Some(data) = class.data_shards {
+        if data < 2 || class.copies <= data || class.copies > COPIES_MAX {
+            return invalid(ClassReason::Shards);
+        }
+        if !(data + 1..=class.copies).contains(&class.write_quorum) {
+            let (min, max) = (data + 1, class.copies);
+            return invalid(ClassReason::ShardQuorum { min, max });
+        }
     }
     if !(1..=COPIES_MAX).contains(&class.copies) {
         return invalid(ClassReason::Copies);

@@ -14,7 +14,6 @@ use crate::limits::CHUNKS_PER_SLICE;
 use crate::rejection::{ChunkReason, Rejection, Violation};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
-use crate::units::disk_space;
 
 /// Commits `chunks` to a blob, starting at `first`, under `class` (its name and settings version). Checks the
 /// placement and lease of every copy, moves the copy's space from leased to used, and writes the chunk rows
@@ -46,8 +45,10 @@ pub fn commit_chunks(
     let mut batch = ChunkCommit::default();
     let blob = first.blob;
     for (chunk, index) in chunks.iter().zip(first.index..) {
-        placement::check_chunk(&class, placement::write_quorum(&class, step.level), chunk)?;
-        batch.check_vendors(step, &class, chunk)?;
+        placement::check_layout(&class, chunk)?;
+        let rule = class.rule_for(chunk.shape());
+        placement::check_chunk(&rule, placement::write_quorum(&rule, step.level), chunk)?;
+        batch.check_vendors(step, &rule, chunk)?;
         for copy in &chunk.copies {
             let place = ChunkLocation { blob, index };
             batch.commit_copy(step, (session, &class), chunk, copy, place)?;
@@ -79,7 +80,7 @@ pub(crate) struct ChunkCommit {
 
 impl ChunkCommit {
     /// Builds the row of a new chunk. Its vendors must already have been checked.
-    fn stored_chunk(&self, step: &Step<'_>, class: &ClassRow, chunk: &ChunkRow) -> StoredChunk {
+    pub(crate) fn stored_chunk(&self, step: &Step<'_>, class: &ClassRow, chunk: &ChunkRow) -> StoredChunk {
         let mut stored_chunk = StoredChunk::from(chunk.clone());
         if step.level >= REPAIR_LEVEL {
             stored_chunk.class.clone_from(&class.name);
@@ -101,7 +102,7 @@ impl ChunkCommit {
         place: ChunkLocation,
     ) -> Result<(), TransitionError> {
         self.check_lease(step, session, class, commit_copy.lease)?;
-        let asked = disk_space(chunk.plaintext_bytes, commit_copy.pieces);
+        let asked = chunk.copy_space(commit_copy);
         let exceeded = Rejection::LeaseExceeded {
             lease: commit_copy.lease,
             vendor: commit_copy.vendor,
@@ -189,7 +190,7 @@ impl ChunkCommit {
         Ok(Some(&mut self.leased[at].2))
     }
 
-    fn check_vendors(
+    pub(crate) fn check_vendors(
         &mut self,
         step: &Step<'_>,
         class: &ClassRow,

@@ -13,12 +13,12 @@
 use crate::fat::chunks::{self, REPAIR_LEVEL};
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
-    ChunkLocation, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
+    ChunkLocation, ChunkRow, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
 };
 use crate::fat::space::SpaceBatch;
 use crate::fat::{ledger, query, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
-use crate::limits::{CHUNKS_PER_SCAN_STEP, MOVER_INSTANCE, MOVES_KEPT};
+use crate::limits::{CHUNKS_PER_SCAN_STEP, COPIES_MAX, MOVER_INSTANCE, MOVES_KEPT};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{ChunkReason, ClusterReason, PlacementReason, Rejection};
 use crate::reply::Reply;
@@ -56,7 +56,8 @@ pub(crate) fn check_level(step: &Step<'_>) -> Result<(), Rejection> {
 }
 
 /// Adds a copy for which its vendor has signed a receipt, and deletes the copies that become surplus. How the
-/// vendor was selected is recorded for as long as the copy exists.
+/// vendor was selected is recorded for as long as the copy exists. For a rebuilt shard, `other_sources` are the
+/// vendors besides `add.source` whose shards were read.
 ///
 /// # Errors
 /// Rejected if the chunk or the source copy is gone, if the target already has a copy, is offline or is not
@@ -66,8 +67,12 @@ pub fn add(
     step: &mut Step<'_>,
     add: &AddCopy,
     selection: Option<&Selection>,
+    other_sources: &[VendorId],
 ) -> Result<Reply, TransitionError> {
     check_level(step)?;
+    if add.copy.level() > step.level {
+        crate::rejection::check_level(step.level, add.copy.level())?;
+    }
     if let Some(selection) = selection {
         selection.check()?;
     }
@@ -78,15 +83,23 @@ pub fn add(
     let mut chunk = live_chunk(step, add.place, add.source.0)?;
     let class =
         query::class(step, &chunk.class)?.ok_or_else(|| Rejection::NoSuchClass(chunk.class.clone()))?;
-    let source = |copy: &crate::fat::rows::CopyRow| {
-        copy.vendor == add.source.1
-            && copy.lease == add.source.0.lease
-            && (copy.state.is_readable()
-                || is_planted(Defect::CopiedFromDamaged)
-                || is_planted(Defect::AddedToGarbage))
+    let is_usable = |copy: &&CopyRow| {
+        copy.state.is_readable()
+            || is_planted(Defect::CopiedFromDamaged)
+            || is_planted(Defect::AddedToGarbage)
     };
-    if !chunk.row.copies.iter().any(source) {
+    let Some(source) = chunk.row.find(add.source.1, add.source.0).filter(is_usable) else {
         return Err(ChunkReason::SourceUnusable { copy: add.source.0 }.into());
+    };
+    let is_rebuilt = !other_sources.is_empty();
+    if !chunk.row.accepts(&add.copy.kind)
+        || (source.kind != add.copy.kind) != is_rebuilt
+        || other_sources.len() >= COPIES_MAX as usize
+    {
+        return Err(ChunkReason::Shards {
+            chunk: chunk.row.chunk,
+        }
+        .into());
     }
     let to = add.copy.vendor;
     let has_one = chunk.row.copies.iter().any(|copy| copy.vendor == to);
@@ -105,7 +118,9 @@ pub fn add(
     copy.state = query::vendor_plan(step, to)?.copy_state(&row);
     let mut settling = ChunkCommit::default();
     settling.commit_copy(step, (add.session, &class), &chunk.row, &copy, add.place)?;
-    record_move_in_ledgers(step, add, &chunk, &copy)?;
+    for from in std::iter::once(&add.source.1).chain(other_sources) {
+        record_move_in_ledgers(step, *from, &chunk.row, &copy)?;
+    }
     chunk.row.copies.push(copy);
     if chunk.moves.len() >= MOVES_KEPT {
         chunk.moves.drain(..=chunk.moves.len() - MOVES_KEPT);
@@ -125,16 +140,21 @@ pub fn add(
 /// Records the transfer in the ledgers of both vendors.
 fn record_move_in_ledgers(
     step: &mut Step<'_>,
-    add: &AddCopy,
-    chunk: &StoredChunk,
+    from: VendorId,
+    chunk: &ChunkRow,
     copy: &CopyRow,
 ) -> Result<(), StoreError> {
-    let source = chunk.row.copies.iter().find(|it| it.vendor == add.source.1);
-    let from = source.map_or("", |source| &source.device_class);
-    let bytes = stored_bytes(chunk.row.plaintext_bytes);
+    let Some(source) = chunk
+        .copies
+        .iter()
+        .find(|it| it.vendor == from && !it.is_superseded())
+    else {
+        return Ok(());
+    };
+    let bytes = stored_bytes(chunk.contents(source).plaintext_bytes);
     ledger::record_move(
         step,
-        (add.source.1, from),
+        (from, &source.device_class),
         (copy.vendor, &copy.device_class),
         bytes,
     )
@@ -184,23 +204,30 @@ pub fn drop_copy(
 ) -> Result<Reply, TransitionError> {
     check_level(step)?;
     let mut chunk = live_chunk(step, place, name)?;
-    let here = |copy: &&crate::fat::rows::CopyRow| copy.vendor == vendor && copy.lease == name.lease;
-    let Some(state) = chunk.row.copies.iter().find(here).map(|copy| copy.state) else {
+    let Some(state) = chunk.row.find(vendor, name).map(|copy| copy.state) else {
         return Err(ChunkReason::NoSuchCopy { copy: name, vendor }.into());
     };
-    let others = chunk.row.copies.iter().filter(|copy| copy.vendor != vendor);
+    let row = &chunk.row;
     let dispensable = match state {
         CopyState::Damaged => {
-            others.filter(|copy| copy.state.is_readable()).count() > 0 || is_planted(Defect::LastCopyDropped)
+            row.count_distinct(|copy| copy.state.is_readable()) >= row.needed()
+                || is_planted(Defect::LastCopyDropped)
         }
         CopyState::Leaving => {
-            let write_quorum = query::class(step, &chunk.class)?.map_or(u32::MAX, |class| class.write_quorum);
-            let mut good = 0;
-            for copy in others.filter(|copy| copy.state == CopyState::Good) {
-                let row = query::vendor(step, copy.vendor)?;
-                good += u32::from(row.is_some_and(|row| row.state == VendorState::Healthy));
+            let class = query::class(step, &chunk.class)?;
+            let write_quorum = class.map_or(u32::MAX, |class| class.rule_for(row.shape()).write_quorum);
+            let mut healthy = Vec::new();
+            for copy in &row.copies {
+                let vendor = query::vendor(step, copy.vendor)?;
+                healthy.extend(
+                    vendor
+                        .filter(|it| it.state == VendorState::Healthy)
+                        .map(|it| it.vendor),
+                );
             }
-            let enough = good >= write_quorum || is_planted(Defect::BelowWriteQuorum);
+            let good =
+                row.count_distinct(|copy| copy.state == CopyState::Good && healthy.contains(&copy.vendor));
+            let enough = good >= write_quorum as usize || is_planted(Defect::BelowWriteQuorum);
             query::vendor_plan(step, vendor)?.forced && enough
         }
         CopyState::Good | CopyState::Deleting | CopyState::Offline => false,
@@ -221,7 +248,7 @@ fn live_chunk(step: &Step<'_>, place: ChunkLocation, copy: CopyId) -> Result<Sto
     let is_live = |chunk: &StoredChunk| {
         let copies = &chunk.row.copies;
         let has_live_copy = copies.iter().any(|copy| copy.state != CopyState::Deleting);
-        chunk.row.chunk == copy.chunk && (has_live_copy || is_planted(Defect::AddedToGarbage))
+        chunk.row.has_id(copy.chunk) && (has_live_copy || is_planted(Defect::AddedToGarbage))
     };
     let found: Result<_, StoreError> = chunks::get(step, place);
     found?

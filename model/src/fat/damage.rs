@@ -2,7 +2,7 @@
 //! space and its entry in the FAT until repair or deletion removes it. Readers use another copy in the
 //! meantime.
 
-use crate::fat::rows::{ChunkLocation, CopyRow, CopyState};
+use crate::fat::rows::{ChunkLocation, CopyState};
 use crate::fat::{audit, chunks, keys, query, vendor};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::COPIES_PER_BATCH;
@@ -77,10 +77,9 @@ fn change_states(
             continue;
         };
         let mut chunk = chunks::require(step, place)?;
-        let is_match =
-            |row: &&mut CopyRow| row.vendor == vendor && row.lease == copy.lease && from(row.state);
-        if let Some(row) = chunk.row.copies.iter_mut().find(is_match) {
-            row.state = to;
+        let at = chunk.row.position(vendor, copy);
+        if let Some(at) = at.filter(|at| from(chunk.row.copies[*at].state)) {
+            chunk.row.copies[at].state = to;
             match is_lost {
                 true => chunks::put_after_loss(step, place, chunk)?,
                 false => chunks::put(step, place, chunk)?,

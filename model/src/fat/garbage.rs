@@ -312,10 +312,9 @@ fn remove_copy(
 ) -> Result<bool, TransitionError> {
     let mut chunk = chunks::require(step, place)?;
     deleted.add(place.blob, copy, &chunk.row);
-    chunk
-        .row
-        .copies
-        .retain(|row| row.vendor != vendor || row.lease != copy.lease);
+    if let Some(at) = chunk.row.position(vendor, copy) {
+        chunk.row.copies.remove(at);
+    }
     if chunk.row.copies.is_empty() {
         step.delete(Column::Chunks, keys::chunk(place.blob, place.index));
         return Ok(true);

@@ -11,7 +11,7 @@
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::rows::{
-    ChunkLocation, CopyRow, CopyState, EventRow, HistorySubject, MoveRecord, PlacementChange,
+    ChunkLocation, ChunkRow, CopyRow, CopyState, EventRow, HistorySubject, MoveRecord, PlacementChange,
     PlacementHistoryRow, StoredChunk,
 };
 use crate::fat::{chunks, keys, ledger, query};
@@ -129,6 +129,16 @@ pub(crate) fn record_chunk_change(
     Ok(())
 }
 
+/// Records that `chunk` is about to be converted, and returns the log index of its newest event.
+pub(crate) fn record_conversion(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    chunk: &StoredChunk,
+) -> Result<Option<u64>, StoreError> {
+    let changes = vec![PlacementChange::Recoded(Box::new(chunk.row.clone()))];
+    write(step, HistorySubject::Chunk(place), chunk.event, changes)
+}
+
 /// Returns the changes that turn the copies `before` into the copies `now`.
 fn changes(
     before: &[CopyRow],
@@ -136,7 +146,9 @@ fn changes(
     moved: Option<&MoveRecord>,
     lost: bool,
 ) -> Vec<PlacementChange> {
-    let same = |one: &CopyRow, other: &CopyRow| one.vendor == other.vendor && one.lease == other.lease;
+    let same = |one: &CopyRow, other: &CopyRow| {
+        (one.vendor, one.lease, &one.kind) == (other.vendor, other.lease, &other.kind)
+    };
     let new = now.iter().filter(|is| !before.iter().any(|was| same(was, is)));
     let added = new.map(|is| PlacementChange::Came {
         vendor: is.vendor,
@@ -320,17 +332,23 @@ pub fn undo(copies: &mut Vec<CopyRow>, event: &EventRow) {
     for change in event.changes.iter().rev() {
         match change {
             PlacementChange::Came { vendor, lease, .. } => {
-                copies.retain(|copy| copy.vendor != *vendor || copy.lease != *lease);
+                // If it replaced another shard under the same lease, that one was just restored after it.
+                let is_new =
+                    |copy: &CopyRow| copy.vendor == *vendor && copy.lease == *lease && !copy.is_superseded();
+                if let Some(at) = copies.iter().position(is_new) {
+                    copies.remove(at);
+                }
             }
             PlacementChange::Turned {
                 vendor, lease, was, ..
             } => {
-                let mut copies = copies.iter_mut();
+                let mut copies = copies.iter_mut().filter(|copy| !copy.is_superseded());
                 if let Some(copy) = copies.find(|copy| copy.vendor == *vendor && copy.lease == *lease) {
                     copy.state = *was;
                 }
             }
             PlacementChange::Gone(copy) => copies.push(copy.clone()),
+            PlacementChange::Recoded(before) => copies.clone_from(&before.copies),
             PlacementChange::Counts { .. } => {}
         }
     }
@@ -352,6 +370,19 @@ pub fn copies_at(history: &HistoryPage, time: WallTime) -> Vec<CopyRow> {
         undo(&mut copies, event);
     }
     copies
+}
+
+/// Returns the row that the first conversion after `time` replaced, if there was one. It has the chunk's id and
+/// layout at `time`.
+#[must_use]
+pub fn layout_at(history: &HistoryPage, time: WallTime) -> Option<&ChunkRow> {
+    let events = events_after(history, time).iter().rev();
+    events
+        .flat_map(|event| &event.changes)
+        .find_map(|change| match change {
+            PlacementChange::Recoded(before) => Some(&**before),
+            _ => None,
+        })
 }
 
 /// Returns the effective state at `time` of a copy in `state`, given its vendor's history back to then.

@@ -35,6 +35,10 @@ pub const CHUNK_COUNTS: &[u8] = b"chunks";
 pub const PLACEMENT_SCAN: &[u8] = b"survey";
 /// `Column::System`: the pause and the rate limit of repair and of rebalancing.
 pub const MOVE_CONTROLS: &[u8] = b"move-controls";
+/// `Column::System`: the length of the conversion queue, and the gateway that works on it.
+pub const CONVERSION: &[u8] = b"conversion";
+/// `Column::Blobs`: prefix of the conversion queue.
+pub const UNCONVERTED: &[u8] = b"c";
 /// `Column::System`: the replicated wall clock.
 pub const WALL_CLOCK: &[u8] = b"wall";
 /// `Column::Blobs`: prefix of closed ledger periods.
@@ -179,6 +183,12 @@ pub fn unhealthy_of(health: Health) -> Bytes {
 #[must_use]
 pub fn unhealthy(health: Health, place: ChunkLocation) -> Bytes {
     join(&[&unhealthy_of(health), &chunk(place.blob, place.index)])
+}
+
+/// `Column::Blobs`: [`UNCONVERTED`], then the chunk's blob and index. The value is empty.
+#[must_use]
+pub fn unconverted(place: ChunkLocation) -> Bytes {
+    join(&[UNCONVERTED, &chunk(place.blob, place.index)])
 }
 
 /// `Column::Blobs`: `tc` then the id of a checkout record.

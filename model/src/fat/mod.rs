@@ -23,7 +23,7 @@
 //! loses is deleted in the same way.
 //!
 //! Each kind of transition has its own file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`],
-//! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`plan`], [`placement_scan`],
+//! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`conversion`], [`plan`], [`placement_scan`],
 //! [`invite`], [`trust`] and [`member`]. [`epoch`] takes over the table after metadata nodes were lost, and
 //! [`adopt`] recovers copies that a restored table does not reference. [`ledger`] records the service that
 //! vendors provided, and [`history`] records changes to copies. The read-only code is in [`query`],
@@ -51,6 +51,7 @@ pub mod class;
 pub mod close;
 pub mod cluster;
 pub mod commit;
+pub mod conversion;
 pub mod copies;
 pub mod damage;
 pub mod departure;
@@ -78,6 +79,8 @@ pub mod session;
 pub mod shortage;
 pub mod site;
 pub mod space;
+mod stripes;
+pub mod tolerance;
 pub mod trust;
 pub mod vendor;
 pub mod what_if;

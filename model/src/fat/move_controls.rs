@@ -1,8 +1,8 @@
-//! The operator's controls over background moves: a pause and a rate limit, each for repair and for
-//! rebalancing.
+//! The operator's controls over background moves: a pause and a rate limit, each for repair, for
+//! rebalancing and for conversion.
 //!
 //! They are stored in the FAT so that they survive a leader change. The leader enforces them when it starts a
-//! move; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or
+//! move, and a gateway when it starts a conversion; `decide` accepts a finished move regardless. Offloading for a disk's owner is never paused or
 //! limited.
 
 use crate::codec::versioned;
@@ -26,6 +26,8 @@ pub enum MoveKind {
     Repair,
     /// Moves that only even out how full the vendors are.
     Rebalance,
+    /// Conversion of chunks between whole copies and shards.
+    Conversion,
 }
 
 impl MoveKind {
@@ -35,6 +37,7 @@ impl MoveKind {
         match self {
             Self::Repair => "repair",
             Self::Rebalance => "rebalance",
+            Self::Conversion => "conversion",
         }
     }
 
@@ -58,11 +61,12 @@ pub struct MoveControl {
     pub limit: Option<NonZeroU64>,
 }
 
-/// Both controls. Without this row nothing is paused or limited.
+/// All controls. Without this row nothing is paused or limited.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveControlsRow {
     pub repair: MoveControl,
     pub rebalance: MoveControl,
+    pub conversion: MoveControl,
 }
 
 versioned!(MoveControlsRow);
@@ -73,6 +77,7 @@ impl MoveControlsRow {
         match kind {
             MoveKind::Repair => self.repair,
             MoveKind::Rebalance => self.rebalance,
+            MoveKind::Conversion => self.conversion,
         }
     }
 }
@@ -101,6 +106,7 @@ pub(crate) fn change(
     let control = match kind {
         MoveKind::Repair => &mut row.repair,
         MoveKind::Rebalance => &mut row.rebalance,
+        MoveKind::Conversion => &mut row.conversion,
     };
     match change {
         ControlChange::Paused(paused) => control.paused = paused,

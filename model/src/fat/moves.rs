@@ -9,6 +9,10 @@
 //! ignored. If there is still none, a damaged copy may be dropped so that its vendor can take a good one, and
 //! so may the copy of a vendor under a forced drain, provided that a write quorum of good copies remains and
 //! no offline vendor may still return. Otherwise the chunk is blocked, and an [`Obstacle`] gives the reason.
+//!
+//! [`shards`] decides which shard of an erasure-coded chunk the step concerns.
+
+mod shards;
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{
@@ -159,6 +163,16 @@ pub enum Need {
         /// The vendors that may receive it, best first.
         targets: Vec<VendorId>,
         reason: MoveReason,
+        /// The shard that the sources hold, if the chunk is erasure-coded.
+        shard: Option<u8>,
+    },
+    /// Rebuild a shard of which no copy can be read.
+    Rebuild {
+        shard: u8,
+        /// One copy of each readable shard. There are at least as many as the chunk has data shards.
+        sources: Sources,
+        /// The vendors that may rebuild and store it, best first.
+        targets: Vec<VendorId>,
     },
     /// It needs another copy, but none can be created now.
     Blocked(Obstacle),
@@ -177,6 +191,10 @@ pub enum Obstacle {
     TrafficLimit,
     /// This limit excludes every otherwise eligible vendor, or is the reason why a copy must move.
     Limit(Limit),
+    /// Fewer shards can be read than the chunk has data shards.
+    TooFewShards,
+    /// The chunk is only misplaced, and its conversion will place it again.
+    Conversion,
 }
 
 impl fmt::Display for Obstacle {
@@ -188,6 +206,8 @@ impl fmt::Display for Obstacle {
             Self::NoSpace(zones) if zones.is_empty() => f.write_str("no other vendor has enough free space"),
             Self::NoSpace(zones) => write!(f, "not enough free space in zone {}", zones.join(", ")),
             Self::Limit(limit) => limit.fmt(f),
+            Self::TooFewShards => f.write_str("too many vendors that have a shard are offline"),
+            Self::Conversion => f.write_str("the chunk will be moved when a gateway converts it"),
         }
     }
 }
@@ -204,49 +224,84 @@ pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Res
             Need::TrimSurplus
         });
     }
-    let sources = sources(vendors, chunk);
-    if sources.is_empty() {
-        return Ok(Need::Blocked(Obstacle::NoSource));
-    }
-    let reason = if chunk.health.lacks_copies() {
-        MoveReason::Repair
-    } else if chunk
+    let class = class.rule_for(chunk.row.shape());
+    let is_draining = chunk
         .row
         .copies
         .iter()
-        .any(|copy| copy.state == CopyState::Leaving)
-    {
+        .any(|copy| copy.state == CopyState::Leaving);
+    let reason = if chunk.health.lacks_copies() {
+        MoveReason::Repair
+    } else if is_draining {
         MoveReason::Drain
+    } else if chunk.unconverted {
+        return Ok(Need::Blocked(Obstacle::Conversion));
     } else {
         MoveReason::Placement
     };
-    let mut found = targets(vendors, &class, chunk, None);
+    let sources = sources(vendors, chunk);
+    let need = match chunk.row.shape() {
+        Some(shape) => shards::next_step(vendors, &class, chunk, shape, sources, reason),
+        None if sources.is_empty() => return Ok(Need::Blocked(Obstacle::NoSource)),
+        None => {
+            repair_targets(vendors, &class, chunk, Placing::whole(chunk, None)).map(|targets| Need::Copy {
+                sources,
+                targets,
+                reason,
+                shard: None,
+            })
+        }
+    };
+    Ok(
+        need.unwrap_or_else(|obstacle| match droppable_copy(vendors, &class, chunk) {
+            Some((copy, vendor)) if obstacle != Obstacle::TooFewShards => Need::DropCopy { copy, vendor },
+            _ => Need::Blocked(obstacle),
+        }),
+    )
+}
+
+/// The copy for which a target is sought.
+#[derive(Clone, Copy)]
+struct Placing {
+    plaintext_bytes: u64,
+    /// The vendor whose copy it replaces.
+    without: Option<VendorId>,
+}
+
+impl Placing {
+    fn whole(chunk: &StoredChunk, without: Option<VendorId>) -> Self {
+        Self {
+            plaintext_bytes: chunk.row.plaintext_bytes,
+            without,
+        }
+    }
+}
+
+/// Like [`targets`], but ignores zones if the chunk would otherwise stay under-replicated or beyond a limit.
+fn repair_targets(
+    vendors: &Vendors,
+    class: &ClassRow,
+    chunk: &StoredChunk,
+    placing: Placing,
+) -> Result<Vec<VendorId>, Obstacle> {
+    let mut found = targets(vendors, class, chunk, placing);
     let exceeded = || {
-        let (held, limits) = (counted_sites(vendors, &class, chunk, None), Limits::of(&class));
+        let (held, limits) = (counted_sites(vendors, class, chunk, None), Limits::of(class));
         limits.obstacle(&held, held.len().min(class.copies as usize), 0)
     };
-    if found.is_err() && (chunk.health.lacks_copies() || exceeded().is_some()) {
+    let exceeds_other_limit = || exceeded().is_some_and(|limit| !matches!(limit, Limit::Zone(_)));
+    if found.is_err() && (chunk.health.lacks_copies() || exceeds_other_limit()) {
         // A second copy in the same zone is better than none. It is moved once another zone has space.
         let anywhere = ClassRow {
-            zones: 0,
+            zones: 1,
             ..class.clone()
         };
-        found = targets(vendors, &anywhere, chunk, None).or(found);
+        found = targets(vendors, &anywhere, chunk, placing).or(found);
     }
     if found == Err(Obstacle::NoVendor) && !chunk.health.lacks_copies() {
         found = Err(exceeded().map_or(Obstacle::NoVendor, Obstacle::Limit));
     }
-    Ok(match found {
-        Ok(targets) => Need::Copy {
-            sources,
-            targets,
-            reason,
-        },
-        Err(obstacle) => match droppable_copy(vendors, &class, chunk) {
-            Some((copy, vendor)) => Need::DropCopy { copy, vendor },
-            None => Need::Blocked(obstacle),
-        },
-    })
+    found
 }
 
 /// Returns the sources and targets for moving the copy of `chunk` off `from`, which has requested offloading
@@ -263,17 +318,25 @@ pub fn plan_offload(
         view.is_some_and(|view| view.row.state == VendorState::Healthy)
     });
     let has_it = |copy: &CopyRow| copy.vendor == from && copy.state == CopyState::Good;
-    let moves = all_healthy && chunk.row.copies.iter().any(has_it);
-    let Some(class) = query::class(rows, &chunk.class)?.filter(|_| moves) else {
+    let Some(copy) = chunk.row.copies.iter().find(|copy| all_healthy && has_it(copy)) else {
         return Ok(None);
     };
-    let sources = sources(vendors, chunk);
-    let targets = targets(vendors, &class, chunk, Some(from)).unwrap_or_default();
+    let Some(class) = query::class(rows, &chunk.class)? else {
+        return Ok(None);
+    };
+    let contents = chunk.row.contents(copy);
+    let mut sources = sources(vendors, chunk);
+    sources.retain(|(source, _)| source.chunk == contents.chunk);
+    let placing = Placing {
+        plaintext_bytes: contents.plaintext_bytes,
+        without: Some(from),
+    };
+    let targets = targets(vendors, &class.rule_for(chunk.row.shape()), chunk, placing).unwrap_or_default();
     Ok((!sources.is_empty() && !targets.is_empty()).then_some((sources, targets)))
 }
 
 /// Serves `Query::SoleCopies`. Among the next page of the copies of `vendor` after `after`, counts the chunks
-/// that have no other readable copy. Also returns where to resume, if there are more.
+/// that cannot be read without it. Also returns where to resume, if there are more.
 pub fn sole_copies(
     rows: &dyn Read,
     vendor: VendorId,
@@ -288,7 +351,10 @@ pub fn sole_copies(
         };
         let has_it = |row: &&CopyRow| row.vendor == vendor && chunk.row.copy_id(row) == *copy;
         let is_usable = |row: &CopyRow| row.state.is_readable() || row.state == CopyState::Offline;
-        let others = sources(&vendors, &chunk).into_iter().any(|(_, at)| at != vendor);
+        let online = sources(&vendors, &chunk);
+        let is_other =
+            |row: &CopyRow| row.vendor != vendor && online.contains(&(chunk.row.copy_id(row), row.vendor));
+        let others = chunk.row.count_distinct(is_other) >= chunk.row.needed();
         if !others && chunk.row.copies.iter().find(has_it).is_some_and(is_usable) {
             sole += 1;
         }
@@ -318,12 +384,15 @@ pub(crate) fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
 }
 
 /// Returns the vendors that may receive another copy: trusted vendors first, then those in zones without a
-/// copy, then those with the most space. The copy on `without` is ignored.
+/// copy, then those with the most space. The copy that is being replaced is ignored.
 fn targets(
     vendors: &Vendors,
     class: &ClassRow,
     chunk: &StoredChunk,
-    without: Option<VendorId>,
+    Placing {
+        plaintext_bytes,
+        without,
+    }: Placing,
 ) -> Result<Vec<VendorId>, Obstacle> {
     let has_copy = |vendor: VendorId| chunk.row.copies.iter().any(|copy| copy.vendor == vendor);
     let counted = chunk
@@ -353,7 +422,7 @@ fn targets(
         return Err(Obstacle::NoVendor);
     }
     let fit = within_limits(class, counted_sites(vendors, class, chunk, without), fit)?;
-    let needed_space = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+    let needed_space = max_disk_space(plaintext_bytes, class.pieces);
     let mut ranked: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
     for view in &fit {
         let free = view.free_for(class);
@@ -381,17 +450,23 @@ pub(crate) fn counted_sites<'a>(
     chunk: &StoredChunk,
     without: Option<VendorId>,
 ) -> Vec<Site<'a>> {
-    let counts = |copy: &&CopyRow| {
-        copy.state == CopyState::Good
-            && Some(copy.vendor) != without
-            && placement::allows_device_class(class, &copy.device_class)
-    };
-    let copies = chunk.row.copies.iter().filter(counts);
-    let views = copies.filter_map(|copy| vendors.get(copy.vendor));
-    views
-        .filter(|view| placement::check_price_and_region(class, &view.row).is_ok())
-        .map(VendorView::site)
+    let copies = chunk
+        .row
+        .copies
+        .iter()
+        .filter(|copy| Some(copy.vendor) != without);
+    copies
+        .filter_map(|copy| counted_site(vendors, class, copy))
         .collect()
+}
+
+/// Returns the site of `copy`, if it counts towards `class`.
+fn counted_site<'a>(vendors: &'a Vendors, class: &ClassRow, copy: &CopyRow) -> Option<Site<'a>> {
+    let view = vendors.get(copy.vendor)?;
+    let counts = copy.state == CopyState::Good
+        && placement::allows_device_class(class, &copy.device_class)
+        && placement::check_price_and_region(class, &view.row).is_ok();
+    counts.then(|| view.site())
 }
 
 /// Returns the `candidates` on which a copy brings the chunk closer to a placement within the limits. Such a
@@ -428,9 +503,9 @@ fn droppable_copy(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk) -> O
             .get(vendor)
             .is_some_and(|view| view.row.state == VendorState::Healthy)
     };
-    let copies = chunk.row.copies.iter();
-    let good = copies.filter(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
-    let good = good.count();
+    let good = chunk
+        .row
+        .count_distinct(|copy| copy.state == CopyState::Good && is_healthy(copy.vendor));
     // An offline vendor that may return soon could take the copy that a forced drain would drop.
     let may_return = |view: &VendorView| match view.row.state {
         VendorState::Stale | VendorState::Dead => !view.plan.declared_lost,

@@ -1,4 +1,4 @@
-//! Chunks that cannot be read because their copies are offline.
+//! Chunks that cannot be read because their copies, or too many of their shards, are offline.
 //!
 //! The FAT counts a copy as good until its vendor is declared lost, or until its vendor reports the copy lost
 //! with a device. In the minutes before that, reads already fail. This module finds those chunks from the
@@ -79,16 +79,16 @@ impl Offline {
         }
     }
 
-    /// Returns whether `chunk` has good copies and all of them are offline. A chunk without a good copy is
-    /// lost or deleted.
+    /// Returns whether `chunk` has enough good copies or shards to be read, but too few of them are online. A
+    /// chunk without enough good ones is lost or deleted.
     #[must_use]
     pub fn is_unreadable(&self, chunk: &ChunkRow) -> bool {
-        let mut good = good_copies(chunk).peekable();
-        good.peek().is_some() && good.all(|copy| self.contains(copy))
+        let online = chunk.count_distinct(|copy| copy.state.is_readable() && !self.contains(copy));
+        online < chunk.needed() && chunk.count_distinct(|copy| copy.state.is_readable()) >= chunk.needed()
     }
 
     /// Counts the unreadable chunks among the next `limit` copies on the offline vendors, and returns where
-    /// to continue. A full scan counts each chunk once, at the first of its good copies.
+    /// to continue. A full scan counts each chunk once, at the first of its good copies that is offline.
     pub fn count_unreadable(
         &self,
         rows: &dyn Read,
@@ -105,8 +105,9 @@ impl Offline {
             let Some(chunk) = chunks::get(rows, *place)? else {
                 continue;
             };
-            let first = good_copies(&chunk.row).next();
-            let is_first = first.is_some_and(|copy| copy.vendor == vendor && copy.lease == name.lease);
+            let first = good_copies(&chunk.row).find(|copy| self.contains(copy));
+            let is_first =
+                first.is_some_and(|copy| copy.vendor == vendor && chunk.row.copy_id(copy) == *name);
             unreadable += u64::from(is_first && self.is_unreadable(&chunk.row));
         }
         let next = match copies.last().filter(|_| more) {

@@ -23,13 +23,16 @@
 //! it may also lack one zone, so an offline zone does not block writes either. Repair adds the missing copies
 //! later ([`super::chunks`]).
 //!
+//! For an erasure-coded class, every shard counts as a copy, and each chunk is checked against the rule for its
+//! own layout ([`ClassRow::rule_for`]).
+//!
 //! The rule that applies is the class at the time when the command is applied. If the class changes during a
 //! write, the write is rejected with `StaleSettings`, and the gateway's next attempt is checked against the
 //! new rule.
 
 use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::ledger;
-use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, VendorRow, VendorState};
+use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, StripeShape, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
@@ -301,8 +304,8 @@ pub fn check_chunk(class: &ClassRow, write_quorum: u32, chunk: &ChunkRow) -> Res
             },
         ));
     }
-    let min_pieces = u64::from(class.pieces).min(frames(chunk.plaintext_bytes));
     for (at, copy) in chunk.copies.iter().enumerate() {
+        let min_pieces = u64::from(class.pieces).min(frames(chunk.contents(copy).plaintext_bytes));
         let vendor = copy.vendor;
         if let Some(state) = bad_state(copy.state) {
             let name = chunk.copy_id(copy);
@@ -337,6 +340,29 @@ pub fn check_chunk(class: &ClassRow, write_quorum: u32, chunk: &ChunkRow) -> Res
                 },
             ));
         }
+    }
+    Ok(())
+}
+
+/// Rejects a new chunk whose stripe is malformed or is not one that `class` allows. It may have fewer data
+/// shards than the class, because a gateway uses fewer while vendors are offline.
+pub fn check_layout(class: &ClassRow, chunk: &ChunkRow) -> Result<(), Rejection> {
+    let name = chunk.chunk;
+    let is_valid = chunk.copies.iter().all(|copy| chunk.accepts(&copy.kind))
+        && chunk.count_distinct(|_| true) == chunk.copies.len()
+        && chunk.stripe.as_ref().is_none_or(|stripe| {
+            let shards = stripe.shape.shards();
+            stripe.digests.len() == usize::from(shards) && name.counter.checked_add(shards.into()).is_some()
+        });
+    if !is_valid {
+        return Err(ChunkReason::Shards { chunk: name }.into());
+    }
+    let Some(shape) = chunk.shape() else {
+        return Ok(());
+    };
+    let is_shape = |data| StripeShape::new(chunk.plaintext_bytes, data, class.parity_shards()) == Some(shape);
+    if !(2..=class.data_shards.unwrap_or(1)).any(is_shape) {
+        return Err(violation(class, Violation::Layout { chunk: name }));
     }
     Ok(())
 }

@@ -10,6 +10,7 @@
 //! copies are deleted. A revoked vendor never responds again, so its scan first acknowledges its deletion
 //! orders and confirms its closing leases on its behalf.
 
+use crate::fat::capacity::full_chunk_rule;
 use crate::fat::chunks::{self, REPAIR_LEVEL};
 use crate::fat::copies::check_level;
 use crate::fat::garbage::Referrers;
@@ -82,6 +83,7 @@ pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), 
         }
     }
     for class in query::classes(rows)? {
+        let class = full_chunk_rule(&class);
         let satisfied_by = |vendors: &mut dyn Iterator<Item = &VendorRow>| {
             let fit: Vec<&VendorRow> = vendors.filter(|row| is_suitable(&class, row)).collect();
             let zones = placement::zones(fit.iter().copied());
@@ -113,8 +115,8 @@ pub(super) fn check_classes(rows: &dyn Read, leaving: &VendorRow) -> Result<(), 
     Ok(())
 }
 
-/// Rejects the drain if, without `leaving`, the limit per owner or probation would prevent `class` from
-/// having all its copies.
+/// Rejects the drain if, without `leaving`, a limit per zone, per owner or for probation would prevent
+/// `class` from having all its copies or shards.
 fn check_limits(
     rows: &dyn Read,
     class: &ClassRow,
@@ -298,8 +300,8 @@ pub(crate) fn scan_step(
     let now = plan.copy_state(&row);
     for (name, place) in &copies {
         let mut chunk = chunks::require(step, *place)?;
-        let here = |copy: &&mut crate::fat::rows::CopyRow| copy.vendor == id && copy.lease == name.lease;
-        if let Some(copy) = chunk.row.copies.iter_mut().find(here) {
+        if let Some(at) = chunk.row.position(id, *name) {
+            let copy = &mut chunk.row.copies[at];
             let needs_update = match copy.state {
                 CopyState::Good | CopyState::Leaving | CopyState::Offline => true,
                 // A damaged copy on a vendor that will never return is the same as a missing one.

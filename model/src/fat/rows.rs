@@ -3,6 +3,7 @@
 
 mod audit;
 mod checkout;
+mod chunk;
 mod class;
 mod device;
 mod ledger;
@@ -10,13 +11,12 @@ mod placement_history;
 mod repair;
 mod reservation;
 mod selection;
+mod stripe;
 mod trust;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::{extends, follows, versioned};
-use crate::ids::{
-    BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,
-};
+use crate::ids::{BlobId, ClusterId, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId};
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,10 @@ pub use checkout::{
     CheckoutCounts, CheckoutId, CheckoutLocation, CheckoutReceiptRow, CheckoutRow, CheckoutVendor,
     DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
-pub use class::{ClassRow1, ClassRow2, ClassRow3, PlacementConstraints, PlacementConstraints1};
+pub use chunk::{ChunkRow, Contents, CopyKind, CopyRow};
+pub use class::{
+    ClassRow1, ClassRow2, ClassRow3, PlacementConstraints, PlacementConstraints1, default_write_quorum,
+};
 pub use device::{Characteristics, DeviceReport, DeviceState, OUTBOUND_ONLY_ADDRESS};
 pub use ledger::{
     AuditOutcome, Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
@@ -33,10 +36,11 @@ pub use ledger::{
 pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
 pub use repair::{
     ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, StoredChunk, StoredChunk2,
-    UnhealthyRow, VendorPlan, VendorScan,
+    StoredChunk3, UnhealthyRow, VendorPlan, VendorScan,
 };
 pub use reservation::{LeaseOriginRow, ReservationRow, VendorReservation};
 pub use selection::{ChunkNote, EvaluatedVendor, Selection, Verdict};
+pub use stripe::{ERASURE_LEVEL, ErasureCode, Stripe, StripeShape};
 pub use trust::{Probation, Terms, TrustRow};
 
 /// The cluster's identity, epoch and format level.
@@ -281,6 +285,9 @@ pub struct ClassRow {
     pub settings_version: u64,
     /// Further placement constraints.
     pub bounds: PlacementConstraints,
+    /// The number of data shards, if the class is erasure-coded. `copies` and `write_quorum` then count data
+    /// and parity shards, each of which is stored on a different vendor.
+    pub data_shards: Option<u32>,
 }
 
 /// Returns the default write quorum: more than half of `copies`. Losing one of three vendors then blocks no
@@ -384,43 +391,6 @@ impl CopyState {
     }
 }
 
-/// One copy in a chunk row.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyRow {
-    pub vendor: VendorId,
-    /// The lease under which it was written. Together with the chunk's id, this forms the copy's id.
-    pub lease: LeaseId,
-    /// The device class whose space it occupies.
-    pub device_class: String,
-    /// The number of pieces, from the receipt. The copy occupies `units::disk_space(plaintext_bytes, pieces)`
-    /// bytes.
-    pub pieces: u32,
-    /// The gateway's score for the vendor when it was chosen, from 0 to 1000.
-    pub score: u16,
-    pub state: CopyState,
-}
-
-/// A chunk of a blob, as recorded in the final FAT.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ChunkRow {
-    pub chunk: ChunkId,
-    pub plaintext_bytes: u64,
-    /// BLAKE3 of its stored bytes.
-    pub digest: Digest,
-    pub copies: Vec<CopyRow>,
-}
-
-impl ChunkRow {
-    /// Returns the id of one of this chunk's copies.
-    #[must_use]
-    pub fn copy_id(&self, copy: &CopyRow) -> CopyId {
-        CopyId {
-            chunk: self.chunk,
-            lease: copy.lease,
-        }
-    }
-}
-
 /// The location of a copy's chunk row. This is the value type of `Column::Copies`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChunkLocation {
@@ -494,4 +464,5 @@ versioned!(
     VendorPlan,
 );
 follows!(StoredChunk2 after ChunkRow, level 3);
-follows!(StoredChunk after StoredChunk2, level 5);
+follows!(StoredChunk3 after StoredChunk2, level 5);
+follows!(StoredChunk after StoredChunk3, level 7);

@@ -49,7 +49,10 @@ pub fn check(class: &ClassRow, vendor: &VendorRow) -> Result<(), ExclusionReason
 /// it.
 #[must_use]
 pub fn explain_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to: VendorId) -> Selection {
-    let needed_space = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+    let rule = class.rule_for(chunk.row.shape());
+    let class = rule.as_ref();
+    let longest = chunk.row.contents_of(chunk.row.shape().map(|_| 0));
+    let needed_space = max_disk_space(longest.plaintext_bytes, class.pieces);
     let copies = &chunk.row.copies;
     let at = copies.iter().filter_map(|copy| vendors.get(copy.vendor));
     let zones: Vec<_> = at.filter_map(|view| placement::zone(&view.row)).collect();

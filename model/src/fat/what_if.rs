@@ -6,6 +6,10 @@
 //! them from evenly spaced points in lease order, and scales the results by the ratio of the vendor's used
 //! space to the sample's. A chunk with copies on several affected vendors is counted only once.
 
+mod layout;
+
+pub use layout::LayoutEffects;
+
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::capacity::{plaintext_of, space_for};
 use crate::fat::choice::VendorLoad;
@@ -14,7 +18,7 @@ use crate::fat::ledger::{MONTH_MS, amount};
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
 use crate::fat::rows::{
-    ChunkLocation, ClassRow, ClassRow3, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
+    ChunkLocation, ClassRow, ClassRow3, CopyKind, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
 };
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
@@ -65,6 +69,13 @@ pub struct WhatIfResult {
     pub moves: PredictedMoves,
 }
 
+/// The predicted result of a scenario from format level 7 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Prediction {
+    pub result: WhatIfResult,
+    pub layout: LayoutEffects,
+}
+
 /// The part of the new data that one vendor would store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PredictedPlacement {
@@ -92,8 +103,13 @@ pub struct PredictedMoves {
     pub to: Vec<(VendorId, u64)>,
     /// The numbers of chunks that could not get a required copy, by reason.
     pub short: Vec<(String, u64)>,
-    /// The number of chunks that would have no readable copy if the vendors disappeared without a drain.
+    /// The number of chunks that could not be read if the vendors disappeared without a drain.
     pub sole: u64,
+}
+
+/// Like [`evaluate_with_layout`], but returns only the figures that all format levels have.
+pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
+    Ok(evaluate_with_layout(rows, scenario)?.map(|prediction| prediction.result))
 }
 
 /// Evaluates `scenario`. Examines at most [`WHAT_IF_COPIES_MAX`] copies, regardless of how much is stored.
@@ -101,7 +117,10 @@ pub struct PredictedMoves {
 /// # Errors
 /// The outer error is a store failure. The inner rejection means that the class is invalid or a vendor does
 /// not exist.
-pub fn evaluate(rows: &dyn Read, scenario: &WhatIf) -> Result<Result<WhatIfResult, Rejection>, StoreError> {
+pub fn evaluate_with_layout(
+    rows: &dyn Read,
+    scenario: &WhatIf,
+) -> Result<Result<Prediction, Rejection>, StoreError> {
     let at = LogPosition {
         index: 0,
         cluster_time: query::cluster_time(rows)?,
@@ -151,15 +170,17 @@ fn apply_scenario(step: &mut Step<'_>, scenario: &WhatIf) -> Result<(), Transiti
 }
 
 /// `before` is the current definition of the class.
-fn predict(
-    step: &Step<'_>,
-    scenario: &WhatIf,
-    before: Option<&ClassRow>,
-) -> Result<WhatIfResult, StoreError> {
+fn predict(step: &Step<'_>, scenario: &WhatIf, before: Option<&ClassRow>) -> Result<Prediction, StoreError> {
     let class = &scenario.class;
     let spread = |class: &ClassRow| {
         let per_owner = class.bounds.max_copies_per_owner;
-        (class.copies, class.zones, class.device_class.clone(), per_owner)
+        (
+            class.copies,
+            class.data_shards,
+            class.zones,
+            class.device_class.clone(),
+            per_owner,
+        )
     };
     let has_spread_changed = before.is_some_and(|before| spread(before) != spread(class));
     let mut vendors = Vec::new();
@@ -196,27 +217,33 @@ fn predict(
             month_micro: amount(u128::from(space) * u128::from(MONTH_MS), price),
         });
     }
-    Ok(WhatIfResult {
+    let (moves, effects) = predict_moves(step, scenario, &places, &affected_vendors)?;
+    let result = WhatIfResult {
         vendors,
         short_bytes: plaintext_of(class, layout.shortfall).min(scenario.bytes),
-        moves: predict_moves(step, scenario, &places, &affected_vendors)?,
+        moves,
         places,
+    };
+    Ok(Prediction {
+        result,
+        layout: effects,
     })
 }
 
 /// Predicts the moves of copies on drained vendors, and of chunks that would violate the class's placement
-/// rule.
+/// rule, and the effects of the class's layout.
 fn predict_moves(
     step: &Step<'_>,
     scenario: &WhatIf,
     places: &[PredictedPlacement],
     affected_vendors: &[VendorId],
-) -> Result<PredictedMoves, StoreError> {
+) -> Result<(PredictedMoves, LayoutEffects), StoreError> {
     let mut predicted = PredictedMoves {
         all: true,
         ..PredictedMoves::default()
     };
     let mut vendors = Vendors::read_with(step, scenario.class.bounds.min_availability.is_some())?;
+    let mut effects = LayoutEffects::new(&vendors, &scenario.class);
     for place in places {
         vendors.simulate_write(place.vendor, &scenario.class, place.space);
     }
@@ -244,10 +271,14 @@ fn predict_moves(
                 || (scenario.class.name == STANDARD
                     && class::BUILT_IN.contains(&chunk.class.as_str())
                     && query::defined_class(step, &chunk.class)?.is_none());
+            if is_affected {
+                found.layout.add_conversion(&scenario.class, &chunk.row);
+            }
             if is_affected || chunk.row.copies.iter().any(is_drained) {
-                found.add(step, scenario, &mut vendors, chunk, space_used_on(chunk, vendor))?;
+                found.add(step, scenario, &mut vendors, chunk)?;
             }
         }
+        effects.add_sample(&found.layout, |number| sample.scaled(number));
         predicted.copies += sample.scaled(found.copies);
         predicted.sole += sample.scaled(found.sole);
         for (target, bytes) in found.to {
@@ -261,7 +292,7 @@ fn predict_moves(
     }
     predicted.to = to.into_iter().collect();
     predicted.short = short.into_iter().collect();
-    Ok(predicted)
+    Ok((predicted, effects))
 }
 
 /// The totals for the chunks of one sample.
@@ -271,23 +302,28 @@ struct SampleTotals {
     sole: u64,
     to: BTreeMap<VendorId, u64>,
     short: BTreeMap<String, u64>,
+    layout: LayoutEffects,
 }
 
 impl SampleTotals {
-    /// Simulates the leader's moves for `chunk` until it needs no more copies or cannot get one. Each copy
-    /// uses `copy_bytes` of space.
+    /// Simulates the leader's moves for `chunk` until it needs no more copies or shards, or cannot get one.
     fn add(
         &mut self,
         step: &Step<'_>,
         scenario: &WhatIf,
         vendors: &mut Vendors,
         chunk: &StoredChunk,
-        copy_bytes: u64,
     ) -> Result<(), StoreError> {
         let is_drained = |copy: &CopyRow| scenario.without.contains(&copy.vendor);
-        let mut sources = moves::sources(vendors, chunk).into_iter();
-        let others = sources.any(|(_, vendor)| !scenario.without.contains(&vendor));
-        self.sole += u64::from(!others && chunk.row.copies.iter().any(is_drained));
+        let sources = moves::sources(vendors, chunk);
+        let remaining = chunk.row.count_distinct(|copy| {
+            !is_drained(copy) && sources.contains(&(chunk.row.copy_id(copy), copy.vendor))
+        });
+        if remaining >= chunk.row.needed() {
+            self.layout.add_repair(&chunk.row, &scenario.without);
+        } else {
+            self.sole += u64::from(scenario.without.iter().any(|vendor| has_copy(chunk, *vendor)));
+        }
         let mut chunk = chunk.clone();
         for copy in &mut chunk.row.copies {
             if copy.state == CopyState::Good && is_drained(copy) {
@@ -296,23 +332,26 @@ impl SampleTotals {
         }
         let class = query::class(step, &chunk.class)?.unwrap_or_else(|| scenario.class.clone());
         for _ in 0..COPIES_MAX {
-            let target = match moves::next_step(step, vendors, &chunk)? {
-                Need::Copy { targets, .. } => targets.first().copied(),
+            let (targets, shard) = match moves::next_step(step, vendors, &chunk)? {
+                Need::Copy { targets, shard, .. } => (targets, shard),
+                Need::Rebuild { targets, shard, .. } => (targets, Some(shard)),
                 Need::Blocked(obstacle) => {
                     *self.short.entry(obstacle.to_string()).or_default() += 1;
-                    None
+                    break;
                 }
-                Need::DropCopy { .. } | Need::Nothing | Need::TrimSurplus => None,
+                Need::DropCopy { .. } | Need::Nothing | Need::TrimSurplus => break,
             };
-            let Some((target, like)) = target.zip(chunk.row.copies.first().cloned()) else {
+            let Some((target, like)) = targets.first().copied().zip(chunk.row.copies.first().cloned()) else {
                 break;
             };
+            let copy_bytes = disk_space(chunk.row.contents_of(shard).plaintext_bytes, like.pieces);
             self.copies += 1;
             *self.to.entry(target).or_default() += copy_bytes;
             vendors.simulate_write(target, &class, copy_bytes);
             chunk.row.copies.push(CopyRow {
                 vendor: target,
                 state: CopyState::Good,
+                kind: shard.map_or(CopyKind::Whole, CopyKind::Shard),
                 device_class: class
                     .device_class
                     .clone()
@@ -331,8 +370,9 @@ fn has_copy(chunk: &StoredChunk, vendor: VendorId) -> bool {
 
 /// Returns the space that the copy of `chunk` on `vendor` uses.
 fn space_used_on(chunk: &StoredChunk, vendor: VendorId) -> u64 {
-    let copy = chunk.row.copies.iter().find(|copy| copy.vendor == vendor);
-    copy.map_or(0, |copy| disk_space(chunk.row.plaintext_bytes, copy.pieces))
+    let mut copies = chunk.row.copies.iter();
+    let copy = copies.find(|copy| copy.vendor == vendor && copy.state != CopyState::Deleting);
+    copy.map_or(0, |copy| chunk.row.copy_space(copy))
 }
 
 /// Chunks that have a copy on one vendor: either all of them, or a sample spread over the order of their

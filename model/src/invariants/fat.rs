@@ -3,6 +3,7 @@
 
 mod checkout;
 mod placement_history;
+mod stripes;
 
 use crate::fat::query::{self, scan_rows};
 use crate::fat::rows::{
@@ -20,7 +21,6 @@ use crate::namespace::rows::{BlobOwner, BlobRow, BlobStorage, Content, VersionEn
 use crate::session::OutcomeRow;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
-use crate::units::disk_space;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -46,6 +46,7 @@ pub(super) fn check(rows: &dyn Read) -> CheckResult {
     check_owners(rows, &chunks)?;
     check_health(rows, &chunks)?;
     check_queue(rows)?;
+    stripes::check(rows, &chunks)?;
     checkout::check(rows, &chunks.keys().map(|(blob, _)| *blob).collect())?;
     placement_history::check(rows, &chunks)?;
     check_outcomes(rows)
@@ -271,8 +272,9 @@ fn check_chunks(rows: &dyn Read, sums: &mut SpaceTotals) -> Result<Chunks, Store
             ensure(!chunk.copies.is_empty(), || {
                 format!("{} has no copies", chunk.chunk)
             })?;
-            let vendors: BTreeSet<VendorId> = chunk.copies.iter().map(|copy| copy.vendor).collect();
-            ensure(vendors.len() == chunk.copies.len(), || {
+            let present = || chunk.copies.iter().filter(|copy| !copy.is_superseded());
+            let vendors: BTreeSet<VendorId> = present().map(|copy| copy.vendor).collect();
+            ensure(vendors.len() == present().count(), || {
                 format!("{} has two copies on one vendor", chunk.chunk)
             })?;
             for copy in chunk
@@ -280,7 +282,7 @@ fn check_chunks(rows: &dyn Read, sums: &mut SpaceTotals) -> Result<Chunks, Store
                 .iter()
                 .filter(|copy| copy.state != CopyState::Deleting)
             {
-                let bytes = disk_space(chunk.plaintext_bytes, copy.pieces);
+                let bytes = chunk.copy_space(copy);
                 sums.entry((copy.vendor, copy.device_class.clone()))
                     .or_default()
                     .used += bytes;
@@ -337,10 +339,7 @@ fn check_orders(rows: &dyn Read, sums: &mut SpaceTotals, chunks: &Chunks) -> Che
                     copy.vendor == vendor && chunk.copy_id(copy) == name && copy.state == CopyState::Deleting
                 };
                 let copy = chunk.copies.iter().find(erasing)?;
-                Some((
-                    copy.device_class.clone(),
-                    disk_space(chunk.plaintext_bytes, copy.pieces),
-                ))
+                Some((copy.device_class.clone(), chunk.copy_space(copy)))
             });
             let ordered_space = Some((order.device_class.clone(), order.space));
             ensure(bytes == ordered_space, || {

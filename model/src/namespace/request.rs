@@ -2,7 +2,7 @@
 
 use crate::checksum::{Checksum, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow};
+use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow, ERASURE_LEVEL};
 use crate::ids::{BlobId, BucketId, ManifestId, UploadRef, UserId, VersionId, VersionName};
 use crate::namespace::rows::{Metadata, WrappedKey};
 use bytes::Bytes;
@@ -117,10 +117,17 @@ impl Body {
     #[must_use]
     pub fn level(&self) -> u32 {
         match self {
+            Self::Chunks { chunks, .. } | Self::NotedChunks { chunks, .. } if has_shards(chunks) => {
+                ERASURE_LEVEL
+            }
             Self::NotedChunks { .. } => NOTES_LEVEL,
             Self::Empty | Self::Inline { .. } | Self::Chunks { .. } => 1,
         }
     }
+}
+
+pub(crate) fn has_shards(chunks: &[ChunkRow]) -> bool {
+    chunks.iter().any(|chunk| chunk.level() >= ERASURE_LEVEL)
 }
 
 /// The format level from which gateways send notes along with the chunk rows.

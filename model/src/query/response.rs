@@ -11,7 +11,7 @@ use crate::fat::rows::{
     ChunkLocation, ClassRow1, ClosedPeriodRow, LeaseRow, LeaseVendorRow, MoveRecord, Selection, SpaceRow,
     SpaceRow1, StandingRow, TrustRow, VendorRow,
 };
-use crate::fat::what_if::WhatIfResult;
+use crate::fat::what_if::{Prediction, WhatIfResult};
 use crate::ids::{CopyId, UserId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::encryption::{self, EncryptionResponse};
@@ -130,6 +130,9 @@ pub enum QueryResponse {
     Prices(Prices),
     /// The vendors that have an assigned owner or are on probation, by id.
     Trust(Vec<(VendorId, TrustRow)>),
+    Conversions(Box<fat::conversion::ConversionPage>),
+    /// Like `WhatIf`, with the effects of the class's layout. From format level 7 on.
+    Prediction(Result<Box<Prediction>, Rejection>),
 }
 
 /// Evaluates `query`.
@@ -218,6 +221,9 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
             QueryResponse::WhatIf(fat::what_if::evaluate_before_level_7(rows, subquery)?.map(Box::new))
         }
         Query::Selections(places) => QueryResponse::Selections(selections_before_level_7(rows, places)?),
+        Query::Conversions { after, limit } => {
+            QueryResponse::Conversions(Box::new(fat::conversion::page(rows, *after, *limit)?))
+        }
         Query::Trust(subquery) => trust(rows, subquery)?,
         Query::SoleCopies { vendor, after } => {
             let (sole, next) = fat::moves::sole_copies(rows, *vendor, *after)?;
@@ -290,7 +296,7 @@ fn trust(rows: &dyn Read, subquery: &TrustQuery) -> Result<QueryResponse, StoreE
     Ok(match subquery {
         TrustQuery::Vendors => QueryResponse::Trust(fat::query::vendors_trust(rows)?),
         TrustQuery::WhatIf(subquery) => {
-            QueryResponse::WhatIf(fat::what_if::evaluate(rows, subquery)?.map(Box::new))
+            QueryResponse::Prediction(fat::what_if::evaluate_with_layout(rows, subquery)?.map(Box::new))
         }
         TrustQuery::Selections(places) => QueryResponse::Selections(fat::query::selections(rows, places)?),
     })

@@ -101,4 +101,12 @@ pub enum ClassReason {
     Latency,
     #[error("the minimum availability must be at most 100 %")]
     Availability,
+    #[error(
+        "erasure coding needs at least 2 data shards and 1 parity shard, and at most {COPIES_MAX} shards in total"
+    )]
+    Shards,
+    #[error(
+        "the write quorum must be {min} to {max} shards, so that a new chunk survives the loss of a vendor"
+    )]
+    ShardQuorum { min: u32, max: u32 },
 }

@@ -31,7 +31,7 @@ pub(super) fn rejection(reason: &Reason) -> Option<Rejection> {
         Reason::Field(reason) => Invalid(field_reason(reason)?),
         Reason::Vendor(reason) => Invalid(vendor_reason(reason)?),
         Reason::Lease(reason) => Invalid(lease_reason(reason)),
-        Reason::Chunk(reason) => Invalid(chunk_reason(reason)),
+        Reason::Chunk(reason) => Invalid(chunk_reason(reason)?),
         Reason::Placement(reason) => Placement(placement_reason(reason)),
         Reason::Violation(class, rule) => Placement(format!("{class}: {}", violation(rule)?)),
         Reason::Object(reason) => Invalid(object_reason(reason)),
@@ -176,8 +176,8 @@ fn lease_reason(reason: &LeaseReason) -> String {
     }
 }
 
-fn chunk_reason(reason: &ChunkReason) -> String {
-    match reason {
+fn chunk_reason(reason: &ChunkReason) -> Option<String> {
+    Some(match reason {
         ChunkReason::TooManyOffered => format!("more than {CHUNKS_PER_SCAN_STEP} copies"),
         ChunkReason::TooManyToTrim => format!("more than {CHUNKS_PER_SCAN_STEP} chunks"),
         ChunkReason::TooManyToCommit => format!("more than {CHUNKS_PER_SLICE} chunks at once"),
@@ -193,7 +193,8 @@ fn chunk_reason(reason: &ChunkReason) -> String {
         ChunkReason::NoSuchCopy { copy, vendor } => format!("{copy} is not at {vendor}"),
         ChunkReason::Deleted { chunk } => format!("{chunk} is gone"),
         ChunkReason::NewCopyState { copy, state } => format!("{copy} comes as {}", bad_copy_state(state)),
-    }
+        _ => return None,
+    })
 }
 
 fn placement_reason(reason: &PlacementReason) -> String {

@@ -104,6 +104,8 @@ pub enum Violation {
     ReservedDeviceClass { vendor: VendorId, device_class: String },
     #[error("too many vendors: a reservation can include at most {VENDORS_PER_RESERVATION}")]
     TooManyReservedVendors,
+    #[error("{chunk} is not erasure-coded as the class requires")]
+    Layout { chunk: ChunkId },
 }
 
 /// The rule of a class that a vendor, or one of its device classes, does not meet.
@@ -141,4 +143,7 @@ pub enum PlacementLimit {
     Owner(u32),
     #[error("vendors on probation together hold at most one copy of a chunk, and never its only copy")]
     Probation,
+    /// A zone may hold this many shards of an erasure-coded chunk.
+    #[error("a zone may hold at most {} of a chunk, so that the chunk survives the loss of the zone", count(*.0, "shard"))]
+    Zone(u32),
 }

@@ -120,6 +120,12 @@ pub enum ChunkReason {
     Deleted { chunk: ChunkId },
     #[error("{copy} cannot be committed, because it is marked as {state}")]
     NewCopyState { copy: CopyId, state: BadCopyState },
+    #[error("the shards of {chunk} do not match its layout")]
+    Shards { chunk: ChunkId },
+    #[error("{chunk} has changed since its conversion began")]
+    ConversionOutdated { chunk: ChunkId },
+    #[error("{chunk} cannot be converted until its copies from earlier conversions have been deleted")]
+    TooManySuperseded { chunk: ChunkId },
 }
 
 /// A state that a new copy must not have.

@@ -130,6 +130,7 @@ impl ClusterFixture {
             sources,
             targets,
             reason: why,
+            ..
         } = self.need(place)
         else {
             return None;

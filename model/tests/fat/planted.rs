@@ -1,11 +1,11 @@
 //! Mutation tests: each planted defect must make the test listed for it fail.
 
-use crate::repair;
+use crate::{erasure, repair};
 use ullage_model::planted::{Defect, is_detected};
 
 #[test]
 fn each_planted_defect_is_detected() {
-    let tests: [(Defect, fn()); 11] = [
+    let tests: [(Defect, fn()); 17] = [
         (
             Defect::RetiredTooEarly,
             repair::under_replicated_write_is_accepted_and_repaired_later,
@@ -46,6 +46,30 @@ fn each_planted_defect_is_detected() {
         (
             Defect::BelowWriteQuorum,
             repair::forced_drain_keeps_the_write_quorum,
+        ),
+        (
+            Defect::DuplicateShardCounted,
+            erasure::repair::two_copies_of_one_shard_count_once,
+        ),
+        (
+            Defect::LastShardTrimmed,
+            erasure::repair::a_draining_vendor_keeps_its_shard_until_that_shard_has_been_copied,
+        ),
+        (
+            Defect::ZoneLimitIgnored,
+            erasure::commits::a_zone_holds_at_most_the_parity_unless_the_class_has_one_zone,
+        ),
+        (
+            Defect::IncompleteConversion,
+            erasure::conversion::rejects_a_layout_that_is_incomplete,
+        ),
+        (
+            Defect::OtherBytesConverted,
+            erasure::conversion::rejects_a_conversion_of_other_bytes,
+        ),
+        (
+            Defect::SupersededUnderNewId,
+            erasure::conversion::old_copies_are_deleted_under_their_old_ids,
         ),
     ];
     for (defect, test) in tests {

@@ -120,6 +120,7 @@ fn move_all(cluster: &mut ClusterFixture, places: &[ChunkLocation]) -> BTreeMap<
             sources,
             targets,
             reason: why,
+            ..
         } = cluster.need(*place)
         {
             let add = cluster.add_copy_command(*place, sources[0], targets[0], why);

@@ -3,6 +3,7 @@
 
 mod checkouts;
 pub mod classes;
+mod conversion;
 pub mod features;
 mod leases;
 mod ledgers;
@@ -15,6 +16,7 @@ mod uploads;
 mod versions;
 
 use crate::agents::Agent;
+use crate::erasure::Coverage;
 use crate::support::{World, registration};
 use crate::{Action, Rule};
 use classes::OFFERS;
@@ -76,6 +78,7 @@ pub struct Cluster {
     features: Features,
     /// The leader's session, under which chunks are re-replicated.
     repair_session: Option<SessionId>,
+    pub coverage: Coverage,
 }
 
 fn pick<T>(items: &[T], number: u8) -> Option<usize> {
@@ -118,6 +121,7 @@ impl Cluster {
             quota_ceiling: QuotaCeiling::default(),
             features: Features::default(),
             repair_session: None,
+            coverage: Coverage::default(),
         };
         cluster.set_class(&rule);
         cluster.add_gateway(session);
@@ -369,6 +373,13 @@ impl Cluster {
                 gateway: number,
                 ref feature,
             } => self.use_feature(gateway(number), feature),
+            Action::Convert {
+                gateway: number,
+                chunk,
+                lease,
+                vendors,
+                crashes,
+            } => self.convert(gateway(number), chunk, (lease, vendors), crashes),
             ref other => panic!("{other:?} has no handler"),
         }
     }

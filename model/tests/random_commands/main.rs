@@ -14,6 +14,7 @@ mod support;
 
 mod agents;
 mod cluster;
+mod erasure;
 
 use cluster::Cluster;
 use cluster::features::admin::{admin_action, trust_action};
@@ -272,6 +273,14 @@ pub(crate) enum Action {
         chunk: u8,
         crashes: bool,
     },
+    /// A gateway converts a chunk to its class's layout, or crashes before it commits that.
+    Convert {
+        gateway: u8,
+        chunk: u8,
+        lease: u8,
+        vendors: u8,
+        crashes: bool,
+    },
     /// Uses a feature of format level 6.
     Feature {
         gateway: u8,
@@ -282,7 +291,9 @@ pub(crate) enum Action {
 /// The placement rule of a class.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Rule {
+    /// With `data_shards`, the number of all shards.
     copies: u32,
+    data_shards: Option<u32>,
     zones: u32,
     /// Requires SSDs (`true`) or HDDs (`false`). `None` allows any device class.
     ssd: Option<bool>,
@@ -296,6 +307,7 @@ impl Rule {
         let (zones, ssd, max_price, pieces) = (0, None, None, 1);
         Self {
             copies,
+            data_shards: None,
             zones,
             ssd,
             max_price,
@@ -312,6 +324,7 @@ fn rule() -> impl Strategy<Value = Rule> {
     let pieces = prop_oneof![2 => Just(1_u32), 1 => Just(2)];
     (copies, 0..4_u32, ssd, max_price, pieces).prop_map(|(copies, zones, ssd, max_price, pieces)| Rule {
         copies,
+        data_shards: None,
         zones,
         ssd,
         max_price,

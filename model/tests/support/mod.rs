@@ -6,6 +6,7 @@
 
 pub mod ledger;
 pub mod placement_history;
+pub mod stripes;
 
 use bytes::Bytes;
 use std::collections::BTreeMap;
@@ -16,8 +17,8 @@ use ullage_model::decide::decide;
 use ullage_model::fat::query;
 use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
-    Characteristics, ChunkRow, ClassRow, ClassRow1, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
-    PlacementConstraints, SpaceRow,
+    Characteristics, ChunkRow, ClassRow, ClassRow1, CopyKind, CopyRow, CopyState, DeviceReport, DeviceState,
+    InlineRow, PlacementConstraints, SpaceRow,
 };
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, DeviceId, Digest, LeaseId, SessionId, VendorId};
@@ -65,6 +66,7 @@ pub fn class(copies: u32, zones: u32) -> ClassRow {
         pieces: 1,
         settings_version: 0,
         bounds: PlacementConstraints::default(),
+        data_shards: None,
     }
 }
 
@@ -350,12 +352,14 @@ pub fn chunk(lease: LeaseId, counter: u32, plaintext_bytes: u64, vendors: &[Vend
         pieces: 1,
         score: 500,
         state: CopyState::Good,
+        kind: CopyKind::Whole,
     };
     ChunkRow {
         chunk: ChunkId { lease, counter },
         plaintext_bytes,
         digest: Digest::of(&counter.to_be_bytes()),
         copies: vendors.iter().map(copy).collect(),
+        stripe: None,
     }
 }
 

@@ -97,6 +97,7 @@ fn heartbeat() {
         disks: DiskReport { devices: vec![disk] },
         scrubs: scrubs(),
         traffic: TRAFFIC,
+        rebuilds: Some(super::rebuilds::report()),
         line: LinkReport {
             allowance_ms: 7000,
             sending: vec![SendProgress {
@@ -144,6 +145,7 @@ fn heartbeat_reply() {
             addresses: vec!["gateway-1:9330".into()],
         },
         urgent: vec![CopyId::default().chunk],
+        rebuild: vec![super::rebuilds::order()],
         ..old.clone().into()
     };
     check("health", &old);

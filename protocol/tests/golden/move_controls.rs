@@ -21,6 +21,10 @@ const CONTROLS: MoveControlsRow = MoveControlsRow {
         paused: true,
         limit: None,
     },
+    conversion: MoveControl {
+        paused: true,
+        limit: LIMIT,
+    },
 };
 
 #[test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use ullage_model::ids::SessionId;
 use ullage_protocol::chunk::{AccessToken, ChunkRejection, TokenAction};
+use ullage_protocol::rebuild::ShardReadRequest;
 
 pub(crate) struct Access {
     pub(crate) tokens: TokenValidator,
@@ -34,6 +35,29 @@ impl Access {
             now: self.membership.time.now(),
             session,
         })
+    }
+
+    /// Checks that the token of `request` names its copy and its reader. Returns whether the read is urgent.
+    pub(super) async fn check_shard_read(&self, request: &ShardReadRequest) -> Result<bool, ChunkRejection> {
+        let token = &request.access_token;
+        let context = self.context(Some(token), request.session).await?;
+        if self.membership.services.is_revoked(request.reader) {
+            return Err(ChunkRejection::AccessToken(format!(
+                "{} is revoked",
+                request.reader
+            )));
+        }
+        match self.tokens.check(token, &context)?.action {
+            TokenAction::ReadShard {
+                copy,
+                reader,
+                is_urgent,
+            } if (copy, reader) == (request.copy, request.reader) => Ok(is_urgent),
+            _ => Err(ChunkRejection::AccessToken(format!(
+                "it does not allow {} to read {}",
+                request.reader, request.copy
+            ))),
+        }
     }
 
     /// Checks that `token` allows `session` to read.

@@ -6,6 +6,7 @@ mod buffers;
 use super::access::Access;
 use super::clients::ClientActivity;
 use super::traffic::Traffic;
+use crate::environment::StoredBytes;
 use crate::error::DeviceError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
@@ -15,8 +16,8 @@ use crate::storage::device::{Device, Location, Wait};
 use crate::storage::local_fat::CopyEntry;
 use buffers::Buffers;
 use bytes::Bytes;
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{StreamExt as _, TryStreamExt as _};
 use std::collections::VecDeque;
 use std::io::IoSliceMut;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
 use ullage_model::units;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+use ullage_protocol::rebuild::ShardReadRequest;
 
 /// The number of frames in one disk read: 1 MiB.
 const WINDOW_FRAMES: u32 = 32;
@@ -113,6 +115,26 @@ impl Reader {
         let outcome = if result.is_ok() { "ok" } else { "refused" };
         self.metrics.reads.with_label_values(&[outcome]).inc();
         Ok(self.traffic.pace_read(result?.into_stream()))
+    }
+
+    /// See [`crate::Agent::read_shard`].
+    pub(crate) async fn read_shard(
+        self: &Arc<Self>,
+        request: ShardReadRequest,
+    ) -> Result<StoredBytes, ChunkRejection> {
+        let is_urgent = self.access.check_shard_read(&request).await?;
+        self.traffic.check_upload(is_urgent)?;
+        let stored = self.read_own(request.copy).await.inspect_err(|refusal| {
+            if matches!(refusal, ChunkRejection::NotFound(_)) {
+                // The token shows that the FAT relies on this copy, so the leader must learn that it is missing.
+                self.storage.damage.record_damaged(request.copy, true);
+            }
+        })?;
+        let sent = self.metrics.rebuild_bytes.with_label_values(&["sent"]);
+        let stored = self.traffic.pace_shard_upload(stored, is_urgent);
+        Ok(stored
+            .inspect_ok(move |part| sent.inc_by(part.len() as u64))
+            .boxed())
     }
 
     /// Streams all stored bytes of a copy, for this vendor's own use.

@@ -28,6 +28,7 @@ const REQUEST_BYTES_MAX: usize = 64 * 1024;
 pub const ROUTES: &[Route] = &[
     route(routes::CHUNK_PUT, Callers::GATEWAY.and(Callers::VENDOR)),
     route(routes::CHUNK_READ, Callers::GATEWAY),
+    route(routes::SHARD_READ, Callers::GATEWAY.and(Callers::VENDOR)),
     route(routes::CHUNK_PROVE, Callers::GATEWAY),
     route(routes::COPIES, Callers::GATEWAY),
     route(routes::PROBE_COOKIE, Callers::GATEWAY),
@@ -62,6 +63,9 @@ pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
         })
         .stream(route_of(routes::CHUNK_READ), |service: Service, _, request| {
             read::read(service.agent, request).boxed()
+        })
+        .stream(route_of(routes::SHARD_READ), |service: Service, peer, request| {
+            read::read_shard(service.agent, peer, request).boxed()
         })
         .call(
             route_of(routes::CHUNK_PROVE),

@@ -3,13 +3,16 @@
 
 use super::REQUEST_BYTES_MAX;
 use crate::agent::Agent;
+use crate::environment::StoredBytes;
 use futures::StreamExt as _;
 use std::io;
 use std::sync::Arc;
-use ullage_protocol::chunk::ReadRequest;
+use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_transport::api::{
     StreamRequest, StreamResponse, error_response, level_of, read_message, streaming_response,
 };
+use ullage_transport::identity::{Identity, Peer};
 
 pub(super) async fn read(agent: Arc<Agent>, request: StreamRequest) -> StreamResponse {
     let level = level_of(request.headers());
@@ -17,7 +20,27 @@ pub(super) async fn read(agent: Arc<Agent>, request: StreamRequest) -> StreamRes
         Ok(request) => request,
         Err(rejection) => return *rejection,
     };
-    let mut stored = match agent.read(request).await {
+    respond(agent.read(request).await, level).await
+}
+
+/// Serves a rebuilder, or a gateway that relays for one and has checked its identity.
+pub(super) async fn read_shard(agent: Arc<Agent>, peer: Peer, request: StreamRequest) -> StreamResponse {
+    let level = level_of(request.headers());
+    let request: ShardReadRequest = match read_message(request.into_body(), REQUEST_BYTES_MAX).await {
+        Ok(request) => request,
+        Err(rejection) => return *rejection,
+    };
+    if let Peer::Authenticated(Identity::Vendor(caller)) = peer
+        && caller != request.reader
+    {
+        let reason = format!("{caller} cannot read on behalf of {}", request.reader);
+        return error_response(&ChunkRejection::AccessToken(reason), level);
+    }
+    respond(agent.read_shard(request).await, level).await
+}
+
+async fn respond(stored: Result<StoredBytes, ChunkRejection>, level: u32) -> StreamResponse {
+    let mut stored = match stored {
         Ok(stored) => stored,
         Err(rejection) => return error_response(&rejection, level),
     };

@@ -1,7 +1,7 @@
 //! The background tasks that keep the stored copies correct: they delete copies and close leases on the
-//! leader's orders, verify the devices, compare the local FAT with the FAT, and send copies to other vendors.
-//! Each task has a `run` method that ends only when it is dropped, and keeps its results until a heartbeat
-//! has reported them.
+//! leader's orders, verify the devices, compare the local FAT with the FAT, send copies to other vendors, and
+//! rebuild shards. Each task has a `run` method that ends only when it is dropped, and keeps its results
+//! until a heartbeat has reported them.
 
 mod audits;
 pub(crate) mod compare;
@@ -12,6 +12,7 @@ mod offering;
 mod offload;
 mod orders;
 mod quarantine;
+mod rebuilding;
 mod scrub;
 mod sending;
 mod urgent_scrub;
@@ -32,6 +33,7 @@ use offering::Offers;
 use offload::Offload;
 use orders::Orders;
 use quarantine::Quarantine;
+use rebuilding::Rebuilder;
 use scrub::Scrubber;
 use sending::{SendQueue, Sender};
 use std::sync::Arc;
@@ -50,6 +52,7 @@ pub(crate) struct Maintenance {
     pub(crate) urgent_scrubber: UrgentScrubber,
     pub(crate) lost_devices: LostDevices,
     pub(crate) sender: Sender,
+    pub(crate) rebuilder: Rebuilder,
     pub(crate) auditor: Auditor,
     pub(crate) offload: Offload,
     pub(crate) comparer: Arc<Comparer>,
@@ -142,6 +145,7 @@ impl Maintenance {
                 metrics: Arc::clone(metrics),
                 report: Arc::clone(report),
             },
+            rebuilder: Rebuilder::new(storage, data_path, &environment.peers, metrics, report),
             auditor: Auditor {
                 audits: Audits::default(),
                 storage: Arc::clone(storage),

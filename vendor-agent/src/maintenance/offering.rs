@@ -1,6 +1,6 @@
 //! Offers quarantined copies for reuse. After a restore, a chunk can be under-replicated because its copies
 //! were moved after the backup was taken. The metadata service lists such chunks, and the vendor offers the
-//! copies that it has of them.
+//! copies that it has of them. Each missing shard of an erasure-coded chunk is listed under its own id.
 
 use crate::environment::MetadClient;
 use crate::error::AgentError;

@@ -5,6 +5,7 @@ mod metad;
 mod peers;
 pub(crate) mod probe;
 mod routes;
+mod shard_reads;
 
 pub use metad::NetworkMetad;
 pub use peers::NetworkPeers;

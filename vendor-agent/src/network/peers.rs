@@ -2,7 +2,8 @@
 //! returned as they arrive, and a link failure is converted into a report.
 
 use super::routes::Routes;
-use crate::environment::{ChunkParts, HopReports, PeerSender};
+use super::shard_reads;
+use crate::environment::{ChunkParts, HopReports, PeerSender, StoredBytes};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -20,13 +21,14 @@ use tokio::time::timeout;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
+use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::routes;
 use ullage_transport::client::{Client, IncomingBody, Target};
 use ullage_transport::frame::{FrameError, framed, messages};
 use ullage_transport::identity::Expect;
 
 /// How long the next hop may take to accept or reject a chunk. This is longer than it waits for memory.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the next hop may go without consuming available bytes or sending a report, on a local network.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(15);
 /// The size limit of a report. The largest one is a signed list with the maximum number of receipts.
@@ -163,6 +165,10 @@ impl PeerSender for NetworkPeers {
             .boxed()
     }
 
+    fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredBytes, ChunkRejection>> {
+        async move { shard_reads::read_by_any_route(&self.client, &self.routes, &request).await }.boxed()
+    }
+
     fn set_gateways(&self, addresses: Vec<String>) {
         self.routes.learn_gateways(addresses);
     }
@@ -174,7 +180,7 @@ impl PeerSender for NetworkPeers {
 
 /// Returns whether another route might succeed. A gateway may be overloaded with relays, but if the vendor
 /// itself is overloaded, no other route helps.
-fn should_try_another_route(refusal: &ChunkRejection, route: &Target) -> bool {
+pub(super) fn should_try_another_route(refusal: &ChunkRejection, route: &Target) -> bool {
     match refusal {
         ChunkRejection::Link(_) => true,
         ChunkRejection::Overloaded => route.expect == Expect::AnyGateway,
@@ -298,7 +304,7 @@ async fn next_report(
 }
 
 /// Reads the rejection from the response of a next hop that did not accept the chunk.
-async fn read_rejection(body: IncomingBody) -> ChunkRejection {
+pub(super) async fn read_rejection(body: IncomingBody) -> ChunkRejection {
     let collected = Limited::new(body, REJECTION_BYTES_MAX).collect();
     match timeout(RESPONSE_TIMEOUT, collected).await {
         Ok(Ok(collected)) => {

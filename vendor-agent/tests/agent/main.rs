@@ -18,5 +18,6 @@ mod maintenance;
 mod moves;
 mod network;
 mod quarantine;
+mod rebuilds;
 mod support;
 mod traffic;

@@ -10,6 +10,7 @@ use serde_json::{Map, Number, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::Secret;
 use ullage_model::{text, units};
 
@@ -48,6 +49,10 @@ pub(super) struct Document {
 #[serde(deny_unknown_fields, default)]
 pub(super) struct Class {
     pub(super) copies: Option<u32>,
+    #[serde(alias = "dataShards")]
+    pub(super) data_shards: Option<u32>,
+    #[serde(alias = "parityShards")]
+    pub(super) parity_shards: Option<u32>,
     #[serde(alias = "writeQuorum", alias = "least")]
     pub(super) write_quorum: Option<u32>,
     pub(super) zones: Option<u32>,
@@ -159,8 +164,9 @@ impl Document {
             self.users.iter().map(|user| user.access_key.as_str()),
         )?;
         check_unique("bucket", self.buckets.iter().map(|bucket| bucket.name.as_str()))?;
-        for name in self.classes.keys() {
+        for (name, class) in &self.classes {
             check_name("class", name)?;
+            class.redundancy(name)?;
         }
         for policy in &self.policies {
             if BUILT_IN.contains(&policy.name.as_str()) {
@@ -221,6 +227,18 @@ impl Document {
             },
             Some(_) => Err("the policy must be a name or a policy document".to_owned()),
         }
+    }
+}
+
+impl Class {
+    /// Returns the layout that the document specifies for the class called `name`, if any.
+    pub(super) fn redundancy(&self, name: &str) -> Result<Option<Redundancy>, String> {
+        Redundancy::from_settings(self.copies, self.data_shards, self.parity_shards).map_err(|error| {
+            format!(
+                "class {name}: {}. Set either `copies`, or `data_shards` and `parity_shards`",
+                error.0
+            )
+        })
     }
 }
 

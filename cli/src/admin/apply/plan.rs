@@ -15,11 +15,11 @@ use ullage_admin_api::buckets::{
 };
 use ullage_admin_api::classes::{self, ClassRule, ListClasses, SetClass};
 use ullage_admin_api::fat::ListUserObjects;
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_admin_api::users::{
     self, AccessKey, CreateUser, GetUserPolicy, ListAccessKeys, ListUsers, NewPolicy, NewUser, SetUserPolicy,
 };
 use ullage_admin_api::{EncodedRequest, Request as _};
-use ullage_model::fat::rows::majority;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::units;
 
@@ -148,17 +148,35 @@ fn plan_class_change(
     existing: Option<&classes::Class>,
 ) -> anyhow::Result<Option<Change>> {
     let mut changed = ChangedSettings::default();
-    let Some(copies) = changed.merge("copies", desired.copies, existing.map(|it| it.copies)) else {
+    let stored = existing.map(classes::Class::redundancy);
+    let Some(redundancy) = desired.redundancy(name).map_err(BadConfiguration)?.or(stored) else {
         bail!(BadConfiguration(format!(
-            "class {name} does not exist yet, so the document must specify its `copies`"
+            "class {name} does not exist yet, so the document must specify its `copies`, or its `data_shards` and \
+             `parity_shards`"
         )));
     };
+    changed.merge("copies", desired.copies, stored.and_then(Redundancy::copies));
+    changed.merge(
+        "data_shards",
+        desired.data_shards,
+        stored.and_then(Redundancy::data_shards),
+    );
+    changed.merge(
+        "parity_shards",
+        desired.parity_shards,
+        stored.and_then(Redundancy::parity_shards),
+    );
     let write_quorum = changed.merge("least", desired.write_quorum, existing.map(|it| it.least));
-    // If the write quorum is the default majority, keep deriving it from the number of copies.
-    let use_default_quorum =
-        desired.write_quorum.is_none() && existing.is_none_or(|it| it.least == majority(it.copies));
+    // A default write quorum keeps following the layout, and one that was chosen does not carry over a conversion.
+    let follows_layout = |class: &classes::Class| {
+        let stored = class.redundancy();
+        class.least == stored.default_write_quorum() || stored.needs_conversion_to(redundancy)
+    };
+    let use_default_quorum = desired.write_quorum.is_none() && existing.is_none_or(follows_layout);
     let body = ClassRule {
-        copies,
+        copies: redundancy.copies(),
+        data_shards: redundancy.data_shards(),
+        parity_shards: redundancy.parity_shards(),
         least: write_quorum.filter(|_| !use_default_quorum),
         zones: changed
             .merge("zones", desired.zones, existing.map(|it| it.zones))

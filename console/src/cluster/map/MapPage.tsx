@@ -162,6 +162,7 @@ function overlayOf(
     chunk: chunk && {
       cell: cellOf(index, resource.data?.chunks.length ?? 1),
       holders: liveCopies(chunk).map((it) => it.vendor),
+      isCoded: Boolean(chunk.stripe),
     },
     leaving,
     incomingBytes: new Map(whatIf ? receivers(whatIf).map((it) => [it.vendor, it.moved]) : []),

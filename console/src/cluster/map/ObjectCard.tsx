@@ -1,18 +1,21 @@
 // Shows the object that is highlighted on the map, with a chunk selector.
 
 import { folderHref, objectHref } from "../../buckets/paths";
+import { describeLayout } from "../../classes/layout";
 import { formatBytes, formatCount, formatDate, plural } from "../../format";
 import { Button, Card, Loaded, Name, Notice } from "../../ui";
 import type { ObjectName } from "../types";
 import { ChunkStrip } from "./ChunkStrip";
 import { cellOf, type Placement } from "./placement";
+import { ShardTable } from "./ShardTable";
 import type { TrackedObject } from "./useObject";
 
+/** Each status with its label for a replicated object and for an erasure-coded one. */
 const LEGEND = [
-  ["good", "fully replicated"],
-  ["leaving", "moving"],
-  ["degraded", "under-replicated"],
-  ["unreadable", "unreadable"],
+  ["good", "fully replicated", "complete"],
+  ["leaving", "moving", "moving"],
+  ["degraded", "under-replicated", "degraded"],
+  ["unreadable", "unreadable", "unreadable"],
 ] as const;
 
 export function ObjectCard({
@@ -26,9 +29,11 @@ export function ObjectCard({
 }) {
   const { resource, placement } = tracked;
   const object = resource.data;
+  const stripe = (tracked.chunk ?? object?.chunks[0])?.stripe;
   const details = object && [
     formatBytes(object.length),
     placement && `${plural(object.chunks.length, "chunk")} on ${plural(placement.byVendor.size, "vendor")}`,
+    stripe && describeLayout(stripe),
     `class ${object.class}`,
     `stored ${formatDate(object.stored)}`,
     name.version && `version ${name.version}`,
@@ -82,6 +87,7 @@ function Chunks({
   count: number;
 }) {
   const { index = 0, chunk, choose } = tracked;
+  const isCoded = tracked.resource.data?.chunks.some(({ stripe }) => stripe);
   const selected =
     chunk &&
     `Chunk ${formatCount(index + 1)} of ${formatCount(count)}: ${formatBytes(chunk.length)} at offset ${formatBytes(chunk.offset)}`;
@@ -103,10 +109,10 @@ function Chunks({
       </div>
       <div class="row spread chunk-caption">
         <ul class="legend">
-          {LEGEND.filter(([status]) => placement.counts[status] > 0).map(([status, label]) => (
+          {LEGEND.filter(([status]) => placement.counts[status] > 0).map(([status, replicated, coded]) => (
             <li key={status}>
               <span class={`swatch chunk-${status}`} />
-              <strong>{formatCount(placement.counts[status])}</strong> {label}
+              <strong>{formatCount(placement.counts[status])}</strong> {isCoded ? coded : replicated}
             </li>
           ))}
           {count > placement.cells.length && <li>Each cell shows the worst status of its chunks.</li>}
@@ -120,6 +126,7 @@ function Chunks({
           )}
         </div>
       </div>
+      {chunk && <ShardTable chunk={chunk} vendors={tracked.vendors} />}
     </div>
   );
 }

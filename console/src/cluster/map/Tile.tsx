@@ -13,7 +13,7 @@ import type { VendorChunks } from "./placement";
 /** The data drawn over the vendors: an object, one of its chunks, or a simulated removal. */
 export interface Overlay {
   byVendor?: Map<Id, VendorChunks>;
-  chunk?: { cell: number; holders: Id[] };
+  chunk?: { cell: number; holders: Id[]; isCoded?: boolean };
   leaving: Vendor[];
   /** The bytes that each vendor would receive from the removed vendors. */
   incomingBytes: Map<Id, number>;
@@ -77,7 +77,7 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
           <span class="hint">{formatUsage(spaceOf(vendor))}</span>
           <span class="row spread hint">
             <span>{roundTrip}</span>
-            {stored && <span class="tile-count">{plural(stored.copies, "chunk")}</span>}
+            {stored && <span class="tile-count">{describeStored(stored)}</span>}
           </span>
           {stored && <ChunkStrip cells={stored.cells} selected={overlay.chunk?.cell} />}
           <span class="row tile-badges">
@@ -92,12 +92,19 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
   );
 }
 
+function describeStored({ copies, shards }: VendorChunks): string {
+  const parts = [shards > 0 && plural(shards, "shard"), copies > shards && plural(copies - shards, "chunk")];
+  return parts.filter(Boolean).join(", ");
+}
+
 /** Returns a text description of the overlay on a vendor's tile. */
 export function describeOverlay(vendor: Vendor, overlay: Overlay): string[] {
   const stored = storedChunksOf(vendor, overlay);
   const incoming = overlay.incomingBytes.get(vendor.vendor);
   const phrases = [];
-  if (stored) phrases.push(overlay.chunk ? "Stores this chunk" : `Stores ${plural(stored.copies, "chunk")}`);
+  if (stored && overlay.chunk)
+    phrases.push(overlay.chunk.isCoded ? "Stores a shard of this chunk" : "Stores this chunk");
+  else if (stored) phrases.push(`Stores ${describeStored(stored)}`);
   if (stored?.unreadable) phrases.push(`${plural(stored.unreadable, "copy", "copies")} unreadable here`);
   if (isSending(vendor)) phrases.push(describeTransfer(vendor));
   if (overlay.leaving.includes(vendor)) phrases.push("Removed in this simulation");

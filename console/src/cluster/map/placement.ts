@@ -12,6 +12,8 @@ export type ChunkStatus = (typeof CHUNK_STATUSES)[number];
 /** The object's copies on one vendor. */
 export interface VendorChunks {
   copies: number;
+  /** How many of those copies are shards. */
+  shards: number;
   unreadable: number;
   cells: ChunkStatus[];
 }
@@ -24,7 +26,7 @@ export interface Placement {
   byVendor: Map<Id, VendorChunks>;
 }
 
-/** `requiredCopies` is the class's replication factor, and `alive` is the set of online vendors. */
+/** `requiredCopies` applies to chunks that are stored as whole copies, and `alive` is the set of online vendors. */
 export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: Set<Id>): Placement {
   const blank = () => Array<ChunkStatus>(Math.min(chunks.length, CELLS_MAX)).fill("none");
   const placement: Placement = {
@@ -34,17 +36,24 @@ export function placementOf(chunks: FatChunk[], requiredCopies: number, alive: S
   };
   for (const [index, chunk] of chunks.entries()) {
     const cell = cellOf(index, chunks.length);
-    const readable: ChunkStatus[] = [];
-    for (const { vendor, state } of liveCopies(chunk)) {
+    // Two copies of the same shard count once.
+    const readable = new Map<number, ChunkStatus>();
+    for (const [position, { vendor, state, shard }] of liveCopies(chunk).entries()) {
       const status = alive.has(vendor) && (state === "good" || state === "leaving") ? state : "unreadable";
-      const stored = placement.byVendor.get(vendor) ?? { copies: 0, unreadable: 0, cells: blank() };
+      const stored = placement.byVendor.get(vendor) ?? {
+        copies: 0,
+        shards: 0,
+        unreadable: 0,
+        cells: blank(),
+      };
       placement.byVendor.set(vendor, stored);
       stored.copies++;
+      if (shard != null) stored.shards++;
       keepWorst(stored.cells, cell, status);
       if (status === "unreadable") stored.unreadable++;
-      else readable.push(status);
+      else if (readable.get(shard ?? position) !== "leaving") readable.set(shard ?? position, status);
     }
-    const status = statusOfChunk(readable, requiredCopies);
+    const status = statusOfChunk(chunk, [...readable.values()], requiredCopies);
     placement.counts[status]++;
     keepWorst(placement.cells, cell, status);
   }
@@ -61,9 +70,10 @@ export function cellOf(index: number, count: number): number {
   return Math.floor((index * Math.min(count, CELLS_MAX)) / count);
 }
 
-function statusOfChunk(readable: ChunkStatus[], requiredCopies: number): ChunkStatus {
-  if (!readable.length) return "unreadable";
-  if (readable.length < requiredCopies) return "degraded";
+function statusOfChunk({ stripe }: FatChunk, readable: ChunkStatus[], requiredCopies: number): ChunkStatus {
+  if (readable.length < (stripe?.data_shards ?? 1)) return "unreadable";
+  if (readable.length < (stripe ? stripe.data_shards + stripe.parity_shards : requiredCopies))
+    return "degraded";
   return readable.includes("leaving") ? "leaving" : "good";
 }
 

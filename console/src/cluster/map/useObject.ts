@@ -3,6 +3,7 @@
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { admin } from "../../api/client";
 import { ApiError } from "../../api/http";
+import { lossesSurvived } from "../../classes/layout";
 import { type Resource, useLoad } from "../../hooks";
 import { REFRESH_MS } from "../load";
 import type { ObjectName, Vendor } from "../types";
@@ -54,7 +55,16 @@ export function useObject(name: ObjectName | undefined, vendors: Vendor[]) {
     [history.data, chunk],
   );
   const choose = (index?: number) => setSelection({ firstChunk: first, index });
-  return { resource: { ...resource, data: object }, placement, index, chunk, choose, history, eventGroups };
+  return {
+    resource: { ...resource, data: object },
+    vendors,
+    placement,
+    index,
+    chunk,
+    choose,
+    history,
+    eventGroups,
+  };
 }
 
 /** Reloads an expensive resource when the object's copies change, and retries periodically after a failure. */
@@ -80,10 +90,11 @@ async function loadObject(name: ObjectName, signal: AbortSignal) {
     admin("GET", "classes", { signal }),
   ]);
   const findClass = (className: string) => classes.find((it) => it.name === className);
+  // Amazon's storage classes are placed like STANDARD until the operator defines them.
+  const rule = findClass(object.class) ?? findClass("STANDARD");
   return {
     ...object,
-    // Amazon's storage classes are placed like STANDARD until the operator defines them.
-    requiredCopies: (findClass(object.class) ?? findClass("STANDARD"))?.copies ?? 1,
+    requiredCopies: rule ? lossesSurvived(rule) + 1 : 1,
     fingerprint: object.chunks
       .map((it) => [it.chunk, it.copies.map((copy) => copy.vendor + copy.state)])
       .join(),

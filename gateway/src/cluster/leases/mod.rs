@@ -244,14 +244,14 @@ impl LeasePool {
         Some(placement)
     }
 
-    /// Allocates a chunk id under `lease`. Returns `None` if the lease is not in the pool or its counter is
-    /// exhausted.
+    /// Allocates a chunk id under `lease`, and the following ids for the chunk's `shards`. Returns `None` if the
+    /// lease is not in the pool or its counter is exhausted.
     #[must_use]
-    pub fn next_chunk_id(&self, class: &str, lease: LeaseId) -> Option<ChunkId> {
+    pub fn next_chunk_id(&self, class: &str, lease: LeaseId, shards: u8) -> Option<ChunkId> {
         let mut classes = self.lock();
         let entry = find(&mut classes, class, lease)?;
         let counter = entry.next_chunk;
-        entry.next_chunk = counter.checked_add(1)?;
+        entry.next_chunk = counter.checked_add(1 + u32::from(shards))?;
         Some(ChunkId { lease, counter })
     }
 

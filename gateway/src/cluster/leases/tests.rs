@@ -61,6 +61,7 @@ fn class(device_class: Option<&str>) -> ClassRow {
         pieces: 1,
         settings_version: 1,
         bounds: ullage_model::fat::rows::PlacementConstraints::default(),
+        data_shards: None,
     }
 }
 

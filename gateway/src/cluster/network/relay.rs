@@ -4,16 +4,21 @@
 //! and the reports in the other, so a relay buffers no more than its HTTP/2 windows. The target checks the
 //! access token as for any chunk. It sees the gateway as the sender, so the gateway must reject revoked
 //! vendors on its behalf.
+//!
+//! A vendor that rebuilds a shard reads its sources through the same relay slots. The gateway checks that the
+//! caller is the reader that the request names, and the source checks that the access token names that reader.
 
 use super::agents::success_body;
-use super::{CHANNEL_WRITES, NetworkAgents};
+use super::{CHANNEL_READS, CHANNEL_WRITES, NetworkAgents};
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http_body::Frame;
-use http_body_util::{BodyExt as _, StreamBody};
+use http_body_util::{BodyExt as _, Full, StreamBody};
 use prometheus::{IntCounter, Registry};
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -21,10 +26,14 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
 use ullage_model::codec;
 use ullage_model::ids::VendorId;
+use ullage_model::limits::CHUNK_BYTES_MAX;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
+use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::routes;
-use ullage_transport::api::{StreamRequest, StreamResponse, error_response, level_of, streaming_response};
+use ullage_transport::api::{
+    StreamRequest, StreamResponse, error_response, level_of, read_message, streaming_response,
+};
 use ullage_transport::client::IncomingBody;
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Identity, Peer};
@@ -100,6 +109,45 @@ impl Relay {
             Ok(reports) => reports,
             Err(rejection) => return error_response(&rejection, level),
         };
+        self.respond(slot, reports.into_data_stream().boxed(), progress)
+    }
+
+    /// Handles `SHARD_READ` from a vendor.
+    pub(super) async fn read_shard(self: Arc<Self>, peer: Peer, request: StreamRequest) -> StreamResponse {
+        let level = level_of(request.headers());
+        let slot = match self.admit(peer) {
+            Ok(slot) => slot,
+            Err(rejection) => return error_response(&rejection, level),
+        };
+        let opened = timeout(ACCEPT_TIMEOUT, self.open_shard(slot.sender, request)).await;
+        let timed_out = |_| Err(link(&"the source did not respond in time"));
+        let shard = match opened.unwrap_or_else(timed_out) {
+            Ok(shard) => shard,
+            Err(rejection) => return error_response(&rejection, level),
+        };
+        let progress = Arc::new(Notify::new());
+        let (arrived, relayed_bytes) = (Arc::clone(&progress), self.relayed_bytes.clone());
+        let mut left = stored_bytes(CHUNK_BYTES_MAX);
+        let data = shard.into_data_stream().map(move |data| -> io::Result<Bytes> {
+            let data = data?;
+            let rest = left.checked_sub(data.len() as u64);
+            left = rest.ok_or_else(|| io::Error::other("the shard exceeds the maximum chunk size"))?;
+            if !data.is_empty() {
+                arrived.notify_one();
+            }
+            relayed_bytes.inc_by(data.len() as u64);
+            Ok(data)
+        });
+        self.respond(slot, data.boxed(), progress)
+    }
+
+    /// Passes `body` on to the sender until it ends, `progress` stalls or the sender is revoked.
+    fn respond(
+        &self,
+        slot: Slot,
+        body: BoxStream<'static, io::Result<Bytes>>,
+        progress: Arc<Notify>,
+    ) -> StreamResponse {
         // Use a separate task, so that the timeout also ends a relay whose sender does not read the response.
         let (output, mut response) = mpsc::channel(1);
         let port = Arc::clone(&self.agents.port);
@@ -108,13 +156,36 @@ impl Relay {
             tokio::select! {
                 biased;
                 () = output.closed() => {}
-                () = pass_reports(reports, &output) => {}
+                () = pass_on(body, &output) => {}
                 () = stalled => tracing::debug!(sender = %slot.sender, "aborted a relayed chunk that made no progress"),
                 () = port.revocation_of(slot.sender) => tracing::debug!(sender = %slot.sender, "aborted a relayed chunk of a revoked vendor"),
             }
             drop(slot);
         });
         streaming_response(stream::poll_fn(move |context| response.poll_recv(context)))
+    }
+
+    /// Sends the request of `sender` to the source, and returns the body of its response.
+    async fn open_shard(
+        &self,
+        sender: VendorId,
+        request: StreamRequest,
+    ) -> Result<IncomingBody, ChunkRejection> {
+        let request: ShardReadRequest = read_message(request.into_body(), HEADER_BYTES_MAX)
+            .await
+            .map_err(|_| ChunkRejection::Header("the request for a shard cannot be decoded".to_owned()))?;
+        if request.reader != sender {
+            let reason = format!("{sender} cannot read on behalf of {}", request.reader);
+            return Err(ChunkRejection::AccessToken(reason));
+        }
+        let target = self.agents.known_target(request.source, CHANNEL_READS)?;
+        let body = Full::new(codec::encode(&request));
+        let body = body.map_err(|never: Infallible| match never {}).boxed_unsync();
+        let opened = self
+            .agents
+            .client
+            .open(&target, routes::SHARD_READ, HeaderMap::new(), body);
+        success_body(opened.await).await
     }
 
     fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRejection> {
@@ -154,7 +225,7 @@ impl Relay {
             codec::decode(&encoded).map_err(|error| ChunkRejection::Header(error.to_string()))?;
         let hop = header.route.first();
         let hop = hop.ok_or_else(|| ChunkRejection::Header("its route is empty".to_owned()))?;
-        if header.plaintext_bytes > ullage_model::limits::CHUNK_BYTES_MAX {
+        if header.plaintext_bytes > CHUNK_BYTES_MAX {
             return Err(ChunkRejection::Header("the chunk is too long".to_owned()));
         }
         let target = self.agents.known_target(hop.vendor, CHANNEL_WRITES)?;
@@ -197,10 +268,10 @@ fn take_slot(running: &mut BTreeMap<VendorId, usize>, sender: VendorId) -> bool 
     is_free
 }
 
-async fn pass_reports(reports: IncomingBody, output: &mpsc::Sender<io::Result<Bytes>>) {
-    let mut reports = reports.into_data_stream();
-    while let Some(bytes) = reports.next().await {
-        if output.send(bytes).await.is_err() {
+async fn pass_on(mut body: BoxStream<'static, io::Result<Bytes>>, output: &mpsc::Sender<io::Result<Bytes>>) {
+    while let Some(bytes) = body.next().await {
+        let has_failed = bytes.is_err();
+        if output.send(bytes).await.is_err() || has_failed {
             return;
         }
     }

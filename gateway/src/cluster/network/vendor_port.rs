@@ -1,5 +1,5 @@
 //! The port at which vendors connect to this gateway. Outbound-only vendors make reversed connections to it
-//! (`ullage_transport::reverse`), and any vendor may send it a chunk to relay (`relay.rs`).
+//! (`ullage_transport::reverse`), and any vendor may use it as a relay to another (`relay.rs`).
 //!
 //! The port may be open to the internet. A connection that has not proved a vendor's identity is closed after
 //! [`HANDSHAKE_TIMEOUT`], or three times that if it has begun an ordinary TLS handshake. At most
@@ -42,8 +42,12 @@ const RELAY: Route = Route {
     callers: Callers::VENDOR,
     body_bytes: 0,
 };
+const SHARD_RELAY: Route = Route {
+    path: routes::SHARD_READ,
+    ..RELAY
+};
 /// The routes that a gateway's vendor port serves.
-pub const VENDOR_PORT_ROUTES: &[Route] = &[RELAY];
+pub const VENDOR_PORT_ROUTES: &[Route] = &[RELAY, SHARD_RELAY];
 
 /// State that is shared by the vendor port and the vendor client.
 #[derive(Debug, Default)]
@@ -143,9 +147,13 @@ impl VendorPort {
 
     /// Serves until `stop`.
     pub(crate) fn serve(self, credentials: Credentials, stop: CancellationToken) -> BoxFuture<'static, ()> {
-        let api = Api::new(self.relay).stream(RELAY, |relay: Arc<Relay>, peer, request| {
-            relay.put(peer, request).boxed()
-        });
+        let api = Api::new(self.relay)
+            .stream(RELAY, |relay: Arc<Relay>, peer, request| {
+                relay.put(peer, request).boxed()
+            })
+            .stream(SHARD_RELAY, |relay: Arc<Relay>, peer, request| {
+                relay.read_shard(peer, request).boxed()
+            });
         let limits = ServerLimits {
             handshakes: HANDSHAKES_MAX,
             handshake: HANDSHAKE_TIMEOUT,

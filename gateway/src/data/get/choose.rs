@@ -11,7 +11,7 @@ use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::limits::{READ_AHEAD_BYTES, SEGMENT_BYTES};
 use std::time::Duration;
-use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, VendorState};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, VendorState};
 use ullage_model::ids::VendorId;
 
 /// Scores within this many points of the best count as equal, and the load is shared among those vendors. A
@@ -77,7 +77,7 @@ fn is_fast(rate: Option<u64>) -> bool {
     rate.is_some_and(|rate| rate >= FAST_RATE)
 }
 
-/// Returns the copies that the next request may use, in order of preference, including those at slow vendors.
+/// Returns the copies of `kind` that the next request may use, in order of preference, including those at slow vendors.
 /// A vendor that has failed recently or is offline is returned only if nothing else is left, and a copy that
 /// is damaged or about to be deleted only after that.
 ///
@@ -87,9 +87,11 @@ pub(super) fn candidates<'a>(
     engine: &Engine,
     session: &Session,
     segment: &'a Segment,
+    kind: &CopyKind,
     tried: &[&CopyRow],
 ) -> Vec<&'a CopyRow> {
-    let untried = segment.row.copies.iter().filter(|copy| !tried.contains(copy));
+    let copies = segment.row.copies.iter();
+    let untried = copies.filter(|copy| copy.kind == *kind && !tried.contains(copy));
     let mut copies: Vec<&CopyRow> = untried.collect();
     if copies.iter().any(|copy| copy.state == CopyState::Good) {
         copies.retain(|copy| copy.state == CopyState::Good);

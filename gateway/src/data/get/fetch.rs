@@ -8,27 +8,35 @@
 //! The total duration of a request is not limited. If it falls behind, a second request (a hedge) is sent to
 //! another copy, and if it fails, the next copy takes over. All requests fill one buffer and request only the
 //! missing frames.
+//!
+//! In an erasure-coded chunk, the copies are those of the data shard that holds the frames, and usually there
+//! is only one. Decoding from the other shards then takes the place of the next copy, both as a hedge and after
+//! a failure. A segment is fetched one shard at a time, so it stays valid if the chunk is converted to another
+//! layout during the read.
 
 use super::choose;
-use super::hedge::{self, Reason};
-use super::transfer::{ReadFault, ReadTransfer, has_stalled, record_read_failure};
+use super::decode::{self, Decoded};
+use super::hedge::{self, Pace, Reason};
+use super::shards::{self, DataShard};
+use super::transfer::{CopyRead, ReadFault, ReadTransfer, has_stalled, record_read_failure};
 use crate::cluster::flow::{Admission, Permit};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
-use crate::data::get::verify::FrameSpan;
+use crate::data::get::verify::{FrameDecryptor, FrameSpan};
 use crate::error::Error;
 use crate::limits::{HEDGE_DELAY_RANGE, RELOCATIONS, SEGMENT_BYTES};
 use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::fat::rows::{ChunkRow, CopyRow};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{LocateSource, SpanLocation};
@@ -37,7 +45,7 @@ use ullage_model::units::stored_bytes;
 use ullage_protocol::frames::BlobKey;
 
 /// How often a segment checks its requests and its position in the queue.
-const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
+pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
 
 /// A range of frames of one chunk that is fetched as a unit.
 #[derive(Clone, Debug)]
@@ -61,13 +69,23 @@ pub struct Segment {
     pub request_id: u64,
 }
 
+impl Segment {
+    /// Returns the distance from the client's position, so that the segment that the client needs next is
+    /// admitted first.
+    pub(super) fn priority(&self) -> u64 {
+        self.offset
+            .saturating_sub(self.client_position.load(Ordering::Relaxed))
+    }
+}
+
 /// Returns the index of the run that contains `frame`. A run is an aligned range of a chunk's frames, the
 /// size of a long segment. A read that needs a whole run requests it at once.
 pub(super) fn run_index(frame: u64) -> u64 {
     frame * FRAME_BYTES / SEGMENT_BYTES.1
 }
 
-/// Fetches a segment, and looks up its location again if no copy can be read.
+/// Fetches a segment, and looks up its location again if no copy can be read. `stripe_memory` is given
+/// for a segment that covers a whole degraded chunk, and holds its shards while they are decoded.
 ///
 /// # Errors
 /// `Unreadable` if no copy could be read and verified, `TrafficLimit` if a vendor's monthly limit prevents
@@ -77,25 +95,23 @@ pub async fn fetch(
     session: Arc<Session>,
     mut segment: Segment,
     reservation: Arc<Reservation>,
+    stripe_memory: Option<Reservation>,
 ) -> Result<Bytes, Error> {
     let capacity = usize::try_from(segment.span.plaintext_bytes()).unwrap_or(usize::MAX);
     let mut buffer = engine.pool.take(capacity, Some(reservation));
+    if let (Some(_memory), Some(shape)) = (stripe_memory, segment.row.shape()) {
+        let reading = decode::read_stripe(&engine, &session, &segment, shape, &mut buffer.bytes);
+        if let Err(reason) = Box::pin(reading).await {
+            let chunk = segment.row.chunk;
+            tracing::debug!(%chunk, reason, "cannot read a whole stripe at once; reading it shard by shard");
+        }
+    }
     let mut relocations = 0;
-    loop {
+    while buffer.bytes.len() < capacity {
         let before = buffer.bytes.len();
-        let attempt = FetchAttempt {
-            engine: &engine,
-            session: &session,
-            segment: &segment,
-            plain: &mut buffer.bytes,
-            transfers: Vec::new(),
-            queued: None,
-            tried: Vec::new(),
-            last_failure: None,
-        };
+        let attempt = FetchAttempt::new(&engine, &session, &segment, &mut buffer.bytes);
         let Err(failure) = attempt.run().await else {
-            engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
-            return Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes));
+            continue;
         };
         if session.has_ended() {
             return Err(Error::SessionLost);
@@ -123,6 +139,8 @@ pub async fn fetch(
             _ => return Err(Error::UnexpectedResponse("a chunk location query")),
         }
     }
+    engine.context.metrics.read_bytes.inc_by(segment.bytes as u64);
+    Ok(Bytes::from_owner(buffer).slice(segment.skip..segment.skip + segment.bytes))
 }
 
 /// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject
@@ -135,16 +153,22 @@ fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
         .any(|report| report.state() >= TrafficState::AtLimit)
 }
 
-/// One attempt at a segment, in which each copy is requested at most once.
+/// One attempt at a segment, or at its part in one shard, in which each copy is requested at most once.
 struct FetchAttempt<'a> {
     engine: &'a Engine,
     session: &'a Session,
     segment: &'a Segment,
+    /// The shard that holds the first missing frame, if the chunk is erasure-coded.
+    shard: Option<DataShard>,
+    /// The segment's frames, up to the end of `shard`.
+    span: FrameSpan,
     /// The verified frames from the start of the span.
     plain: &'a mut Vec<u8>,
     transfers: Vec<ReadTransfer<'a>>,
     queued: Option<QueuedRequest<'a>>,
     tried: Vec<&'a CopyRow>,
+    decoding: Option<BoxFuture<'a, Result<Decoded, String>>>,
+    has_decoding_failed: bool,
     last_failure: Option<String>,
 }
 
@@ -159,21 +183,39 @@ enum Event {
     Admitted(Permit),
     /// The transfer at this index has ended.
     Ended(usize, Result<(), ReadFault>),
+    Decoded(Result<Decoded, String>),
     Check,
 }
 
 impl<'a> FetchAttempt<'a> {
+    fn new(engine: &'a Engine, session: &'a Session, segment: &'a Segment, plain: &'a mut Vec<u8>) -> Self {
+        let mut span = segment.span;
+        let shard = DataShard::holding(&segment.row, span.first + plain.len() as u64 / FRAME_BYTES);
+        if let Some(shard) = shard {
+            span.count = span.count.min(shard.frames().end - span.first);
+        }
+        Self {
+            engine,
+            session,
+            segment,
+            shard,
+            span,
+            plain,
+            transfers: Vec::new(),
+            queued: None,
+            tried: Vec::new(),
+            decoding: None,
+            has_decoding_failed: false,
+            last_failure: None,
+        }
+    }
+
     async fn run(mut self) -> Result<(), String> {
         self.engine.hedge_budget.earn();
         let mut check = std::pin::pin!(tokio::time::sleep(CHECK_INTERVAL));
         loop {
-            if self.transfers.is_empty() && self.queued.is_none() {
-                let Some(copy) = self.best_copy() else {
-                    return Err(self
-                        .last_failure
-                        .unwrap_or_else(|| "the chunk has no copies".to_owned()));
-                };
-                self.wait_for(copy);
+            if self.transfers.is_empty() && self.queued.is_none() && self.decoding.is_none() {
+                self.begin_next()?;
             }
             // Poll the transfers before the timer, so that a gateway that was paused does not blame the
             // vendor.
@@ -187,6 +229,7 @@ impl<'a> FetchAttempt<'a> {
                     continue;
                 }
                 Event::Ended(at, outcome) => self.end(at, outcome),
+                Event::Decoded(outcome) => self.end_decoding(outcome),
                 Event::Check if self.transfers.is_empty() && self.session.has_ended() => {
                     return Err("the gateway's session has ended".to_owned());
                 }
@@ -202,11 +245,32 @@ impl<'a> FetchAttempt<'a> {
         }
     }
 
+    /// Turns to the best source that is left, or returns the last failure if there is none.
+    fn begin_next(&mut self) -> Result<(), String> {
+        let prefers_decoding = |shard| {
+            let ranked = shards::ranked(self.engine, self.session, &self.segment.row);
+            shards::prefers_decoding(self.engine, &ranked, shard, self.missing_bytes())
+        };
+        match (self.best_copy(), self.decodable_shard()) {
+            (None, Some(shard)) => self.start_decoding(shard),
+            (Some(_), Some(shard)) if prefers_decoding(shard) => self.start_decoding(shard),
+            (Some(copy), _) => self.wait_for(copy),
+            (None, None) => {
+                let failure = self.last_failure.take();
+                return Err(failure.unwrap_or_else(|| "the chunk has no copies".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
         for (at, transfer) in self.transfers.iter_mut().enumerate() {
             if let Poll::Ready(outcome) = transfer.poll(cx, self.plain) {
                 return Poll::Ready(Event::Ended(at, outcome));
             }
+        }
+        if let Some(Poll::Ready(outcome)) = self.decoding.as_mut().map(|it| it.poll_unpin(cx)) {
+            return Poll::Ready(Event::Decoded(outcome));
         }
         match &mut self.queued {
             Some(queued) => queued.admission.poll_unpin(cx).map(Event::Admitted),
@@ -216,18 +280,14 @@ impl<'a> FetchAttempt<'a> {
 
     /// The stored bytes of the frames that are not verified yet.
     fn missing_bytes(&self) -> u64 {
-        stored_bytes(self.segment.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
-    }
-
-    /// Returns the distance from the client's position, so that the segment that the client needs next is
-    /// admitted first.
-    fn priority(&self) -> u64 {
-        let position = self.segment.client_position.load(Ordering::Relaxed);
-        self.segment.offset.saturating_sub(position)
+        stored_bytes(self.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
     }
 
     fn best_copy(&self) -> Option<&'a CopyRow> {
-        let candidates = choose::candidates(self.engine, self.session, self.segment, &self.tried);
+        let kind = self
+            .shard
+            .map_or(CopyKind::Whole, |it| CopyKind::Shard(it.number));
+        let candidates = choose::candidates(self.engine, self.session, self.segment, &kind, &self.tried);
         let queued_at = self.queued.as_ref().map(|queued| queued.copy.vendor);
         let flows = &self.engine.context.flows;
         choose::soonest(flows, &candidates, self.missing_bytes(), queued_at)
@@ -235,7 +295,7 @@ impl<'a> FetchAttempt<'a> {
 
     fn wait_for(&mut self, copy: &'a CopyRow) {
         let context = &self.engine.context;
-        let (bytes, priority) = (self.missing_bytes(), self.priority());
+        let (bytes, priority) = (self.missing_bytes(), self.segment.priority());
         self.queued = Some(QueuedRequest {
             copy,
             admission: context
@@ -263,7 +323,15 @@ impl<'a> FetchAttempt<'a> {
         }
         self.tried.push(copy);
         let frames = self.plain.len() as u64 / FRAME_BYTES;
-        match ReadTransfer::start(self.engine, self.session, self.segment, copy, frames, permit) {
+        let copy_start = self.shard.map_or(0, |shard| shard.frames().start);
+        let read = CopyRead {
+            row: &self.segment.row,
+            copy,
+            frames: self.span.first + frames - copy_start..self.span.first + self.span.count - copy_start,
+            request_id: self.segment.request_id,
+        };
+        let decryptor = FrameDecryptor::after(&self.segment.key, self.span, frames);
+        match ReadTransfer::start(self.engine, self.session, &read, decryptor, permit) {
             Ok(transfer) => self.transfers.push(transfer),
             Err(fault) => self.failed(copy, &fault),
         }
@@ -278,7 +346,7 @@ impl<'a> FetchAttempt<'a> {
     }
 
     fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
-        record_read_failure(self.engine, self.session, self.segment, copy, fault);
+        record_read_failure(self.engine, self.session, &self.segment.row, copy, fault);
         self.last_failure = Some(format!("{}: {fault}", copy.vendor));
     }
 
@@ -287,11 +355,7 @@ impl<'a> FetchAttempt<'a> {
         let context = &self.engine.context;
         let now = context.clock.monotonic();
         while let Some(at) = self.transfers.iter().position(|it| it.has_timed_out(now)) {
-            let transfer = &self.transfers[at];
-            let waited = transfer.pace(now).stalled_for;
-            context
-                .paths
-                .timed_out(transfer.copy.vendor, Direction::Read, now, waited);
+            self.transfers[at].record_timeout(now);
             self.end(at, Err(ReadFault::Unresponsive));
         }
         // The queue of a frozen vendor does not move. Its requests in flight record the failure.
@@ -311,15 +375,89 @@ impl<'a> FetchAttempt<'a> {
         if self.missing_bytes() == 0 {
             return;
         }
+        self.hedge_by_decoding(now);
+        if self.decoding.is_some() {
+            self.queued = None;
+            return;
+        }
         let next = self.best_copy().filter(|copy| {
             let reason = || self.hedge_reason(copy, self.missing_bytes());
             self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedge_budget.can_spend(it))
         });
-        let priority = self.priority();
+        let priority = self.segment.priority();
         match (next, &mut self.queued) {
             (Some(copy), Some(queued)) if queued.copy == copy => queued.admission.set_priority(priority),
             (Some(copy), _) => self.wait_for(copy),
             (None, _) => self.queued = None,
+        }
+    }
+
+    /// Returns the shard if decoding it is still an option.
+    fn decodable_shard(&self) -> Option<DataShard> {
+        self.shard
+            .filter(|_| self.decoding.is_none() && !self.has_decoding_failed)
+    }
+
+    fn start_decoding(&mut self, shard: DataShard) {
+        let done = self.plain.len() as u64 / FRAME_BYTES;
+        let missing = FrameSpan {
+            first: self.span.first + done,
+            count: self.span.count - done,
+            ..self.span
+        };
+        self.decoding =
+            Some(decode::decode_frames(self.engine, self.session, self.segment, shard, missing).boxed());
+    }
+
+    /// Appends the decoded frames that no request has delivered meanwhile, and decodes the next ones if any are
+    /// still missing.
+    fn end_decoding(&mut self, outcome: Result<Decoded, String>) {
+        self.decoding = None;
+        match outcome {
+            Ok(Decoded { first, plain }) => {
+                let known = self.plain.len() as u64 - (first - self.span.first) * FRAME_BYTES;
+                let new = usize::try_from(known)
+                    .ok()
+                    .and_then(|known| plain.bytes.get(known..));
+                self.plain.extend_from_slice(new.unwrap_or_default());
+                if let Some(shard) = self.shard.filter(|_| self.missing_bytes() > 0) {
+                    self.start_decoding(shard);
+                }
+            }
+            Err(failure) => {
+                self.has_decoding_failed = true;
+                self.last_failure = Some(failure);
+            }
+        }
+    }
+
+    /// Starts decoding if all requests for the shard are stalled or behind, and the hedge budget allows it.
+    fn hedge_by_decoding(&mut self, now: Duration) {
+        let Some(shard) = self.decodable_shard() else {
+            return;
+        };
+        let (engine, bytes) = (self.engine, self.missing_bytes());
+        let ranked = shards::ranked(engine, self.session, &self.segment.row);
+        let Some(sources) = shards::decoding_load(engine, &ranked, shard, bytes) else {
+            return;
+        };
+        let flows = &engine.context.flows;
+        let queued = self
+            .queued
+            .iter()
+            .map(|it| Pace::queued(&flows.load(it.copy.vendor, Direction::Read)));
+        let paces = self.transfers.iter().map(|it| it.pace(now)).chain(queued);
+        let reason = paces
+            .map(|pace| hedge::reason(&pace, &sources, bytes))
+            .min()
+            .flatten();
+        if reason.is_some_and(|it| {
+            engine
+                .hedge_budget
+                .try_spend_many(it, shard.shape.data_shards.into())
+        }) {
+            engine.context.metrics.hedges.inc();
+            self.start_decoding(shard);
         }
     }
 

@@ -29,6 +29,19 @@ pub struct Pace {
     pub round_trip: Duration,
 }
 
+impl Pace {
+    /// The pace of a request that is still queued at a link. It can be stalled, but not behind.
+    #[must_use]
+    pub fn queued(load: &Load) -> Self {
+        Self {
+            allowed: Duration::MAX,
+            stalled_for: load.stalled_for,
+            round_trip: load.round_trip,
+            ..Self::default()
+        }
+    }
+}
+
 /// Why a request should be hedged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
@@ -82,11 +95,18 @@ impl HedgeBudget {
 
     /// Returns whether a hedge may be sent, and charges it to the budget unless the vendor has stalled.
     pub fn try_spend(&self, reason: Reason) -> bool {
+        self.try_spend_many(reason, 1)
+    }
+
+    /// As [`HedgeBudget::try_spend`], for a hedge that consists of several `requests`. It costs at most a full
+    /// bucket, because it would otherwise never be allowed.
+    pub fn try_spend_many(&self, reason: Reason, requests: u32) -> bool {
+        let cost = HEDGE_BUDGET.0 * requests.min(HEDGE_BUDGET.1);
         reason == Reason::Stalled
             || self
                 .tokens
                 .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |tokens| {
-                    tokens.checked_sub(HEDGE_BUDGET.0)
+                    tokens.checked_sub(cost)
                 })
                 .is_ok()
     }
@@ -133,6 +153,15 @@ mod tests {
         assert_eq!(reason(&late, &busy, 1000), None);
         assert_eq!(reason(&stalled, &busy, 1000), Some(Reason::Stalled));
         assert_eq!(reason(&connecting, &busy, 1000), None);
+    }
+
+    #[test]
+    fn hedge_by_decoding_costs_one_hedge_per_shard_up_to_a_full_bucket() {
+        let hedges = HedgeBudget::default();
+        assert!(hedges.try_spend_many(Reason::Behind, HEDGE_BUDGET.1 - 1));
+        assert!(!hedges.try_spend_many(Reason::Behind, 2));
+        assert!(hedges.try_spend(Reason::Behind));
+        assert!(HedgeBudget::default().try_spend_many(Reason::Behind, HEDGE_BUDGET.1 + 1));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The read path. It looks up where an object's bytes are stored ([`locate`]), fetches a limited window of
 //! them ahead of the client ([`fetch`]), and verifies every frame before delivering it ([`verify`]).
+//! Frames of an erasure-coded chunk are read from their data shard, or decoded from other shards if that fails.
 //!
 //! A read registers with its session before it queries the metadata service, so that the copies that it may
 //! need are not deleted while it runs. Overwriting or deleting the object therefore does not affect a slow
@@ -7,9 +8,13 @@
 //! again, and is aborted if its version has been removed by then.
 
 mod choose;
+mod decode;
 pub mod fetch;
+mod gather;
 pub mod hedge;
 pub mod locate;
+pub mod sealed;
+mod shards;
 mod stream;
 mod transfer;
 pub mod verify;

@@ -5,8 +5,10 @@
 //! the stream drops its read-ahead, registers again and locates the rest of the same version.
 
 use super::choose::Links;
+use super::decode::stripe_memory_bytes;
 use super::fetch::{self, Segment, fetch};
 use super::locate::Locator;
+use super::shards::{self, DataShard};
 use super::verify::{FrameDecryptor, FrameSpan};
 use super::window::{BufferGate, ReadWindow, SegmentFuture, WindowRegistration};
 use super::{Lookup, Object, ObjectName, RegisteredRead};
@@ -39,6 +41,15 @@ const SESSIONS_PER_READ: u32 = 3;
 /// How long a segment is polled only by its client before it gets its own task. This is well below the one
 /// second after which a link counts as stalled.
 const INLINE_TIME: Duration = Duration::from_millis(200);
+
+/// How far a segment may extend.
+#[derive(Clone, Copy)]
+enum Reach {
+    /// At most this many bytes of whole frames, within one run and one shard.
+    Bytes(u64),
+    /// The whole chunk.
+    Chunk,
+}
 
 impl Object {
     /// Returns a stream of `bytes` plaintext bytes from offset `first`, clamped to the object's size. If the
@@ -250,20 +261,39 @@ impl ObjectStream {
                 return Ok(());
             }
             let is_head = self.window.in_flight() == 0;
-            let (memory, max_bytes) = if is_head {
-                self.head_memory(remaining, links).await?
+            if is_head {
+                self.own_memory().await?;
+            }
+            // On slow links, waiting for a whole chunk would delay the first byte too much.
+            let stripe = (!is_head || !links.are_slow()).then(|| self.borrow_for_stripe(&span));
+            let in_shard = self.bytes_left_in_shard(&span);
+            let (memory, reach, stripe_memory) = if let Some((plain, shards)) = stripe.flatten() {
+                (Arc::new(plain), Reach::Chunk, Some(shards))
+            } else if is_head {
+                let (memory, max_bytes) = self.head_memory(remaining, in_shard, links).await?;
+                (memory, Reach::Bytes(max_bytes), None)
             } else {
                 let max_bytes = links.segment_bytes();
-                match self.engine.read_memory.try_borrow(max_bytes.min(remaining)) {
-                    Some(borrowed) => (Arc::new(borrowed), max_bytes),
+                match self
+                    .engine
+                    .read_memory
+                    .try_borrow(max_bytes.min(remaining).min(in_shard))
+                {
+                    Some(borrowed) => (Arc::new(borrowed), Reach::Bytes(max_bytes), None),
                     None => return Ok(()),
                 }
             };
-            let segment = self.segment(span, max_bytes)?;
+            let segment = self.segment(span, reach)?;
             self.scheduled += segment.bytes as u64;
             let engine = Arc::clone(&self.engine);
             let session = Arc::clone(&self.registered_read.session);
-            let mut fetching: SegmentFuture = Box::pin(fetch(engine, session, segment, Arc::clone(&memory)));
+            let mut fetching: SegmentFuture = Box::pin(fetch(
+                engine,
+                session,
+                segment,
+                Arc::clone(&memory),
+                stripe_memory,
+            ));
             if !is_head || self.scheduled < self.end {
                 fetching = in_background(fetching);
             }
@@ -272,13 +302,49 @@ impl ObjectStream {
         Ok(())
     }
 
+    /// If the read needs all of the chunk in `span` and some of its shards must be decoded, borrows memory for
+    /// the chunk's plaintext and for its shards.
+    fn borrow_for_stripe(&self, span: &LocatedSpan) -> Option<(Reservation, Reservation)> {
+        let SpanLocation::Chunk { offset: 0, row, .. } = &span.place else {
+            return None;
+        };
+        let shard_bytes = stripe_memory_bytes(row.shape()?);
+        let is_whole =
+            self.scheduled == span.offset && span.bytes.min(self.end - self.scheduled) == row.plaintext_bytes;
+        if !is_whole || !shards::is_degraded(&self.engine, &self.registered_read.session, row) {
+            return None;
+        }
+        let mut plain = self
+            .engine
+            .read_memory
+            .try_borrow(row.plaintext_bytes + shard_bytes)?;
+        let shards = plain.split(shard_bytes);
+        Some((plain, shards))
+    }
+
+    /// Returns the plaintext bytes from the scheduled offset to the end of its shard, or `u64::MAX` if the chunk
+    /// is stored as whole copies.
+    fn bytes_left_in_shard(&self, span: &LocatedSpan) -> u64 {
+        let SpanLocation::Chunk { offset, row, .. } = &span.place else {
+            return u64::MAX;
+        };
+        let start = offset.saturating_add(self.scheduled.saturating_sub(span.offset));
+        DataShard::holding(row, start / FRAME_BYTES)
+            .map_or(u64::MAX, |shard| shard.frames().end * FRAME_BYTES - start)
+    }
+
     /// Returns memory for the head segment, and the segment's maximum size. The segment is short, to reduce
     /// the time to first byte, unless one request can fetch all `remaining` bytes and the links are not known
     /// to be slow.
-    async fn head_memory(&mut self, remaining: u64, links: Links) -> Result<(Arc<Reservation>, u64), Error> {
+    async fn head_memory(
+        &mut self,
+        remaining: u64,
+        in_shard: u64,
+        links: Links,
+    ) -> Result<(Arc<Reservation>, u64), Error> {
         let own = self.own_memory().await?;
         let (short, long) = SEGMENT_BYTES;
-        if (short + 1..=long).contains(&remaining)
+        if (short + 1..=long.min(in_shard)).contains(&remaining)
             && !links.are_slow()
             && let Some(borrowed) = self.engine.read_memory.try_borrow(remaining)
         {
@@ -344,9 +410,10 @@ impl ObjectStream {
     }
 
     /// Returns the segment of `span` that starts at the scheduled offset. It ends with the span, the
-    /// requested range, the last whole frame within `max_bytes`, or the run ([`fetch::run_index`]), whichever
-    /// comes first. Ending at runs makes all reads of the chunk request the same ranges.
-    fn segment(&mut self, span: LocatedSpan, max_bytes: u64) -> Result<Segment, Error> {
+    /// requested range, or its `reach`, whichever comes first. Ending at runs ([`fetch::run_index`]) makes all
+    /// reads of the chunk request the same ranges.
+    fn segment(&mut self, span: LocatedSpan, reach: Reach) -> Result<Segment, Error> {
+        let in_shard = self.bytes_left_in_shard(&span);
         let key = self.key_of(&span.extent)?;
         let SpanLocation::Chunk { index, offset, row } = span.place else {
             return Err(Error::UnexpectedResponse("a chunk location query"));
@@ -364,7 +431,13 @@ impl ObjectStream {
             .saturating_sub(self.scheduled);
         let first = start / FRAME_BYTES;
         let run_end = (fetch::run_index(first) + 1) * SEGMENT_BYTES.1;
-        let window_end = (first * FRAME_BYTES).saturating_add(max_bytes).min(run_end);
+        let window_end = match reach {
+            Reach::Bytes(max_bytes) => (first * FRAME_BYTES)
+                .saturating_add(max_bytes)
+                .min(run_end)
+                .min(start.saturating_add(in_shard)),
+            Reach::Chunk => row.plaintext_bytes,
+        };
         let stop = start.saturating_add(left).min(window_end);
         let frame_span = FrameSpan {
             index,

@@ -1,6 +1,5 @@
 //! One read request to one copy: its progress, its timeouts, and how its outcome is recorded for the vendor.
 
-use super::fetch::Segment;
 use super::hedge::Pace;
 use super::verify::{FrameDecryptor, VerifyError};
 use crate::cluster::agent_client::StoredStream;
@@ -10,21 +9,59 @@ use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::limits::{READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
 use futures::{StreamExt as _, TryFutureExt as _};
+use std::ops::Range;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::rows::CopyRow;
+use ullage_model::fat::rows::{ChunkRow, CopyRow};
 use ullage_model::ids::VendorId;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 
+/// The frames to request from one copy.
+pub(super) struct CopyRead<'a> {
+    pub(super) row: &'a ChunkRow,
+    pub(super) copy: &'a CopyRow,
+    /// Counted from the start of the copy, which may be a shard.
+    pub(super) frames: Range<u64>,
+    /// For tracing only.
+    pub(super) request_id: u64,
+}
+
+/// Checks the stored bytes of a response as they arrive, and appends the result to a buffer.
+pub(super) trait FrameSink {
+    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError>;
+    fn frames_done(&self) -> u64;
+    fn is_complete(&self) -> bool;
+    /// Returns the progress in plaintext bytes. The vendor is credited with what a `push` adds to it.
+    fn position(&self, out: &[u8]) -> u64;
+}
+
+impl FrameSink for FrameDecryptor<'_> {
+    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError> {
+        FrameDecryptor::push(self, stored, out)
+    }
+
+    fn frames_done(&self) -> u64 {
+        FrameDecryptor::frames_done(self)
+    }
+
+    fn is_complete(&self) -> bool {
+        self.finish().is_ok()
+    }
+
+    fn position(&self, out: &[u8]) -> u64 {
+        out.len() as u64
+    }
+}
+
 /// A request in flight. Dropping it cancels the request.
-pub(super) struct ReadTransfer<'a> {
+pub(super) struct ReadTransfer<'a, S = FrameDecryptor<'a>> {
     engine: &'a Engine,
     pub(super) copy: &'a CopyRow,
     permit: Permit,
     stored: StoredStream,
-    decryptor: FrameDecryptor<'a>,
+    sink: S,
     began: Duration,
     /// The time that the link needed for its bytes in flight when the request began; zero if it had not been
     /// measured.
@@ -35,26 +72,26 @@ pub(super) struct ReadTransfer<'a> {
     contributed: u64,
 }
 
-impl<'a> ReadTransfer<'a> {
-    /// Requests the frames of `segment` after the first `frames`.
+impl<'a, S: FrameSink> ReadTransfer<'a, S> {
+    /// Sends the request. `sink` must expect exactly the frames of `read`.
     pub(super) fn start(
         engine: &'a Engine,
         session: &Session,
-        segment: &'a Segment,
-        copy: &'a CopyRow,
-        frames: u64,
+        read: &CopyRead<'a>,
+        sink: S,
         permit: Permit,
     ) -> Result<Self, ReadFault> {
+        let copy = read.copy;
         let view = session.view();
         let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::UnknownVendor)?;
         let request = ReadRequest {
             session: session.id,
             access_token: info.read_token.clone(),
-            copy: segment.row.copy_id(copy),
+            copy: read.row.copy_id(copy),
             // Chunks have at most 512 frames.
-            first_frame: u32::try_from(segment.span.first + frames).unwrap_or(u32::MAX),
-            frames: u32::try_from(segment.span.count - frames).unwrap_or(u32::MAX),
-            request_id: segment.request_id,
+            first_frame: u32::try_from(read.frames.start).unwrap_or(u32::MAX),
+            frames: u32::try_from(read.frames.end - read.frames.start).unwrap_or(u32::MAX),
+            request_id: read.request_id,
         };
         let context = &engine.context;
         let began = context.clock.monotonic();
@@ -69,33 +106,45 @@ impl<'a> ReadTransfer<'a> {
                 .read(copy.vendor, request)
                 .try_flatten_stream()
                 .boxed(),
-            decryptor: FrameDecryptor::after(&segment.key, segment.span, frames),
+            sink,
             began,
             last_frame: began,
             contributed: 0,
         })
     }
 
-    /// Verifies the bytes that have arrived and appends new frames to `plain`. Ready when the request has
+    /// Verifies the bytes that have arrived and appends new frames to `out`. Ready when the request has
     /// ended.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>, plain: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
         while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
             let bytes = bytes.map_err(ReadFault::Refused)?;
             self.permit.progressed(bytes.len() as u64);
-            let (frames, length) = (self.decryptor.frames_done(), plain.len());
-            let pushed = self.decryptor.push(&bytes, plain);
-            self.contributed += (plain.len() - length) as u64;
+            let (frames, position) = (self.sink.frames_done(), self.sink.position(out));
+            let pushed = self.sink.push(&bytes, out);
+            self.contributed += self.sink.position(out) - position;
             pushed.map_err(ReadFault::InvalidData)?;
-            if self.decryptor.frames_done() > frames {
+            if self.sink.frames_done() > frames {
                 self.last_frame = self.engine.context.clock.monotonic();
             }
         }
         // A stream that ends early without an error counts as a failed link, not as a damaged copy.
-        Poll::Ready(
-            self.decryptor
-                .finish()
-                .map_err(|_| ReadFault::Refused(ChunkRejection::Cut)),
-        )
+        Poll::Ready(if self.is_complete() {
+            Ok(())
+        } else {
+            Err(ReadFault::Refused(ChunkRejection::Cut))
+        })
+    }
+
+    /// Whether all frames have arrived, even if the end of the stream has not.
+    pub(super) fn is_complete(&self) -> bool {
+        self.sink.is_complete()
+    }
+
+    /// Records in the path table how long the vendor was given before the request timed out.
+    pub(super) fn record_timeout(&self, now: Duration) {
+        let waited = self.pace(now).stalled_for;
+        let paths = &self.engine.context.paths;
+        paths.timed_out(self.copy.vendor, Direction::Read, now, waited);
     }
 
     /// Whether the vendor has stalled as a whole, or serves only other requests.
@@ -134,10 +183,9 @@ impl<'a> ReadTransfer<'a> {
         context.metrics.reads.with_label_values(&["good"]).inc();
     }
 
-    /// Ends a request whose segment is complete.
+    /// Ends a request whose frames are not needed from this copy any more.
     pub(super) fn cancel(self) {
-        if self.decryptor.finish().is_ok() {
-            // All frames have arrived, and only the end of the stream is outstanding.
+        if self.is_complete() {
             return self.succeeded();
         }
         let context = &self.engine.context;
@@ -148,7 +196,7 @@ impl<'a> ReadTransfer<'a> {
     }
 }
 
-impl Drop for ReadTransfer<'_> {
+impl<S> Drop for ReadTransfer<'_, S> {
     fn drop(&mut self) {
         let context = &self.engine.context;
         context.paths.ended(self.copy.vendor);
@@ -180,12 +228,12 @@ pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, wait
 pub(super) fn record_read_failure(
     engine: &Engine,
     session: &Session,
-    segment: &Segment,
+    row: &ChunkRow,
     copy: &CopyRow,
     fault: &ReadFault,
 ) {
     let now = engine.context.clock.monotonic();
-    let copy_id = segment.row.copy_id(copy);
+    let copy_id = row.copy_id(copy);
     let (label, path_fault, lost) = match fault {
         ReadFault::InvalidData(_) => ("damaged", Some(Fault::InvalidData), Some(false)),
         ReadFault::Refused(ChunkRejection::CopyDamaged(_)) => ("damaged", None, Some(false)),

@@ -65,6 +65,9 @@ pub enum VerifyError {
     },
     #[error("received more bytes than were requested")]
     TooLong,
+    /// A whole copy or shard differs from the digest that was recorded when it was written.
+    #[error("the copy does not match its digest")]
+    Digest,
 }
 
 /// Decrypts the frames of a span as their stored bytes arrive, in buffers of any size.

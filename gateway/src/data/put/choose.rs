@@ -56,13 +56,18 @@ pub struct CopiesNeeded<'a> {
     pub holders: &'a [VendorId],
 }
 
-/// Takes space for all copies of a chunk of `plaintext_bytes`, and allocates its id. If vendors are offline,
-/// takes space for at least the class's write quorum.
+/// Takes space for all copies of a chunk of `plaintext_bytes`, and allocates its id and those of its `shards`. If
+/// vendors are offline, takes space for at least the class's write quorum.
 ///
 /// # Errors
 /// `NoSpace` if the class has no space, `NotStored` if too few vendors are usable, or `Unavailable` if the
 /// metadata service does not respond.
-pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<PlacedChunk, Error> {
+pub async fn place_chunk(
+    engine: &Engine,
+    plan: &Plan,
+    plaintext_bytes: u64,
+    shards: u8,
+) -> Result<PlacedChunk, Error> {
     let needed = CopiesNeeded {
         copies: plan.class.copies as usize,
         write_quorum: plan.class.write_quorum as usize,
@@ -76,7 +81,7 @@ pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> 
             break;
         };
         // The lease may have just been returned, in which case the next iteration uses another one.
-        if let Some(chunk) = plan.lease_pool.next_chunk_id(&plan.class.name, lease) {
+        if let Some(chunk) = plan.lease_pool.next_chunk_id(&plan.class.name, lease, shards) {
             return Ok(PlacedChunk {
                 chunk,
                 placements,
@@ -88,6 +93,45 @@ pub async fn place_chunk(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> 
         "leases of class {} repeatedly ended before they could be used",
         plan.class.name
     )))
+}
+
+/// Returns how many shards of one chunk the vendors that are online could hold, up to those of the class.
+///
+/// # Errors
+/// If the vendors of a new lease cannot be looked up.
+pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, Error> {
+    let class = &plan.class;
+    let count = || {
+        let (opened, vendors) = plan.lease_pool.newest(&class.name)?;
+        let (view, now) = (plan.session.view(), plan.session.now().local);
+        let is_online = |vendor: &&VendorId| {
+            !engine
+                .context
+                .paths
+                .seems_offline(**vendor, view.state(**vendor), now)
+        };
+        let online = Limits::of(class).capacity(&[], &view.sites(vendors.iter().filter(is_online)));
+        let online = u32::try_from(online).unwrap_or(u32::MAX);
+        Some((online, now.saturating_sub(opened) < MORE_VENDORS_RETRY_AFTER))
+    };
+    match count() {
+        Some((online, is_recent)) if online >= class.copies || is_recent => return Ok(online),
+        // The newest lease may lack vendors that have since returned or joined.
+        Some(_) | None => {}
+    }
+    let now = engine.context.clock.monotonic();
+    let changed = plan.lease_pool.mark_in_use(&class.name, now);
+    let mut notified = std::pin::pin!(changed.notified());
+    notified.as_mut().enable();
+    if plan.lease_pool.cached_rejection(&class.name, now).is_none() {
+        plan.session.request_lease(&plan.lease_pool, class);
+        // Without a response the leases that exist are used, and `place` reports any shortage.
+        let _ = tokio::time::timeout(MORE_VENDORS_RETRY_AFTER, notified).await;
+    }
+    if let Some((_, vendors)) = plan.lease_pool.newest(&class.name) {
+        engine.keeper.ensure_vendors_known(&vendors).await?;
+    }
+    Ok(count().map_or(class.copies, |(online, _)| online))
 }
 
 /// Takes space for the copies in `needed`, and waits for a lease if necessary. Also returns the vendors that
@@ -428,6 +472,7 @@ mod tests {
             class_verdicts: ClassVerdictCache::default(),
             traffic: BTreeMap::new(),
             trust: ullage_model::fat::site::TrustRules::default(),
+            unconverted: 0,
         }
     }
 
@@ -443,6 +488,7 @@ mod tests {
             pieces: 1,
             settings_version: 1,
             bounds: PlacementConstraints::default(),
+            data_shards: None,
         }
     }
 

@@ -15,6 +15,7 @@ mod chain;
 pub mod choose;
 pub mod finalize;
 mod grace;
+mod layout;
 mod load_weights;
 pub mod plan;
 mod selection_record;
@@ -325,7 +326,7 @@ impl<'a> MultiChunkUpload<'a> {
                 return Ok(Memory::Own);
             }
             if self.in_flight.len() < CHUNKS_IN_FLIGHT
-                && let Some(borrowed) = self.borrow(plan.class.chunk_bytes)
+                && let Some(borrowed) = self.borrow(plan.class.chunk_bytes + plan.parity_bytes)
             {
                 return Ok(Memory::Borrowed(Arc::new(borrowed)));
             }

@@ -5,12 +5,14 @@ use crate::cluster::leases::{LeasePool, ReservationKey};
 use crate::cluster::session::Session;
 use crate::data::chunker::Chunker;
 use crate::data::engine::Engine;
+use crate::data::put::layout::parity_bytes;
 use crate::error::Error;
 use crate::kek::ObjectKey;
 use crate::memory::Reservation;
+use bytes::Bytes;
 use std::sync::Arc;
 use ullage_model::fat::rows::ClassRow;
-use ullage_model::ids::BlobId;
+use ullage_model::ids::{BlobId, KekId};
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::units::stored_bytes;
@@ -59,6 +61,8 @@ pub struct Plan {
     pub request_id: u64,
     /// The declared plaintext size.
     pub announced: Option<u64>,
+    /// The part of each chunk's memory that is reserved for its parity.
+    pub parity_bytes: u64,
     reservation: Arc<Reservation>,
 }
 
@@ -87,7 +91,8 @@ impl Plan {
             0
         };
         let needed = request.bytes.unwrap_or(u64::MAX).min(class.chunk_bytes);
-        let reservation = Arc::new(engine.upload_memory.admit(needed).await?);
+        let parity_bytes = parity_bytes(class.stripe_shape(needed));
+        let reservation = Arc::new(engine.upload_memory.admit(needed + parity_bytes).await?);
         let (blob_key, key) = session.new_blob();
         let lease_pool = match request.reserved {
             Some(usage) => session.reserved.get_or_create(usage.reserved),
@@ -103,11 +108,53 @@ impl Plan {
             inline_bytes,
             request_id: request.request_id,
             announced: request.bytes,
+            parity_bytes,
             reservation,
             session,
         };
         let chunker = Chunker::new(blob_key, plan.class.chunk_bytes);
         Ok((plan, chunker))
+    }
+
+    /// Plans storing an existing chunk of `blob` in the layout of `class`. The chunk is already encrypted, so the
+    /// plan has no key. Its memory also covers reading the chunk, which may need as much again for decoding.
+    ///
+    /// # Errors
+    /// If no memory is available.
+    pub async fn for_conversion(
+        engine: &Engine,
+        session: Arc<Session>,
+        class: Arc<ClassRow>,
+        (blob, plaintext_bytes): (BlobId, u64),
+    ) -> Result<Self, Error> {
+        let parity_bytes = parity_bytes(class.stripe_shape(plaintext_bytes));
+        let no_key = WrappedKey {
+            kek: KekId(0),
+            bytes: Bytes::new(),
+        };
+        let needed = plaintext_bytes + parity_bytes.max(plaintext_bytes);
+        Ok(Self {
+            reservation: Arc::new(engine.upload_memory.admit(needed).await?),
+            lease_pool: Arc::clone(&session.lease_pool),
+            may_fall_back: false,
+            class,
+            blob,
+            key: no_key.clone(),
+            data_key: no_key,
+            inline_bytes: 0,
+            request_id: 0,
+            announced: None,
+            parity_bytes,
+            session,
+        })
+    }
+
+    /// Returns the same plan under `rule`, which is that of its class for one layout.
+    pub(super) fn with_rule(&self, rule: ClassRow) -> Self {
+        Self {
+            class: Arc::new(rule),
+            ..self.clone()
+        }
     }
 
     /// Wraps the blob's key for its object. This is done last, because the bucket's default encryption or the

@@ -10,6 +10,8 @@
 //! quorum. Once the quorum is stored, slow copies get only a grace period (`grace.rs`). A copy that cannot be
 //! placed is skipped only if no online vendor rejected it and at least one copy is at a vendor that is not on
 //! probation. Repair adds the missing copies later.
+//!
+//! Each shard of an erasure-coded chunk counts as a copy (`layout.rs`).
 
 mod failures;
 
@@ -19,8 +21,9 @@ use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
-use crate::data::put::choose::{CopiesNeeded, PlacedChunk, place, place_chunk};
+use crate::data::put::choose::{CopiesNeeded, PlacedChunk, online_vendors, place, place_chunk};
 use crate::data::put::grace::{Grace, is_quorum};
+use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
 use crate::data::put::transfer::{Event, Events, WriteTransfer};
@@ -29,9 +32,10 @@ use crate::error::Error;
 use crate::limits::{CHUNK_RESTART_DELAY, CHUNK_RESTARTS, RESENDS_PER_CHUNK};
 use futures::StreamExt as _;
 use futures::stream::SelectAll;
+use std::borrow::Cow;
 use std::time::Duration;
-use ullage_model::fat::rows::{ChunkNote, Selection, VendorState};
-use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
+use ullage_model::fat::rows::{ChunkNote, ChunkRow, Selection, StripeShape, VendorState};
+use ullage_model::ids::{ChunkId, CopyId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, SignedReceipts};
 
@@ -56,15 +60,56 @@ pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<V
     sent
 }
 
+/// Stores `chunk` in exactly the layout of its class, with all copies or shards.
+///
+/// # Errors
+/// As [`send`], and also if too few vendors are online.
+pub async fn send_complete(
+    engine: &Engine,
+    plan: &Plan,
+    chunk: &SealedChunk,
+) -> Result<ValidatedChunk, Error> {
+    let shape = plan.class.stripe_shape(chunk.plaintext_bytes);
+    let mut rule = plan.class.rule_for(shape).into_owned();
+    rule.write_quorum = rule.copies;
+    let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
+    send_once(engine, &plan.with_rule(rule), &encoded, false)
+        .await
+        .map_err(|(Attempt::NotPlaced(error) | Attempt::NotStored(error))| error)
+}
+
+/// Fails if too few vendors are online for [`send_complete`] to store a chunk of `plaintext_bytes`.
+///
+/// # Errors
+/// `NotStored` with the number of vendors.
+pub async fn check_complete(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<(), Error> {
+    let needed = plan
+        .class
+        .rule_for(plan.class.stripe_shape(plaintext_bytes))
+        .copies;
+    let online = online_vendors(engine, plan).await?;
+    if online < needed {
+        return Err(Error::NotStored(format!(
+            "class {} needs {needed} vendors for each chunk, but only {online} that satisfy its placement rule are online",
+            plan.class.name
+        )));
+    }
+    Ok(())
+}
+
 async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
-    let digest = chunk.digest();
     let mut restarts = 0;
     loop {
-        let probed = place_chunk(engine, plan, chunk.plaintext_bytes).await?;
-        let mut sender = ChunkSender::new(engine, plan, chunk, digest, probed.chunk);
-        let error = match sender.run(probed, restarts > 0).await {
+        let shape = layout::available_shape(engine, plan, chunk.plaintext_bytes).await?;
+        let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
+        let adapted = match plan.class.rule_for(encoded.shape()) {
+            Cow::Borrowed(_) => None,
+            Cow::Owned(rule) => Some(plan.with_rule(rule)),
+        };
+        let error = match send_once(engine, adapted.as_ref().unwrap_or(plan), &encoded, restarts > 0).await {
             Ok(validated) => return Ok(validated),
-            Err(error) => error,
+            Err(Attempt::NotPlaced(error)) => return Err(error),
+            Err(Attempt::NotStored(error)) => error,
         };
         // Restart under a new chunk ID, so that copies that vendors may still write under the old ID cannot
         // interfere.
@@ -73,17 +118,41 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
             return Err(error);
         }
         tracing::debug!(blob = %plan.blob, index = chunk.index, %error, "resending chunk under a new ID");
+        drop(encoded);
         tokio::time::sleep(CHUNK_RESTART_DELAY).await;
     }
+}
+
+/// How far a failed attempt to store a chunk got.
+enum Attempt {
+    NotPlaced(Error),
+    NotStored(Error),
+}
+
+/// Places and sends a chunk under a new ID. Shards differ from each other, so they are always sent directly.
+async fn send_once(
+    engine: &Engine,
+    plan: &Plan,
+    chunk: &EncodedChunk,
+    direct: bool,
+) -> Result<ValidatedChunk, Attempt> {
+    let shards = chunk.shape().map_or(0, StripeShape::shards);
+    let placed = place_chunk(engine, plan, chunk.copy_plaintext_bytes(), shards).await;
+    let placed = placed.map_err(Attempt::NotPlaced)?;
+    let mut sender = ChunkSender::new(engine, plan, chunk, placed.chunk);
+    sender
+        .run(placed, direct || shards > 0)
+        .await
+        .map_err(Attempt::NotStored)
 }
 
 /// The state of sending a chunk under one chunk ID.
 struct ChunkSender<'a> {
     engine: &'a Engine,
     plan: &'a Plan,
-    chunk: &'a SealedChunk,
-    digest: Digest,
-    id: ChunkId,
+    chunk: &'a EncodedChunk,
+    /// The chunk's row, without its copies.
+    row: ChunkRow,
     pending: Vec<PendingCopy>,
     validated: Vec<ValidatedCopy>,
     tried: Vec<VendorId>,
@@ -107,6 +176,7 @@ struct ChunkSender<'a> {
 /// A copy that has no receipt yet.
 struct PendingCopy {
     placement: Placement,
+    shard: Option<u8>,
     /// When the copy was queued. Reset when it is sent.
     since: Duration,
     transfer: usize,
@@ -116,13 +186,12 @@ struct PendingCopy {
 }
 
 impl<'a> ChunkSender<'a> {
-    fn new(engine: &'a Engine, plan: &'a Plan, chunk: &'a SealedChunk, digest: Digest, id: ChunkId) -> Self {
+    fn new(engine: &'a Engine, plan: &'a Plan, chunk: &'a EncodedChunk, id: ChunkId) -> Self {
         Self {
             engine,
             plan,
             chunk,
-            digest,
-            id,
+            row: chunk.row(id),
             pending: Vec::new(),
             validated: Vec::new(),
             tried: Vec::new(),
@@ -145,7 +214,7 @@ impl<'a> ChunkSender<'a> {
         let routes = if direct {
             chain::direct(probed.placements)
         } else {
-            let (view, bytes) = (self.plan.session.view(), self.chunk.plaintext_bytes);
+            let (view, bytes) = (self.plan.session.view(), self.row.plaintext_bytes);
             chain::routes(&self.engine.context, &view, probed.placements, bytes).await
         };
         let began = self.now();
@@ -174,8 +243,7 @@ impl<'a> ChunkSender<'a> {
             selection: self.selection(),
         };
         let done = std::mem::take(&mut self.validated);
-        let chunk = (self.id, self.chunk.plaintext_bytes, self.digest);
-        ValidatedChunk::new(chunk, note, done, self.copies)
+        ValidatedChunk::new(self.row.clone(), note, done, self.copies)
             .ok_or_else(|| Error::NotStored("too few copies were stored".to_owned()))
     }
 
@@ -220,7 +288,7 @@ impl<'a> ChunkSender<'a> {
                     .paths
                     .timed_out(vendor, Direction::Write, now, now.saturating_sub(it.since));
             }
-            tracing::debug!(%vendor, chunk = %self.id, "abandoning a slow copy; repair will replace it");
+            tracing::debug!(%vendor, chunk = %self.row.chunk, "abandoning a slow copy; repair will replace it");
             context.metrics.copies_abandoned.inc();
             self.slow.push(vendor);
             self.copies -= 1;
@@ -246,7 +314,8 @@ impl<'a> ChunkSender<'a> {
         let number = self.transfers_started;
         self.transfers_started += 1;
         let route: Vec<VendorId> = placements.iter().map(|it| it.vendor).collect();
-        let bytes = self.chunk.stored.len() as u64;
+        let shard = self.next_shard();
+        let bytes = self.chunk.stored(shard).len() as u64;
         let Some(mut transfer) = WriteTransfer::new(&self.engine.context, number, &route, bytes) else {
             return;
         };
@@ -259,6 +328,7 @@ impl<'a> ChunkSender<'a> {
                 relayed: transfer.is_relayed(placement.vendor),
                 _in_flight: InFlight::new(self.engine, placement.vendor),
                 placement,
+                shard,
                 since: now,
                 transfer: number,
             });
@@ -270,6 +340,14 @@ impl<'a> ChunkSender<'a> {
             self.events.push(transfer.enqueue());
             self.transfers.push(transfer);
         }
+    }
+
+    /// Returns the first shard that is neither stored nor in flight. Data shards come first, so that a chunk which
+    /// lacks a vendor can still be read without decoding.
+    fn next_shard(&self) -> Option<u8> {
+        let stored = self.validated.iter().map(ValidatedCopy::shard);
+        let taken = stored.chain(self.pending.iter().map(|it| it.shard));
+        (0..self.row.shape()?.shards()).find(|shard| !taken.clone().any(|it| it == Some(*shard)))
     }
 
     /// Replaces access tokens that have come close to expiry while their transfer was queued.
@@ -285,8 +363,9 @@ impl<'a> ChunkSender<'a> {
         let Some(transfer) = self.transfers.iter_mut().find(|it| it.number == number) else {
             return;
         };
-        let mut route = Vec::new();
+        let (mut route, mut shard) = (Vec::new(), None);
         for pending in self.pending.iter_mut().filter(|it| it.transfer == number) {
+            shard = pending.shard;
             pending.since = now;
             pending.placement.sent(now);
             route.push(Hop {
@@ -295,16 +374,17 @@ impl<'a> ChunkSender<'a> {
                 access_token: pending.placement.access_token.clone(),
             });
         }
+        let contents = self.row.contents_of(shard);
         let header = ChunkHeader {
             owner: self.plan.session.id,
-            chunk: self.id,
+            chunk: contents.chunk,
             route,
             pieces: self.plan.class.pieces,
-            plaintext_bytes: self.chunk.plaintext_bytes,
+            plaintext_bytes: contents.plaintext_bytes,
             request_id: self.plan.request_id,
         };
         self.events
-            .push(transfer.send(permit, header, self.chunk, self.digest));
+            .push(transfer.send(permit, header, self.chunk.stored(shard), contents.digest));
     }
 
     fn handle_event(&mut self, event: Event) {
@@ -343,24 +423,26 @@ impl<'a> ChunkSender<'a> {
             // The vendor is unknown, so there is no public key to verify its signature with.
             return self.reject_receipt(pending, ReceiptFault::Signature);
         };
+        let contents = self.row.contents_of(pending.shard);
         let sent = SentCopy {
             cluster: self.plan.session.cluster,
             session: self.plan.session.id,
             vendor,
             public_key: &info.row.public_key,
             copy: CopyId {
-                chunk: self.id,
+                chunk: contents.chunk,
                 lease: pending.placement.lease,
             },
-            digest: self.digest,
-            plaintext_bytes: self.chunk.plaintext_bytes,
+            digest: contents.digest,
+            plaintext_bytes: contents.plaintext_bytes,
             pieces: self.plan.class.pieces,
         };
         match validate(&self.engine.verified, receipts, &sent) {
             Ok(receipt) => {
                 self.stored(vendor, &pending);
                 self.update_transfer(pending.transfer, |transfer| transfer.stored(vendor));
-                self.validated.push(receipt.into_copy(pending.placement));
+                self.validated
+                    .push(receipt.into_copy(pending.placement, pending.shard));
             }
             Err(fault) => self.reject_receipt(pending, fault),
         }
@@ -368,7 +450,7 @@ impl<'a> ChunkSender<'a> {
 
     fn stored(&self, vendor: VendorId, pending: &PendingCopy) {
         let (context, now) = (&self.engine.context, self.now());
-        let bytes = self.chunk.stored.len() as u64;
+        let bytes = self.chunk.stored(pending.shard).len() as u64;
         context.metrics.sent_bytes.inc_by(bytes);
         let device_class = &pending.placement.device_class;
         context.transfers.written(vendor, device_class, bytes);
@@ -409,7 +491,7 @@ impl<'a> ChunkSender<'a> {
                 && self.has_proven_vendor() =>
             {
                 // The write quorum is met. Repair adds the other copies when vendors are available for them.
-                tracing::debug!(chunk = %self.id, copies = stored_or_pending, fault = self.last_fault, "storing an under-replicated chunk");
+                tracing::debug!(chunk = %self.row.chunk, copies = stored_or_pending, fault = self.last_fault, "storing an under-replicated chunk");
                 self.copies = stored_or_pending;
                 Ok(())
             }
@@ -456,7 +538,7 @@ impl<'a> ChunkSender<'a> {
             tried: &self.tried,
             holders: &kept,
         };
-        let (placements, _) = place(self.engine, self.plan, self.chunk.plaintext_bytes, wanted)
+        let (placements, _) = place(self.engine, self.plan, self.chunk.copy_plaintext_bytes(), wanted)
             .await
             .map_err(|error| {
                 match error {

@@ -13,9 +13,9 @@ use crate::cluster::agent_client::ReportStream;
 use crate::cluster::flow::{Load, Permit, RATE_MIN};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::GatewayContext;
-use crate::data::chunker::SealedChunk;
 use crate::data::put::chain::is_near;
 use crate::limits::FRAMES_PER_MESSAGE;
+use bytes::Bytes;
 use futures::stream::{self, AbortHandle, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use prometheus::IntGauge;
@@ -166,12 +166,12 @@ impl WriteTransfer {
         &mut self,
         permit: Permit,
         header: ChunkHeader,
-        chunk: &SealedChunk,
+        stored: &Bytes,
         digest: Digest,
     ) -> Events {
         let (now, number) = (self.now(), self.number);
         (self.sent_at, self.moved_at, self.permit) = (Some(now), now, Some(permit));
-        let parts = parts(&self.context, chunk, digest, &self.accepted_at);
+        let parts = parts(&self.context, stored.clone(), digest, &self.accepted_at);
         let response = self.context.agents.put_chunk(self.first, header, parts);
         self.abortable(
             response
@@ -386,12 +386,11 @@ fn events(transfer: usize, response: Result<ReportStream, ChunkRejection>) -> Ev
 /// Streams the stored bytes in messages of whole frames, followed by their digest.
 fn parts(
     context: &Arc<GatewayContext>,
-    chunk: &SealedChunk,
+    stored: Bytes,
     digest: Digest,
     accepted_at: &Arc<AtomicU64>,
 ) -> BoxStream<'static, Result<ChunkPart, ChunkRejection>> {
     let step = FRAMES_PER_MESSAGE * STORED_FRAME;
-    let stored = chunk.stored.clone();
     let count = stored.len().div_ceil(step);
     let (context, accepted_at) = (Arc::clone(context), Arc::clone(accepted_at));
     let buffers_full_at = context.clock.monotonic() + BUFFERS_FILL_WITHIN;

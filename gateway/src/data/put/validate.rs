@@ -8,10 +8,9 @@ use bytes::Bytes;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use ullage_model::codec;
-use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyRow, CopyState};
-use ullage_model::ids::{ChunkId, ClusterId, CopyId, Digest, SessionId, VendorId};
+use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyKind, CopyRow, CopyState};
+use ullage_model::ids::{ClusterId, CopyId, Digest, SessionId, VendorId};
 use ullage_model::signature::PublicKey;
-use ullage_model::units::disk_space;
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts, check_pieces};
 
 /// The reason why a receipt is invalid.
@@ -56,12 +55,18 @@ pub struct SentCopy<'a> {
 pub struct ValidatedCopy {
     placement: Placement,
     pieces: u32,
+    shard: Option<u8>,
 }
 
 impl ValidatedCopy {
     #[must_use]
     pub fn vendor(&self) -> VendorId {
         self.placement.vendor
+    }
+
+    #[must_use]
+    pub fn shard(&self) -> Option<u8> {
+        self.shard
     }
 }
 
@@ -74,11 +79,11 @@ pub struct ValidatedChunk {
 }
 
 impl ValidatedChunk {
-    /// Takes the chunk's ID, plaintext length and digest. Returns `None` unless there are exactly
+    /// Takes the chunk's row without copies. Returns `None` unless there are exactly
     /// `expected_copies` copies.
     #[must_use]
     pub fn new(
-        (chunk, plaintext_bytes, digest): (ChunkId, u64, Digest),
+        mut row: ChunkRow,
         note: ChunkNote,
         copies: Vec<ValidatedCopy>,
         expected_copies: usize,
@@ -93,13 +98,9 @@ impl ValidatedChunk {
             pieces: copy.pieces,
             score: copy.placement.score,
             state: CopyState::Good,
+            kind: CopyKind::from(copy.shard),
         };
-        let row = ChunkRow {
-            chunk,
-            plaintext_bytes,
-            digest,
-            copies: copies.iter().map(copy_row).collect(),
-        };
+        row.copies = copies.iter().map(copy_row).collect();
         Some(Self { row, note, copies })
     }
 
@@ -117,9 +118,8 @@ impl ValidatedChunk {
 
     /// Marks the space of each copy as used, after the chunk was committed.
     pub fn committed(mut self) {
-        for copy in &mut self.copies {
-            copy.placement
-                .committed(disk_space(self.row.plaintext_bytes, copy.pieces));
+        for (copy, row) in self.copies.iter_mut().zip(&self.row.copies) {
+            copy.placement.committed(self.row.copy_space(row));
         }
     }
 }
@@ -132,8 +132,9 @@ pub struct ValidReceipt {
 
 impl ValidReceipt {
     #[must_use]
-    pub fn into_copy(self, placement: Placement) -> ValidatedCopy {
+    pub fn into_copy(self, placement: Placement, shard: Option<u8>) -> ValidatedCopy {
         ValidatedCopy {
+            shard,
             placement,
             pieces: self.pieces,
         }

@@ -1,9 +1,11 @@
-//! The pause switches and rate limits for repair and rebalancing.
+//! The pause switches and rate limits for repair, rebalancing and conversion.
 
 use super::Store;
 use crate::error::Error;
 use ullage_model::command::Command;
+use ullage_model::fat::conversion::ConversionPage;
 use ullage_model::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveControlsRow, MoveKind};
+use ullage_model::fat::rows::ERASURE_LEVEL;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::check_level;
 
@@ -15,6 +17,19 @@ impl Store {
         }
         let response = Box::pin(self.query(Query::MoveControls)).await?;
         expect_response!(response, QueryResponse::MoveControls(controls) => controls, "get move controls")
+    }
+
+    /// Returns the state of conversion, or `None` below the format level of erasure coding.
+    pub async fn conversion(&self) -> Result<Option<ConversionPage>, Error> {
+        if self.view().format_level < ERASURE_LEVEL {
+            return Ok(None);
+        }
+        let response = Box::pin(self.query(Query::Conversions {
+            after: None,
+            limit: 0,
+        }))
+        .await?;
+        expect_response!(response, QueryResponse::Conversions(page) => Some(*page), "get conversion progress")
     }
 
     /// Changes one control.

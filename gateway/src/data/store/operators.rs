@@ -12,7 +12,7 @@ use ullage_model::fat::rows::{
     PlacementConstraints, Selection, SpaceRow, SpaceRow1, VendorRow, VendorState,
 };
 use ullage_model::fat::trust::TRUST_LEVEL;
-use ullage_model::fat::what_if::{WhatIf, WhatIf1, WhatIfResult};
+use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIf1, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
@@ -289,22 +289,27 @@ impl Store {
     ///
     /// # Errors
     /// `Rejected` if the class is invalid.
-    pub async fn what_if(&self, request: WhatIf) -> Result<WhatIfResult, Error> {
-        let level = self.view().format_level;
-        let query = if level >= TRUST_LEVEL || request.class.bounds.max_copies_per_owner.is_some() {
+    pub async fn what_if(&self, request: WhatIf) -> Result<(WhatIfResult, Option<LayoutEffects>), Error> {
+        let (level, class) = (self.view().format_level, &request.class);
+        if level >= TRUST_LEVEL || class.bounds.max_copies_per_owner.is_some() || class.data_shards.is_some()
+        {
             check_level(level, TRUST_LEVEL)?;
-            Query::Trust(TrustQuery::WhatIf(Box::new(request)))
-        } else {
-            Query::WhatIf(Box::new(WhatIf1 {
-                class: ClassRow3::from(&request.class),
-                bytes: request.bytes,
-                without: request.without,
-            }))
-        };
+            let response = self
+                .query(Query::Trust(TrustQuery::WhatIf(Box::new(request))))
+                .await?;
+            let result = expect_response!(response, QueryResponse::Prediction(result) => result, "what-if simulation")?;
+            let prediction = *result?;
+            return Ok((prediction.result, Some(prediction.layout)));
+        }
+        let query = Query::WhatIf(Box::new(WhatIf1 {
+            class: ClassRow3::from(&request.class),
+            bytes: request.bytes,
+            without: request.without,
+        }));
         let response = self.query(query).await?;
         let result =
             expect_response!(response, QueryResponse::WhatIf(result) => result, "what-if simulation")?;
-        Ok(*result?)
+        Ok((*result?, None))
     }
 
     /// Starts or cancels the drain of a vendor.

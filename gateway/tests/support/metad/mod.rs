@@ -250,6 +250,7 @@ pub fn classes() -> Vec<ClassRow> {
         pieces: 2,
         settings_version: 0,
         bounds: PlacementConstraints::default(),
+        data_shards: None,
     };
     let small = 32 * FRAME_BYTES;
     vec![

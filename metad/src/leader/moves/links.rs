@@ -122,6 +122,11 @@ impl VendorLinks {
         if let Some(link) = self.0.get_mut(&from).filter(|link| link.is_distant) {
             link.sent.add(bytes, since, now);
         }
+        self.received(to, bytes, since, now);
+    }
+
+    /// Like [`VendorLinks::arrived`], for bytes whose sender is not known.
+    pub(super) fn received(&mut self, to: VendorId, bytes: u64, since: Duration, now: Duration) {
         if let Some(link) = self.0.get_mut(&to).filter(|link| link.is_distant) {
             link.received.add(bytes, since, now);
         }

@@ -7,13 +7,18 @@
 //! flight. A move that stalls is aborted (`progress.rs`), and after a failure that pair of vendors is avoided
 //! for a while.
 //!
+//! A lost shard has no source to send it. Its target is ordered to rebuild it from other shards instead
+//! (`order.rs`), and reports the progress and the result itself.
+//!
 //! None of this state is replicated. The old leader's session ends when the new leader opens its own for its
 //! first move, or when it expires. Unfinished moves are then cleaned up like the unfinished writes of any
 //! session. The FAT still shows which chunks need a move.
 
 mod leases;
 mod links;
+mod order;
 mod progress;
+mod rebuilders;
 mod tally;
 
 use std::collections::BTreeMap;
@@ -22,11 +27,14 @@ use std::time::Duration;
 use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
+use ullage_protocol::rebuild::RebuildOrder;
 use ullage_protocol::repair::{MoveStatistics, SendOrder, SendResult};
 
 pub(crate) use leases::{MoveLeases, MovePlacement};
 pub(crate) use links::{Candidate, VendorLinks};
+pub(crate) use order::Order;
 pub(crate) use progress::Progress;
+pub(crate) use rebuilders::Rebuilders;
 pub(crate) use tally::Tally;
 
 /// The limit on moves in flight in the whole cluster.
@@ -41,12 +49,15 @@ const FAILURE_BACKOFF: Duration = Duration::from_secs(15);
 pub(crate) struct InFlight {
     /// The key of the chunk's row.
     pub(crate) place: ChunkLocation,
-    /// The copy that is read, and its vendor.
+    /// The id of the whole chunk when the move was planned. A conversion changes it.
+    pub(crate) chunk: ChunkId,
+    /// The shard that the new copy holds, or `None` for a whole chunk.
+    pub(crate) shard: Option<u8>,
+    /// The copy that is read, and its vendor. For a rebuild, the first of its sources.
     pub(crate) source: (CopyId, VendorId),
     /// The target, and the lease under which the copy is stored.
     pub(crate) placed: MovePlacement,
-    /// The order for the source vendor.
-    pub(crate) order: SendOrder,
+    pub(crate) order: Order,
     pub(crate) reason: MoveReason,
     /// The chunk is on its last copy.
     pub(crate) is_urgent: bool,
@@ -57,7 +68,7 @@ pub(crate) struct InFlight {
     /// When the move was planned.
     pub(crate) since: Duration,
     pub(crate) progress: Progress,
-    /// The source has reported the result, which is being committed to the FAT.
+    /// The result has been reported, and is being committed to the FAT.
     pub(crate) is_committing: bool,
 }
 
@@ -73,10 +84,11 @@ pub(crate) struct Inner {
     pub(crate) session: Option<SessionId>,
     pub(crate) leases: MoveLeases,
     in_flight: BTreeMap<ChunkLocation, InFlight>,
-    /// When a move last failed, by source and target.
+    /// When a move last failed, by source and target. A rebuilder that failed is both.
     failed: BTreeMap<(VendorId, VendorId), Duration>,
     /// The vendors' transfer rates.
     pub(crate) links: VendorLinks,
+    pub(crate) rebuilders: Rebuilders,
     /// Statistics of finished moves.
     pub(crate) tally: Tally,
     /// The number of chunks that the last complete pass skipped, by reason.
@@ -101,7 +113,7 @@ impl Inner {
 
     /// Returns the number of moves in flight from `vendor`, and the number to it.
     pub(crate) fn of_vendor(&self, vendor: VendorId) -> (usize, usize) {
-        let from = self.in_flight.values().filter(|it| it.source.1 == vendor).count();
+        let from = self.in_flight.values().filter(|it| it.is_sent_by(vendor)).count();
         let to = self
             .in_flight
             .values()
@@ -118,9 +130,17 @@ impl Inner {
 
     /// Records a failure whose cause may also affect other moves between the same vendors.
     pub(crate) fn fail(&mut self, copy: &InFlight, now: Duration) {
+        if copy.is_rebuild() {
+            self.rebuilders.failed(copy.placed.vendor, copy.place, now);
+        }
+        self.fail_between(copy.executor(), copy.placed.vendor, now);
+    }
+
+    /// Records that a transfer between these vendors failed.
+    pub(crate) fn fail_between(&mut self, from: VendorId, to: VendorId, now: Duration) {
         self.failed
             .retain(|_, at| now.saturating_sub(*at) < FAILURE_BACKOFF);
-        self.failed.insert((copy.source.1, copy.placed.vendor), now);
+        self.failed.insert((from, to), now);
     }
 
     /// Starts a move.
@@ -136,20 +156,37 @@ impl Moves {
 
     /// Returns the orders for the copies that `vendor` must send.
     pub(crate) fn orders(&self, vendor: VendorId) -> Vec<SendOrder> {
-        let inner = self.lock();
-        let orders = inner
-            .in_flight
-            .values()
-            .filter(|it| it.source.1 == vendor && !it.is_committing);
-        orders.take(SENDS_PER_REPLY).map(|it| it.order.clone()).collect()
+        self.orders_of(vendor, |order| match order {
+            Order::Send(order) => Some(order.clone()),
+            Order::Rebuild(_) => None,
+        })
     }
 
-    /// Returns the chunks on their last copy that `vendor` must send or receive.
+    /// Returns the orders for the shards that `vendor` must rebuild.
+    pub(crate) fn rebuild_orders(&self, vendor: VendorId) -> Vec<RebuildOrder> {
+        self.orders_of(vendor, |order| match order {
+            Order::Send(_) => None,
+            Order::Rebuild(order) => Some(order.clone()),
+        })
+    }
+
+    fn orders_of<T>(&self, vendor: VendorId, select: impl Fn(&Order) -> Option<T>) -> Vec<T> {
+        let inner = self.lock();
+        let open = inner
+            .in_flight()
+            .filter(|it| it.executor() == vendor && !it.is_committing);
+        open.filter_map(|it| select(&it.order))
+            .take(SENDS_PER_REPLY)
+            .collect()
+    }
+
+    /// Returns the chunks on their last copy that `vendor` must send, receive or rebuild. The sources of a
+    /// rebuild learn of its urgency from the access token.
     pub(crate) fn urgent(&self, vendor: VendorId) -> Vec<ChunkId> {
         let inner = self.lock();
         let urgent = inner.in_flight().filter(|it| it.is_urgent);
-        let own = urgent.filter(|it| it.source.1 == vendor || it.placed.vendor == vendor);
-        own.map(|it| it.order.header.chunk).collect()
+        let own = urgent.filter(|it| it.executor() == vendor || it.placed.vendor == vendor);
+        own.map(|it| it.order.header().chunk).collect()
     }
 
     /// Returns the counts of finished and in-flight moves, by reason.
@@ -174,14 +211,25 @@ impl Moves {
     /// is already being committed. The move stays in flight until the returned guard is dropped, so that no
     /// second move starts for the chunk in the meantime.
     pub(crate) fn begin_commit(&self, vendor: VendorId, sent: &SendResult) -> Option<MoveCommitGuard<'_>> {
-        let mut inner = self.lock();
-        let is_reported = |it: &&mut InFlight| {
-            it.source == (sent.copy, vendor)
+        self.begin_commit_of(|it| {
+            !it.is_rebuild()
+                && it.source == (sent.copy, vendor)
                 && it.placed.vendor == sent.to
                 && it.placed.lease == sent.lease
-                && !it.is_committing
-        };
-        let copy = inner.in_flight.values_mut().find(is_reported)?;
+        })
+    }
+
+    /// Like [`Moves::begin_commit`], for the rebuild of the new copy `copy` at `vendor`.
+    pub(crate) fn begin_rebuild_commit(&self, vendor: VendorId, copy: CopyId) -> Option<MoveCommitGuard<'_>> {
+        self.begin_commit_of(|it| it.is_rebuild() && it.placed.vendor == vendor && it.new_copy() == copy)
+    }
+
+    fn begin_commit_of(&self, is_reported: impl Fn(&InFlight) -> bool) -> Option<MoveCommitGuard<'_>> {
+        let mut inner = self.lock();
+        let copy = inner
+            .in_flight
+            .values_mut()
+            .find(|it| !it.is_committing && is_reported(it))?;
         copy.is_committing = true;
         let copy = copy.clone();
         Some(MoveCommitGuard { moves: self, copy })
@@ -241,17 +289,19 @@ mod tests {
         };
         moves.lock().begin(InFlight {
             place: PLACE,
+            chunk,
+            shard: None,
             source: (copy, FROM),
             placed: MovePlacement {
                 vendor: TO,
                 lease,
                 device_class: "hdd".to_owned(),
             },
-            order: SendOrder {
+            order: super::Order::Send(SendOrder {
                 copy,
                 header,
                 digest: Digest::of(b"chunk"),
-            },
+            }),
             reason: MoveReason::Repair,
             is_urgent: false,
             selection: Selection::default(),

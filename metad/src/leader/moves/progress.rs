@@ -6,14 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::ids::VendorId;
-use ullage_model::units::stored_bytes;
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::link::{MOVE_STALL_TIMEOUT, MOVE_STEP_BYTES};
 
 /// Replaces [`MOVE_STALL_TIMEOUT`] while the source or the target is not online.
 const OFFLINE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The progress that the source has reported for one move.
+/// The progress that has been reported for one move.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Progress {
     is_started: bool,
@@ -23,24 +22,30 @@ pub(crate) struct Progress {
 }
 
 impl InFlight {
-    fn stored_bytes(&self) -> u64 {
-        stored_bytes(self.order.header.plaintext_bytes)
-    }
-
-    fn add_to(&self, load: &mut Load) {
-        load.moves += 1;
-        load.bytes += self.stored_bytes().saturating_sub(self.progress.bytes);
+    fn remaining_bytes(&self) -> u64 {
+        self.order.transfer_bytes().saturating_sub(self.progress.bytes)
     }
 }
 
 impl Inner {
-    /// Records a heartbeat's report on the vendor's link and on the moves that it is sending.
+    /// Records a heartbeat's report on the vendor's link and on the moves that it is carrying out.
     pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) {
         self.links.heartbeat(heartbeat);
         for report in &heartbeat.line.sending {
             let is_reported = |it: &&InFlight| {
-                it.source == (report.copy, heartbeat.vendor)
+                !it.is_rebuild()
+                    && it.source == (report.copy, heartbeat.vendor)
                     && (it.placed.vendor, it.placed.lease) == (report.to, report.lease)
+            };
+            if let Some(place) = self.in_flight.values().find(is_reported).map(|it| it.place) {
+                self.advance(place, report.received_bytes, now);
+            }
+        }
+        self.rebuilders
+            .set_capable(heartbeat.vendor, heartbeat.rebuilds.is_some());
+        for report in heartbeat.rebuilds.iter().flat_map(|rebuilds| &rebuilds.running) {
+            let is_reported = |it: &&InFlight| {
+                it.is_rebuild() && (it.placed.vendor, it.new_copy()) == (heartbeat.vendor, report.copy)
             };
             if let Some(place) = self.in_flight.values().find(is_reported).map(|it| it.place) {
                 self.advance(place, report.received_bytes, now);
@@ -54,7 +59,7 @@ impl Inner {
         let Some(copy) = self.in_flight.get_mut(&place) else {
             return;
         };
-        let length = copy.stored_bytes();
+        let length = copy.order.transfer_bytes_max();
         let progress = &mut copy.progress;
         let more = bytes.min(length).saturating_sub(progress.bytes);
         progress.bytes += more;
@@ -63,7 +68,12 @@ impl Inner {
             progress.step = Some((progress.bytes, now));
         }
         progress.is_started = true;
-        if more > 0 && length >= MEASURED_BYTES_MIN {
+        if more == 0 || length < MEASURED_BYTES_MIN {
+            return;
+        }
+        if copy.is_rebuild() {
+            self.links.received(copy.placed.vendor, more, copy.since, now);
+        } else {
             let ends = (copy.source.1, copy.placed.vendor);
             self.links.arrived(ends, more, copy.since, now);
         }
@@ -72,8 +82,9 @@ impl Inner {
     /// Whether `vendor` may be given another move to send.
     pub(crate) fn can_send(&self, vendor: VendorId, now: Duration) -> bool {
         let mut load = Load::default();
-        for copy in self.in_flight.values().filter(|it| it.source.1 == vendor) {
-            copy.add_to(&mut load);
+        for copy in self.in_flight.values().filter(|it| it.is_sent_by(vendor)) {
+            load.moves += 1;
+            load.bytes += copy.remaining_bytes() / copy.order.reads() as u64;
         }
         load.moves < IN_FLIGHT_PER_VENDOR && self.links.can_send(vendor, load, now)
     }
@@ -82,8 +93,12 @@ impl Inner {
     pub(crate) fn can_receive(&self, vendor: VendorId, now: Duration) -> bool {
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
         for copy in self.in_flight.values().filter(|it| it.placed.vendor == vendor) {
-            copy.add_to(&mut load);
-            sources.insert(copy.source.1, self.links.send_rate(copy.source.1, now));
+            load.moves += 1;
+            load.bytes += copy.remaining_bytes();
+            sources.extend(
+                copy.senders()
+                    .map(|(_, from)| (from, self.links.send_rate(from, now))),
+            );
         }
         load.moves < IN_FLIGHT_PER_VENDOR && self.links.can_receive(vendor, load, sources.values().sum(), now)
     }
@@ -91,7 +106,7 @@ impl Inner {
     /// Aborts the moves that have made no progress for too long.
     pub(crate) fn abort_stalled(&mut self, now: Duration, is_online: impl Fn(VendorId) -> bool) {
         let is_overdue = |it: &&InFlight| {
-            let timeout = match is_online(it.source.1) && is_online(it.placed.vendor) {
+            let timeout = match is_online(it.executor()) && is_online(it.placed.vendor) {
                 true => MOVE_STALL_TIMEOUT,
                 false => OFFLINE_STALL_TIMEOUT,
             };
@@ -106,20 +121,23 @@ impl Inner {
             .in_flight
             .values()
             .filter(|it| it.progress.is_started && !is_overdue(it));
-        let busy: BTreeSet<VendorId> = progressing.map(|it| it.source.1).collect();
+        let busy: BTreeSet<VendorId> = progressing.map(InFlight::executor).collect();
         for place in overdue {
             let Some(aborted) = self.in_flight.remove(&place) else {
                 continue;
             };
             // A move that was only queued behind others has not failed. It is planned again, preferably from
             // another source.
-            if aborted.progress.is_started || !busy.contains(&aborted.source.1) {
+            let has_failed = aborted.progress.is_started || !busy.contains(&aborted.executor());
+            if has_failed {
                 tracing::warn!(copy = %aborted.source.0, from = %aborted.source.1, to = %aborted.placed.vendor,
                     "aborting a move that has made no progress");
                 self.tally.failed(aborted.reason);
             }
             self.leases.finish(&aborted.placed);
-            self.fail(&aborted, now);
+            if has_failed || !aborted.is_rebuild() {
+                self.fail(&aborted, now);
+            }
         }
     }
 }

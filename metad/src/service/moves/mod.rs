@@ -1,13 +1,14 @@
 //! Records the results of moves that a vendor reports.
 //!
 //! The source vendor sends a copy to the target and reports the target's signed receipt in a heartbeat. The
-//! leader does not rely on the source's claim: it checks the receipt against the chunk's row in the FAT, and
-//! only then commits the new copy.
+//! leader does not rely on the source's claim: it checks the receipt against the digest in the FAT, and
+//! only then commits the new copy. The same check applies to a rebuilt shard (`rebuilt.rs`).
 //!
 //! Failures are classified by whether they are likely to recur. A bad receipt or a failed transfer counts
 //! against that pair of vendors. A missing or damaged source copy, overload, or a concurrent change to the
 //! FAT does not.
 
+mod rebuilt;
 mod receipt;
 
 use crate::error::Error;
@@ -15,9 +16,9 @@ use crate::leader::moves::{InFlight, Moves};
 use crate::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::copies::AddCopy;
-use ullage_model::fat::rows::{CopyRow, CopyState};
+use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState};
 use ullage_model::fat::{chunks, query};
-use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::ids::VendorId;
 use ullage_model::namespace::request::NOTES_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::chunk::{ChunkRejection, SignedReceipts};
@@ -46,53 +47,69 @@ impl Metad {
             if sent.result.is_ok() {
                 moves.lock().advance(copy.place, u64::MAX, self.clock().now());
             }
-            let outcome = self.commit_moved_copy(moves, &copy, sent.result).await;
+            let outcome = match sent.result {
+                Ok(receipts) => {
+                    self.commit_stored_copy(moves, &copy, &receipts, Vec::new())
+                        .await?
+                }
+                Err(refusal) => Err(MoveFailure {
+                    reason: refusal.to_string(),
+                    // A problem with this copy says nothing about other copies.
+                    may_recur: !matches!(
+                        refusal,
+                        ChunkRejection::NotFound(_)
+                            | ChunkRejection::CopyDamaged(_)
+                            | ChunkRejection::Overloaded
+                    ),
+                }),
+            };
+            self.record_move_outcome(moves, &copy, outcome);
             drop(finishing);
-            let mut inner = moves.lock();
-            match outcome? {
-                Ok(()) => {
-                    let bytes = copy.order.header.plaintext_bytes;
-                    inner.tally.moved(copy.reason, vendor, bytes, self.clock().now());
-                }
-                Err(MoveFailure { reason, may_recur }) => {
-                    inner.tally.failed(copy.reason);
-                    if may_recur {
-                        inner.fail(&copy, self.clock().now());
-                    }
-                    drop(inner);
-                    tracing::warn!(copy = %copy.source.0, from = %vendor, to = %copy.placed.vendor, reason,
-                        "failed to move a copy");
-                }
-            }
         }
         self.wake();
         Ok(())
     }
 
-    /// Commits a copy if its target has signed a valid receipt for it.
-    async fn commit_moved_copy(
+    fn record_move_outcome(&self, moves: &Moves, copy: &InFlight, outcome: Result<(), MoveFailure>) {
+        let (mut inner, now) = (moves.lock(), self.clock().now());
+        let (from, to) = (copy.source.1, copy.placed.vendor);
+        match outcome {
+            Ok(()) => inner
+                .tally
+                .moved(copy.reason, from, copy.order.header().plaintext_bytes, now),
+            Err(MoveFailure { reason, may_recur }) => {
+                inner.tally.failed(copy.reason);
+                if may_recur {
+                    inner.fail(copy, now);
+                }
+                drop(inner);
+                if copy.is_rebuild() {
+                    tracing::warn!(copy = %copy.new_copy(), vendor = %to, reason, "failed to rebuild a shard");
+                } else {
+                    tracing::warn!(copy = %copy.source.0, %from, %to, reason, "failed to move a copy");
+                }
+            }
+        }
+    }
+
+    /// Commits a copy if its target has signed a valid receipt for it. `other_sources` are the vendors that a
+    /// rebuild has read besides `copy.source`.
+    async fn commit_stored_copy(
         &self,
         moves: &Moves,
         copy: &InFlight,
-        result: Result<SignedReceipts, ChunkRejection>,
+        receipts: &SignedReceipts,
+        other_sources: Vec<VendorId>,
     ) -> Result<Result<(), MoveFailure>, Error> {
         let failed = |reason, may_recur| Ok(Err(MoveFailure { reason, may_recur }));
-        let receipts = match result {
-            Ok(receipts) => receipts,
-            Err(refusal) => {
-                // A problem with this copy says nothing about other copies.
-                let may_recur = !matches!(
-                    refusal,
-                    ChunkRejection::NotFound(_) | ChunkRejection::CopyDamaged(_) | ChunkRejection::Overloaded
-                );
-                return failed(refusal.to_string(), may_recur);
-            }
-        };
-        let pieces = match self.verify_move_receipt(copy, &receipts)? {
+        let pieces = match self.verify_move_receipt(copy, receipts)? {
             Ok(pieces) => pieces,
             Err(fault) => return failed(format!("the receipt is invalid: {fault}"), true),
         };
-        match self.add_copy(moves, copy, pieces).await? {
+        if chunks::get(&**self.stale(), copy.place)?.is_none_or(|chunk| chunk.row.chunk != copy.chunk) {
+            return failed("the chunk has been deleted or converted".to_owned(), false);
+        }
+        match self.add_copy(moves, copy, pieces, other_sources).await? {
             Ok(()) => Ok(Ok(())),
             // The FAT has changed since the move was ordered.
             Err(refusal) => failed(refusal, false),
@@ -104,6 +121,7 @@ impl Metad {
         moves: &Moves,
         copy: &InFlight,
         pieces: u32,
+        other_sources: Vec<VendorId>,
     ) -> Result<Result<(), String>, Error> {
         let Some(session) = moves.lock().session else {
             return Ok(Err("the leader's move session has ended".to_owned()));
@@ -119,14 +137,23 @@ impl Metad {
                 pieces,
                 score: 0,
                 state: CopyState::Good,
+                kind: copy.shard.map_or(CopyKind::Whole, CopyKind::Shard),
             },
             reason: copy.reason,
             instead_of: copy.instead_of,
         };
         let level = query::cluster(&**self.stale())?.map_or(0, |row| row.format_level);
-        let command = match level >= NOTES_LEVEL {
-            true => Command::AddSelectedCopy(add, copy.selection.clone()),
-            false => Command::AddCopy(add),
+        let selection = copy.selection.clone();
+        let command = if copy.is_rebuild() {
+            Command::AddRebuiltShard {
+                add,
+                selection,
+                other_sources,
+            }
+        } else if level >= NOTES_LEVEL {
+            Command::AddSelectedCopy(add, selection)
+        } else {
+            Command::AddCopy(add)
         };
         Ok(match self.propose(&command).await? {
             Reply::Done => Ok(()),
@@ -135,7 +162,7 @@ impl Metad {
         })
     }
 
-    /// Checks the target's receipt against the chunk's row in the FAT. Returns the number of pieces.
+    /// Checks the target's receipt against the order, whose values come from the FAT. Returns the number of pieces.
     fn verify_move_receipt(
         &self,
         copy: &InFlight,
@@ -145,20 +172,15 @@ impl Metad {
         let Some(target) = query::vendor(&**state, copy.placed.vendor)? else {
             return Ok(Err("the target vendor is not registered".to_owned()));
         };
-        let Some(chunk) = chunks::get(&**state, copy.place)? else {
-            return Ok(Err("the chunk has been deleted".to_owned()));
-        };
+        let header = copy.order.header();
         let expected = receipt::ExpectedMoveReceipt {
             cluster: self.cluster(),
-            session: copy.order.header.owner,
+            session: header.owner,
             vendor: copy.placed.vendor,
-            copy: CopyId {
-                chunk: copy.order.header.chunk,
-                lease: copy.placed.lease,
-            },
-            digest: chunk.row.digest,
-            plaintext_bytes: chunk.row.plaintext_bytes,
-            pieces: copy.order.header.pieces,
+            copy: copy.new_copy(),
+            digest: copy.order.digest(),
+            plaintext_bytes: header.plaintext_bytes,
+            pieces: header.pieces,
         };
         Ok(receipt::check(&target.public_key, receipts, &expected))
     }

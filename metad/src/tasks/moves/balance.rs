@@ -96,7 +96,7 @@ fn pools(inputs: &PlannerInputs<'_, impl Read>, inner: &Inner) -> Vec<Pool> {
             let free = reported.get(device_class).copied().unwrap_or(0);
             let (mut used, mut committed) = (space.used, space.used.saturating_add(space.reserved));
             for copy in inner.in_flight() {
-                let bytes = stored_bytes(copy.order.header.plaintext_bytes);
+                let bytes = stored_bytes(copy.order.header().plaintext_bytes);
                 if copy.instead_of == Some(vendor) {
                     used = used.saturating_sub(bytes);
                 } else if copy.placed.vendor == vendor && copy.placed.device_class == *device_class {
@@ -168,22 +168,20 @@ fn rebalance_route(
     // Only gateways know the latency to vendors, so the leader cannot enforce a latency constraint.
     let class =
         query::class(inputs.rows, &chunk.class)?.filter(|class| class.bounds.max_latency_ms.is_none());
-    let source = chunk
-        .row
-        .copies
-        .iter()
-        .find(|copy| copy.vendor == from)
-        .and_then(|copy| {
-            let holds_it = |pool: &&Pool| pool.vendor == from && pool.device_class == copy.device_class;
-            pools.iter().find(holds_it)
-        });
+    // During a conversion, the vendor may also have a copy of the previous layout.
+    let mut copies = chunk.row.copies.iter();
+    let Some(copy) = copies.find(|copy| copy.vendor == from && copy.state.is_readable()) else {
+        return Ok(None);
+    };
+    let holds_it = |pool: &&Pool| pool.vendor == from && pool.device_class == copy.device_class;
+    let source = pools.iter().find(holds_it);
     let Some((class, source)) = class.zip(source).filter(|_| chunk.health == Health::Full) else {
         return Ok(None);
     };
     let Some((sources, allowed)) = moves::plan_offload(inputs.rows, inputs.vendors, chunk, from)? else {
         return Ok(None);
     };
-    let bytes = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+    let bytes = max_disk_space(chunk.row.contents(copy).plaintext_bytes, class.pieces);
     let mut targets: Vec<&Pool> = allowed
         .into_iter()
         .filter_map(|vendor| target_pool(inputs, pools, &class, vendor))
@@ -235,14 +233,14 @@ impl MovePlanner {
         let (copies, more) = query::copies(inputs.rows, vendor, cursor.after, PAGE)?;
         for (copy, place) in copies {
             let outcome = match self.rebalance_copy(inputs, inner, &pools, (vendor, place))? {
-                Some(SendOutcome::Started) => {
+                Some(SendOutcome::Started { .. }) => {
                     cursor.after = Some(copy);
                     PlanOutcome::More
                 }
                 // In these two cases the same copy is tried again.
                 Some(SendOutcome::Busy) => PlanOutcome::Enough,
                 Some(SendOutcome::NeedsCommand(command, pending)) => PlanOutcome::Command(command, pending),
-                Some(SendOutcome::NoSpace | SendOutcome::Failed) | None => {
+                Some(SendOutcome::NoSpace | SendOutcome::Failed | SendOutcome::NoRebuilder) | None => {
                     cursor.after = Some(copy);
                     continue;
                 }
@@ -274,9 +272,8 @@ impl MovePlanner {
             return Ok(None);
         };
         let send_outcome = self.send(inputs, inner, (place, &chunk), route)?;
-        if matches!(send_outcome, SendOutcome::Started) {
-            self.rebalance_throttle
-                .charge(stored_bytes(chunk.row.plaintext_bytes));
+        if let SendOutcome::Started { bytes } = send_outcome {
+            self.rebalance_throttle.charge(bytes);
         }
         Ok(Some(send_outcome))
     }

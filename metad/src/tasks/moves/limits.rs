@@ -2,7 +2,8 @@
 //! offline for longer.
 //!
 //! Both delay repair, except for a chunk that is on its last available copy. Such a repair is *urgent*: it
-//! may use the traffic that vendors keep in reserve, and it never waits for an offline vendor.
+//! may use the traffic that vendors keep in reserve, and it never waits for an offline vendor. For an
+//! erasure-coded chunk, the equivalent is to have no more shards than decoding needs.
 
 use super::send::MoveRoute;
 use super::{PlannerInputs, RESCAN_INTERVAL};
@@ -88,21 +89,23 @@ impl<R: Read> PlannerInputs<'_, R> {
             return Ok(need);
         };
         Ok(match moves::next_step(self.rows, with_reserves, chunk)? {
-            copy @ Need::Copy { .. } if self.is_urgent(chunk) => copy,
-            Need::Copy { .. } => Need::Blocked(Obstacle::TrafficLimit),
-            _ if self.online_copies(chunk).next().is_some() && self.available_copies(chunk) == 0 => {
+            repair @ (Need::Copy { .. } | Need::Rebuild { .. }) if self.is_urgent(chunk) => repair,
+            Need::Copy { .. } | Need::Rebuild { .. } => Need::Blocked(Obstacle::TrafficLimit),
+            _ if self.online_copies(chunk) >= chunk.row.needed()
+                && self.available_copies(chunk) < chunk.row.needed() =>
+            {
                 Need::Blocked(Obstacle::TrafficLimit)
             }
             _ => need,
         })
     }
 
-    /// Whether `chunk` lacks copies and has only one on an online vendor.
+    /// Whether `chunk` lacks copies and has none to spare on online vendors.
     pub(super) fn is_urgent(&self, chunk: &StoredChunk) -> bool {
-        chunk.health.lacks_copies() && self.online_copies(chunk).count() <= 1
+        chunk.health.lacks_copies() && self.online_copies(chunk) <= chunk.row.needed()
     }
 
-    /// Whether the repair of `chunk` can wait, because it has at least two available copies and the missing
+    /// Whether the repair of `chunk` can wait, because it has an available copy to spare and the missing
     /// ones are expected back.
     pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
         let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
@@ -114,13 +117,15 @@ impl<R: Read> PlannerInputs<'_, R> {
         if expected == 0
             || is_draining
             || chunk.health != Health::Degraded
-            || self.available_copies(chunk) < 2
+            || self.available_copies(chunk) <= chunk.row.needed()
         {
             return Ok(false);
         }
-        let good = copies.iter().filter(|copy| copy.state == CopyState::Good).count();
+        let counted = chunk
+            .row
+            .count_distinct(|copy| copy.state == CopyState::Good || is_expected(&copy));
         Ok(query::class(self.rows, &chunk.class)?
-            .is_some_and(|class| good + expected >= class.copies as usize))
+            .is_some_and(|class| counted >= class.rule_for(chunk.row.shape()).copies as usize))
     }
 
     /// Drops the sources that are near their monthly limit, as long as another source can reach a target.
@@ -144,19 +149,28 @@ impl<R: Read> PlannerInputs<'_, R> {
         }
     }
 
-    /// Returns the traffic state of each online vendor that has a readable copy of `chunk`.
-    fn online_copies(&self, chunk: &StoredChunk) -> impl Iterator<Item = TrafficState> {
-        let readable = chunk.row.copies.iter().filter(|copy| copy.state.is_readable());
-        readable
-            .filter_map(|copy| self.vendors.get(copy.vendor))
-            .filter(|view| matches!(view.row.state, VendorState::Healthy | VendorState::Stale))
-            .map(|view| view.traffic)
+    /// Returns the number of readable copies, or distinct shards, of `chunk` on online vendors.
+    fn online_copies(&self, chunk: &StoredChunk) -> usize {
+        chunk
+            .row
+            .count_distinct(|copy| self.traffic_if_online(copy).is_some())
     }
 
-    /// Returns the number of copies of `chunk` that clients can read.
+    /// Returns the number of copies, or distinct shards, of `chunk` that clients can read.
     fn available_copies(&self, chunk: &StoredChunk) -> usize {
-        let states = self.online_copies(chunk);
-        states.filter(|state| *state < TrafficState::AtLimit).count()
+        let is_below_limit = |state| state < TrafficState::AtLimit;
+        chunk
+            .row
+            .count_distinct(|copy| self.traffic_if_online(copy).is_some_and(is_below_limit))
+    }
+
+    /// Returns the traffic state of the vendor of `copy`, if the copy is readable and the vendor online.
+    fn traffic_if_online(&self, copy: &CopyRow) -> Option<TrafficState> {
+        let view = self
+            .vendors
+            .get(copy.vendor)
+            .filter(|_| copy.state.is_readable())?;
+        matches!(view.row.state, VendorState::Healthy | VendorState::Stale).then_some(view.traffic)
     }
 }
 

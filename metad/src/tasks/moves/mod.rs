@@ -1,7 +1,8 @@
 //! Plans moves: repair, offloading and rebalancing.
 //!
 //! Chunks lose copies when vendors fail or leave, and vendors fill unevenly. A move corrects this: one vendor
-//! sends its copy directly to another, and a copy that has become surplus is then deleted.
+//! sends its copy directly to another, and a copy that has become surplus is then deleted. A lost shard of an
+//! erasure-coded chunk is rebuilt by its target from the other shards.
 //! `ullage_model::fat::moves` determines what a chunk needs, and this task decides when to do it.
 //!
 //! The FAT keeps a queue of unhealthy chunks. This task scans it page by page in order of urgency (last copy,
@@ -22,6 +23,7 @@
 mod balance;
 mod limits;
 mod offloading;
+mod rebuild;
 mod send;
 mod throttle;
 
@@ -29,6 +31,7 @@ use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
 use limits::{Limits, pause_between_passes};
+use rebuild::RebuildRoute;
 use send::{MoveRoute, SendOutcome};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,13 +42,12 @@ use ullage_model::fat::chunks::{self, REPAIR_LEVEL};
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
 use ullage_model::fat::moves::{Need, Obstacle, Vendors};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkLocation, Health, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Health, VendorState};
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::Read;
-use ullage_model::units::stored_bytes;
 
 /// The number of chunks examined per step.
 const PAGE: usize = 256;
@@ -397,13 +399,19 @@ impl MovePlanner {
                     postponed += 1;
                     continue;
                 }
-                match inputs.need(&chunk)? {
-                    Need::Nothing => {}
-                    Need::TrimSurplus => with_surplus.push(place),
-                    Need::DropCopy { .. } | Need::Copy { .. } if self.controls.repair.paused => {
-                        self.count_waiting("repair is paused")
+                let attempt = match inputs.need(&chunk)? {
+                    Need::Nothing => continue,
+                    Need::TrimSurplus => {
+                        with_surplus.push(place);
+                        continue;
                     }
-                    Need::Copy { .. } if !self.repair_throttle.allows() => {
+                    Need::DropCopy { .. } | Need::Copy { .. } | Need::Rebuild { .. }
+                        if self.controls.repair.paused =>
+                    {
+                        self.count_waiting("repair is paused");
+                        continue;
+                    }
+                    Need::Copy { .. } | Need::Rebuild { .. } if !self.repair_throttle.allows() => {
                         throttled = true;
                         break;
                     }
@@ -412,11 +420,15 @@ impl MovePlanner {
                         self.scan.after.insert(health, place);
                         return Ok(PlanOutcome::Command(Box::new(command), PendingMoveCommand::Other));
                     }
-                    Need::Blocked(obstacle) => self.count_waiting(&obstacle.to_string()),
+                    Need::Blocked(obstacle) => {
+                        self.count_waiting(&obstacle.to_string());
+                        continue;
+                    }
                     Need::Copy {
                         sources,
                         targets,
                         reason,
+                        ..
                     } => {
                         let route = MoveRoute {
                             sources,
@@ -424,12 +436,25 @@ impl MovePlanner {
                             reason,
                             instead_of: None,
                         };
-                        match self.try_to_send(inputs, inner, (place, &chunk), route)? {
-                            Ok(is_busy) => busy |= is_busy,
-                            // The same chunk is planned again after the command.
-                            Err((command, pending)) => return Ok(PlanOutcome::Command(command, pending)),
-                        }
+                        self.send(inputs, inner, (place, &chunk), route)?
                     }
+                    Need::Rebuild {
+                        shard,
+                        sources,
+                        targets,
+                    } => {
+                        let route = RebuildRoute {
+                            shard,
+                            sources,
+                            targets,
+                        };
+                        self.rebuild(inputs, inner, (place, &chunk), route)?
+                    }
+                };
+                match self.record_attempt(attempt) {
+                    Ok(is_busy) => busy |= is_busy,
+                    // The same chunk is planned again after the command.
+                    Err((command, pending)) => return Ok(PlanOutcome::Command(command, pending)),
                 }
             }
             if !with_surplus.is_empty() {
@@ -468,25 +493,20 @@ impl MovePlanner {
         Ok(PlanOutcome::Enough)
     }
 
-    /// Starts a repair move. Returns whether the vendors are busy, or the command that must be committed
-    /// first.
-    fn try_to_send(
-        &mut self,
-        inputs: &PlannerInputs<'_, impl Read>,
-        inner: &mut Inner,
-        chunk: (ChunkLocation, &StoredChunk),
-        route: MoveRoute,
-    ) -> Result<Result<bool, (Box<Command>, PendingMoveCommand)>, Error> {
-        match self.send(inputs, inner, chunk, route)? {
-            SendOutcome::Started => self
-                .repair_throttle
-                .charge(stored_bytes(chunk.1.row.plaintext_bytes)),
-            SendOutcome::Busy => return Ok(Ok(true)),
+    /// Records the attempt to start a repair move. Returns whether the vendors are busy, or the command that
+    /// must be committed first.
+    fn record_attempt(&mut self, attempt: SendOutcome) -> Result<bool, (Box<Command>, PendingMoveCommand)> {
+        match attempt {
+            SendOutcome::Started { bytes } => self.repair_throttle.charge(bytes),
+            SendOutcome::Busy => return Ok(true),
             SendOutcome::NoSpace => self.count_waiting(&Obstacle::NoSpace(Vec::new()).to_string()),
             SendOutcome::Failed => self.count_waiting("recent transfers between their vendors failed"),
-            SendOutcome::NeedsCommand(command, pending) => return Ok(Err((command, pending))),
+            SendOutcome::NoRebuilder => {
+                self.count_waiting("no eligible vendor has reported a release that can rebuild shards")
+            }
+            SendOutcome::NeedsCommand(command, pending) => return Err((command, pending)),
         }
-        Ok(Ok(false))
+        Ok(false)
     }
 
     /// Handles a scan that the rate limit has stopped at a page that will be read again. `waiting` holds the

@@ -4,18 +4,17 @@
 use super::{MovePlanner, PendingMoveCommand, PlannerInputs};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
-use crate::leader::moves::{Candidate, InFlight, Inner, MovePlacement, Progress};
-use ullage_model::cluster_time::ClusterTime;
+use crate::leader::moves::{Candidate, InFlight, Inner, MovePlacement, Order, Progress};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{SpaceRequest, choose_rows};
 use ullage_model::fat::moves::Vendors;
-use ullage_model::fat::rows::{ChunkLocation, MoveReason, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Contents, MoveReason, Selection, StoredChunk, VendorState};
 use ullage_model::fat::{query, selection};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
 use ullage_model::store::Read;
 use ullage_model::units::max_disk_space;
-use ullage_protocol::chunk::{ChunkHeader, Hop, TokenAction};
+use ullage_protocol::chunk::{AccessToken, ChunkHeader, Hop, TokenAction};
 use ullage_protocol::repair::SendOrder;
 
 /// The space that a new lease requests at each vendor.
@@ -23,7 +22,7 @@ const LEASE_BYTES_PER_VENDOR: u64 = 256 * 1024 * 1024;
 
 /// The possible sources and targets of a move.
 pub(super) struct MoveRoute {
-    /// The readable copies, with their vendors.
+    /// The readable copies of the chunk, or of one of its shards, with their vendors.
     pub(super) sources: Vec<(CopyId, VendorId)>,
     /// The eligible targets, best first.
     pub(super) targets: Vec<VendorId>,
@@ -34,15 +33,28 @@ pub(super) struct MoveRoute {
 
 /// The result of an attempt to start a move.
 pub(super) enum SendOutcome {
-    Started,
+    Started {
+        /// The bytes that the move transfers, which count against its rate limit.
+        bytes: u64,
+    },
     /// The vendors are at their limit of moves in flight. The chunk is retried later.
     Busy,
     /// No target has enough space.
     NoSpace,
     /// Every combination of source and target has failed recently.
     Failed,
+    /// No target is known to run a release that can rebuild shards.
+    NoRebuilder,
     /// This command must be committed first.
     NeedsCommand(Box<Command>, PendingMoveCommand),
+}
+
+/// The leased space for a new copy.
+pub(super) struct Destination {
+    pub(super) placed: MovePlacement,
+    /// The header under which the target stores the copy.
+    pub(super) header: ChunkHeader,
+    pub(super) selection: Selection,
 }
 
 impl MovePlanner {
@@ -62,24 +74,65 @@ impl MovePlanner {
             Ok(link) => link,
             Err(send_outcome) => return Ok(send_outcome),
         };
+        let Some(copy) = chunk.row.find(source.1, source.0) else {
+            return Ok(SendOutcome::Failed);
+        };
+        let contents = chunk.row.contents(copy);
+        let destination = match self.reserve(inputs, inner, (chunk, contents), targets)? {
+            Ok(destination) => destination,
+            Err(outcome) => return Ok(outcome),
+        };
+        let order = Order::Send(SendOrder {
+            copy: source.0,
+            header: destination.header,
+            digest: contents.digest,
+        });
+        let bytes = order.transfer_bytes();
+        inner.begin(InFlight {
+            place,
+            chunk: chunk.row.chunk,
+            shard: copy.shard(),
+            source,
+            selection: destination.selection,
+            placed: destination.placed,
+            order,
+            reason: route.reason,
+            is_urgent: inputs.is_urgent(chunk),
+            instead_of: route.instead_of,
+            since: inputs.now,
+            progress: Progress::default(),
+            is_committing: false,
+        });
+        Ok(SendOutcome::Started { bytes })
+    }
+
+    /// Takes leased space for `contents` of `chunk` at the first of `targets` that has some, or returns the
+    /// reason why the move cannot start yet.
+    pub(super) fn reserve(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        (chunk, contents): (&StoredChunk, Contents),
+        targets: Vec<VendorId>,
+    ) -> Result<Result<Destination, SendOutcome>, Error> {
         let Some(session) = inner.session else {
             let command = Command::OpenSession {
                 gateway: "the leader, for copies on their way".to_owned(),
                 instance: MOVER_INSTANCE,
             };
-            return Ok(SendOutcome::NeedsCommand(
+            return Ok(Err(SendOutcome::NeedsCommand(
                 Box::new(command),
                 PendingMoveCommand::OpenSession,
-            ));
+            )));
         };
         let Some(class) = query::class(inputs.rows, &chunk.class)? else {
-            return Ok(SendOutcome::NoSpace);
+            return Ok(Err(SendOutcome::NoSpace));
         };
-        let bytes_needed = max_disk_space(chunk.row.plaintext_bytes, class.pieces);
+        let bytes_needed = max_disk_space(contents.plaintext_bytes, class.pieces);
         let time = inputs.vendors.now;
         let Some(placed) = inner.leases.take(&class.name, &targets, bytes_needed, time) else {
             if !inner.leases.may_request(&class.name, &targets, inputs.now) {
-                return Ok(SendOutcome::NoSpace);
+                return Ok(Err(SendOutcome::NoSpace));
             }
             let others = inputs.vendors.all.iter().map(|view| view.row.vendor);
             let others: Vec<VendorId> = others.filter(|vendor| !targets.contains(vendor)).collect();
@@ -93,7 +146,7 @@ impl MovePlanner {
             let load = |vendor| inputs.context.leadership.load_of(vendor);
             let Ok(chosen) = choose_rows(inputs.rows, &choice, &load)? else {
                 inner.leases.record_rejection(&class.name, targets, inputs.now);
-                return Ok(SendOutcome::NoSpace);
+                return Ok(Err(SendOutcome::NoSpace));
             };
             let allocate = SessionCommand::Allocate {
                 class: class.name.clone(),
@@ -106,23 +159,48 @@ impl MovePlanner {
                 targets,
             };
             let command = self.in_session(session, allocate);
-            return Ok(SendOutcome::NeedsCommand(Box::new(command), pending));
+            return Ok(Err(SendOutcome::NeedsCommand(Box::new(command), pending)));
         };
-        let order = send_order(inputs, (session, time), chunk, source.0, &placed, class.pieces);
-        inner.begin(InFlight {
-            place,
-            source,
+        let action = TokenAction::Write {
+            lease: placed.lease,
+            bytes: 2 * LEASE_BYTES_PER_VENDOR,
+            device_class: placed.device_class.clone(),
+        };
+        let hop = Hop {
+            vendor: placed.vendor,
+            lease: placed.lease,
+            access_token: inputs.sign_token(session, placed.vendor, action),
+        };
+        Ok(Ok(Destination {
+            header: ChunkHeader {
+                owner: session,
+                chunk: contents.chunk,
+                route: vec![hop],
+                pieces: class.pieces,
+                plaintext_bytes: contents.plaintext_bytes,
+                request_id: 0,
+            },
             selection: selection::explain_move(inputs.vendors, &class, chunk, placed.vendor),
             placed,
-            order,
-            reason: route.reason,
-            is_urgent: inputs.is_urgent(chunk),
-            instead_of: route.instead_of,
-            since: inputs.now,
-            progress: Progress::default(),
-            is_committing: false,
-        });
-        Ok(SendOutcome::Started)
+        }))
+    }
+}
+
+impl<R: Read> PlannerInputs<'_, R> {
+    /// Signs a token that allows the leader's `session` to perform `action` at `vendor`.
+    pub(super) fn sign_token(
+        &self,
+        session: SessionId,
+        vendor: VendorId,
+        action: TokenAction,
+    ) -> AccessToken {
+        let scope = TokenScope {
+            cluster: self.context.metad.cluster(),
+            session,
+            vendor,
+            now: self.vendors.now,
+        };
+        self.context.metad.token_signer().sign(scope, action)
     }
 }
 
@@ -168,43 +246,4 @@ fn choose_endpoints(
         }
     }
     Err(SendOutcome::Busy)
-}
-
-/// Builds the order for the source vendor.
-fn send_order(
-    inputs: &PlannerInputs<'_, impl Read>,
-    (session, now): (SessionId, ClusterTime),
-    chunk: &StoredChunk,
-    copy: CopyId,
-    placed: &MovePlacement,
-    pieces: u32,
-) -> SendOrder {
-    let to = TokenScope {
-        cluster: inputs.context.metad.cluster(),
-        session,
-        vendor: placed.vendor,
-        now,
-    };
-    let action = TokenAction::Write {
-        lease: placed.lease,
-        bytes: 2 * LEASE_BYTES_PER_VENDOR,
-        device_class: placed.device_class.clone(),
-    };
-    let hop = Hop {
-        vendor: placed.vendor,
-        lease: placed.lease,
-        access_token: inputs.context.metad.token_signer().sign(to, action),
-    };
-    SendOrder {
-        copy,
-        header: ChunkHeader {
-            owner: session,
-            chunk: chunk.row.chunk,
-            route: vec![hop],
-            pieces,
-            plaintext_bytes: chunk.row.plaintext_bytes,
-            request_id: 0,
-        },
-        digest: chunk.row.digest,
-    }
 }

@@ -23,7 +23,7 @@ use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
-use ullage_model::fat::rows::{ChunkRow, CopyRow, CopyState, SpaceRow};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, SpaceRow};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{
     BlobId, ChunkId, CopyId, DeviceId, Digest, KekId, LeaseId, SessionId, UserId, VendorId,
@@ -41,6 +41,7 @@ use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 use ullage_model::units::disk_space;
 use ullage_protocol::agent::{CommandOutcome, DELETION_CONTEXT, DeletedCopies, Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::AuditResponse;
+use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
 use ullage_protocol::metad::{
     AllocateRequest, MetadError, OpenSessionRequest, ProvisionalFat, RenewSessionRequest, SubmitRequest,
 };
@@ -308,6 +309,21 @@ impl Vendor {
         })
     }
 
+    /// Signs `receipt` for a copy that was stored under `session`.
+    pub fn sign_receipt(&self, session: SessionId, receipt: Receipt) -> SignedReceipts {
+        let body = codec::encode(&ReceiptList {
+            cluster: self.cluster,
+            vendor: self.id,
+            session,
+            receipts: vec![receipt],
+        });
+        let signature = self.key.sign(&[RECEIPTS_CONTEXT, &body].concat());
+        SignedReceipts {
+            body,
+            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        }
+    }
+
     /// Sends a heartbeat with all pending outcomes, but does not carry out the orders in the reply.
     pub async fn report(&self, node: &Node) -> Result<HeartbeatReply, MetadError> {
         let outcomes: Vec<CommandOutcome> = self.outcomes.lock().unwrap().clone();
@@ -555,6 +571,7 @@ impl Gateway {
                 pieces: 1,
                 score: 500,
                 state: CopyState::Good,
+                kind: CopyKind::Whole,
             }
         };
         ChunkRow {
@@ -562,6 +579,7 @@ impl Gateway {
             plaintext_bytes,
             digest: Digest::of(&counter.to_be_bytes()),
             copies: vendors.iter().map(copy).collect(),
+            stripe: None,
         }
     }
 

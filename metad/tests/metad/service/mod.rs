@@ -2,6 +2,7 @@
 //! orders. A restart in the middle of any of these must change nothing.
 
 mod audits;
+mod rebuilds;
 mod reservations;
 
 use crate::fakes::{self, GIB, Gateway, Node, Vendor, eventually, open_request};

@@ -30,8 +30,8 @@ pub use leases::{
 };
 pub use repair::{
     CompareReply, CompareRequest, CompareRequest1, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts,
-    compare, copies_digest, copy_place, moves, placement_scan, selections, under_replicated, unhealthy,
-    vendor_plan, vendor_plans,
+    compare, copies_digest, copy_place, moves, placement_scan, selections, unconverted_count,
+    under_replicated, unhealthy, vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
 pub use sessions::{has_sessions, live_sessions, safe_deletion_index, session, sessions};

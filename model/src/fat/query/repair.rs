@@ -8,7 +8,7 @@ use crate::fat::rows::{
     ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
     UnhealthyRow, VendorPlan,
 };
-use crate::fat::{chunks, keys, placement_scan};
+use crate::fat::{adopt, chunks, keys, placement_scan};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
 use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
 use crate::step::ReadRows;
@@ -23,6 +23,7 @@ use std::ops::Bound;
 pub struct UnderReplicatedChunk {
     /// The location of its row.
     pub place: ChunkLocation,
+    /// The id that vendors know: that of the chunk, or of a missing shard if the chunk is erasure-coded.
     pub chunk: ChunkId,
 }
 
@@ -93,6 +94,11 @@ pub fn chunk_counts(rows: &dyn Read) -> Result<ChunkCounts, StoreError> {
     Ok(rows.row(Column::System, keys::CHUNK_COUNTS)?.unwrap_or_default())
 }
 
+/// Returns the number of chunks whose layout differs from that of their class.
+pub fn unconverted_count(rows: &dyn Read) -> Result<u64, StoreError> {
+    Ok(crate::fat::conversion::state(rows)?.queued)
+}
+
 /// Returns the placement scan in progress, if any.
 pub fn placement_scan(rows: &dyn Read) -> Result<Option<PlacementScanRow>, StoreError> {
     rows.row(Column::System, keys::PLACEMENT_SCAN)
@@ -146,14 +152,16 @@ pub fn unhealthy(
 }
 
 /// Returns under-replicated chunks that have no good copy on `vendor`, most urgent first, starting after
-/// `after`. Examines `limit` chunks, and returns where to resume if there may be more.
+/// `after`. An erasure-coded chunk has one entry for each missing shard. Examines up to `limit` chunks, and
+/// returns where to resume if there may be more. A vendor may offer one copy per entry, so there are at most
+/// `limit` entries, unless they all belong to one chunk.
 pub fn under_replicated(
     rows: &dyn Read,
     vendor: VendorId,
     after: Option<UnderReplicatedCursor>,
     limit: usize,
 ) -> Result<(Vec<UnderReplicatedChunk>, Option<UnderReplicatedCursor>), StoreError> {
-    let (mut found, mut left) = (Vec::new(), limit);
+    let (mut found, mut left, mut cursor) = (Vec::new(), limit, None);
     if left == 0 {
         return Ok((found, None));
     }
@@ -165,18 +173,25 @@ pub fn under_replicated(
             .map(|after| after.place);
         let page = unhealthy(rows, health, from, left)?;
         left -= page.len();
-        for (place, _) in &page {
-            let is_on_vendor = |copy: &CopyRow| copy.vendor == vendor && copy.state != CopyState::Damaged;
-            let stored =
-                chunks::get(rows, *place)?.filter(|stored| !stored.row.copies.iter().any(is_on_vendor));
-            found.extend(stored.map(|stored| UnderReplicatedChunk {
-                place: *place,
-                chunk: stored.row.chunk,
-            }));
+        for (place, _) in page {
+            let is_on_vendor =
+                |copy: &CopyRow| adopt::occupies(copy, vendor) && copy.state != CopyState::Damaged;
+            if let Some(stored) = chunks::get(rows, place)?
+                && !stored.row.copies.iter().any(is_on_vendor)
+            {
+                let missing = adopt::adoptable(&stored.row);
+                if !found.is_empty() && found.len() + missing.len() > limit {
+                    return Ok((found, cursor));
+                }
+                found.extend(missing.into_iter().map(|shard| UnderReplicatedChunk {
+                    place,
+                    chunk: stored.row.contents_of(shard).chunk,
+                }));
+            }
+            cursor = Some(UnderReplicatedCursor { health, place });
         }
         if left == 0 {
-            let last = page.last().map(|(place, _)| *place);
-            return Ok((found, last.map(|place| UnderReplicatedCursor { health, place })));
+            return Ok((found, cursor));
         }
     }
     Ok((found, None))

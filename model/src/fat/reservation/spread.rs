@@ -4,13 +4,14 @@
 //! The code first calculates how many bytes per copy fit into the eligible vendors. It then assigns that
 //! space in small increments, each to the vendor that has the most left and still contributes a missing copy
 //! or zone. Space that the reservation already holds is used first. If this greedy pass fails to cover the
-//! zones because of a limit per owner, it starts again from an assignment that covers them.
+//! zones because of a limit per owner, it starts again from an assignment that covers them. In an
+//! erasure-coded class, a copy means one shard, and a zone takes no more than its limit of shards.
 //!
 //! The choice is pure and runs on the leader. `decide` validates a new reservation with the same measure,
 //! [`crate::fat::capacity::space_per_copy`].
 
 use super::{HEADROOM_CHUNKS, effective_class, leased_of_all, required_space, state, usable_bytes};
-use crate::fat::capacity::{Pool, chunk_space};
+use crate::fat::capacity::{Pool, chunk_space, share_space};
 use crate::fat::choice::{SpaceView, VendorLoad};
 use crate::fat::rows::{ClassRow, ReservationRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::site::Site;
@@ -218,12 +219,18 @@ fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
 /// and adds no more than is needed.
 fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> ReservationPlacement {
     let pool = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.total())));
-    let fits = pool.space_per_copy(class).min(bytes_per_copy);
+    let fits = pool.space_per_copy().min(bytes_per_copy);
     let reserved: Vec<u64> = offers.iter().map(|offer| offer.reserved.min(fits)).collect();
     if !assign(class, &pool, &mut offers, &reserved, fits) {
         // An owner's share was used up outside the zone that only this owner can cover.
-        let covering = pool.cover_zones(fits, placement::required_zones(class));
-        assign(class, &pool, &mut offers, &covering, fits);
+        let covering = pool.cover_zones(fits, pool.required_zones);
+        if !assign(class, &pool, &mut offers, &covering, fits) {
+            // The limits per owner and per zone overlap. Together these two assignments satisfy both, at the
+            // cost of reserving some more space than is needed.
+            for ((offer, filled), covered) in offers.iter_mut().zip(pool.fill(fits)).zip(covering) {
+                offer.assigned = filled.max(covered);
+            }
+        }
     }
     let headroom = chunk_space(class).saturating_mul(HEADROOM_CHUNKS);
     offers.sort_by_key(|offer| offer.row.vendor);
@@ -242,30 +249,26 @@ fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> Rese
 /// Starts from the amounts `first`, and assigns more until `fits` bytes have all their copies. Returns
 /// whether they also have all their zones.
 fn assign(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fits: u64) -> bool {
-    let mut of_groups = pool.group_limits(fits);
+    let mut allowance = pool.allowance(fits);
     for (at, offer) in offers.iter_mut().enumerate() {
-        let spare = &mut of_groups[pool.group[at]];
-        offer.assigned = first[at].min(u64::try_from(*spare).unwrap_or(u64::MAX));
-        *spare -= u128::from(offer.assigned);
+        offer.assigned = allowance.take(at, first[at]);
     }
-    let part = (fits / PARTS).max(chunk_space(class));
+    let part = (fits / PARTS).max(share_space(class, class.chunk_bytes));
     loop {
-        let spare = |at: usize| u64::try_from(of_groups[pool.group[at]]).unwrap_or(u64::MAX);
-        let Some((at, bytes)) = next_assignment(class, offers, fits, &spare) else {
+        let Some((at, bytes)) = next_assignment(pool, offers, fits, &|at| allowance.spare(at)) else {
             break;
         };
-        offers[at].assigned += bytes.min(part);
-        of_groups[pool.group[at]] -= u128::from(bytes.min(part));
+        offers[at].assigned += allowance.take(at, bytes.min(part));
     }
     let assigned = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.assigned)));
-    assigned.space_per_copy(class) >= fits
+    assigned.space_per_copy() >= fits
 }
 
 /// Returns the offer to assign more space to, and the maximum useful amount, until `fits` bytes have all
 /// their copies and zones. Among the vendors whose space helps, it picks the one with the most left. `spare`
-/// returns how much more an offer's group may hold.
+/// returns how much more an offer's group and zone may hold.
 fn next_assignment(
-    class: &ClassRow,
+    pool: &Pool,
     offers: &[Offer],
     fits: u64,
     spare: &dyn Fn(usize) -> u64,
@@ -287,9 +290,9 @@ fn next_assignment(
         .values()
         .map(|assigned| u128::from(*assigned.min(&fits)))
         .sum();
-    let of_zones = missing(placement::required_zones(class) as u64, in_zones);
+    let of_zones = missing(pool.required_zones as u64, in_zones);
     let of_copies = missing(
-        u64::from(class.copies),
+        u64::from(pool.copies),
         offers.iter().map(|offer| u128::from(offer.assigned)).sum(),
     );
     let helpful = |offer: &Offer| {

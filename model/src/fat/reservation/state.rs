@@ -38,7 +38,7 @@ pub fn state(rows: &dyn Read, row: &ReservationRow) -> Result<ReservationState, 
         short_bytes: 0,
     };
     if let Some(class) = effective_class(rows, row)? {
-        let used = capacity::plaintext_of(&class, used_space / u64::from(class.copies.max(1)));
+        let used = capacity::plaintext_of(&class, per_copy(&class, used_space));
         state.used_bytes = used.min(row.bytes);
         if row.ended.is_none() {
             let unused = row.bytes - state.used_bytes;
@@ -204,8 +204,12 @@ impl ReservationState {
 /// Returns the bytes per copy that a reservation must still hold after its copies have used `used_space`.
 #[must_use]
 pub fn required_space(class: &ClassRow, row: &ReservationRow, used_space: u64) -> u64 {
-    let used = used_space / u64::from(class.copies.max(1));
-    capacity::space_for(class, row.bytes).saturating_sub(used)
+    capacity::space_for(class, row.bytes).saturating_sub(per_copy(class, used_space))
+}
+
+/// Divides space that is summed over all vendors by the number of copies or shards of a full chunk.
+fn per_copy(class: &ClassRow, space: u64) -> u64 {
+    space / u64::from(capacity::full_chunk_rule(class).copies.max(1))
 }
 
 /// Returns the reservation's class, with its maximum price capped at the reservation's. Returns `None` if the

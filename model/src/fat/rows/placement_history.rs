@@ -1,7 +1,7 @@
 //! Rows of the placement history: changes to copies other than by writes and garbage collection, and changes
 //! to the state of their vendors. From format level 5 on.
 
-use super::{ChunkLocation, CopyRow, CopyState, MoveReason};
+use super::{ChunkLocation, ChunkRow, CopyRow, CopyState, MoveReason};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::ids::{LeaseId, VendorId};
@@ -62,6 +62,8 @@ pub enum PlacementChange {
         /// The new state.
         is: CopyState,
     },
+    /// The chunk was converted to another layout. Contains its last row in the previous one.
+    Recoded(Box<ChunkRow>),
 }
 
 /// The extent of the retained placement history.

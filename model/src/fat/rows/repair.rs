@@ -24,7 +24,22 @@ pub struct StoredChunk {
     pub selections: Vec<Selection>,
     /// The log index of the chunk's latest event: see [`super::EventRow`].
     pub event: Option<u64>,
+    /// Its layout is not that of its class, so it is in the conversion queue.
+    pub unconverted: bool,
 }
+
+/// [`StoredChunk`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk3 {
+    pub row: ChunkRow,
+    pub class: String,
+    pub health: Health,
+    pub moves: Vec<MoveRecord>,
+    pub selections: Vec<Selection>,
+    pub event: Option<u64>,
+}
+
+extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false });
 
 /// [`StoredChunk`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +50,7 @@ pub struct StoredChunk2 {
     pub moves: Vec<MoveRecord>,
 }
 
-extends!(StoredChunk2 { row, class, health, moves } by StoredChunk { selections: Vec::new(), event: None });
+extends!(StoredChunk2 { row, class, health, moves } by StoredChunk3 { selections: Vec::new(), event: None });
 
 impl From<ChunkRow> for StoredChunk2 {
     fn from(row: ChunkRow) -> Self {
@@ -56,7 +71,7 @@ impl From<&StoredChunk2> for ChunkRow {
 
 impl From<ChunkRow> for StoredChunk {
     fn from(row: ChunkRow) -> Self {
-        Self::from(StoredChunk2::from(row))
+        Self::from(StoredChunk3::from(StoredChunk2::from(row)))
     }
 }
 
@@ -73,9 +88,9 @@ pub enum Health {
     /// Not evaluated yet, because the chunk was stored before format level 3.
     #[default]
     Unknown,
-    /// No copy is currently readable.
+    /// No copy is currently readable, or too few shards are.
     Lost,
-    /// Only one of several copies is still readable.
+    /// Only one of several copies is still readable, or only as many shards as a read needs.
     Last,
     /// Under-replicated: the chunk has more than one readable copy, but fewer than its class requires.
     Degraded,

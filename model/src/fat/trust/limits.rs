@@ -4,9 +4,10 @@
 //! - A class may limit the copies at vendors of one owner. Vendors without an assigned owner count as one
 //!   owner.
 //! - All vendors on probation together hold at most one copy, and never the only one.
+//! - A zone holds at most as many shards of an erasure-coded chunk as the chunk has parity shards.
 //!
-//! Unlike the rule of zones, these limits do not relax while vendors are offline: a chunk has fewer copies
-//! instead.
+//! Unlike the minimum number of zones, these limits do not relax while vendors are offline: a chunk has fewer copies
+//! instead. Only repair exceeds the limit per zone, because a shard in any zone is better than none.
 
 use super::flow::{self, Link, index_of};
 use crate::fat::rows::{ClassRow, Verdict};
@@ -22,6 +23,7 @@ impl Limit {
         match self {
             Self::Owner(_) => Verdict::Owner,
             Self::Probation => Verdict::Probation,
+            Self::Zone(_) => Verdict::Zone,
         }
     }
 }
@@ -31,6 +33,7 @@ impl Limit {
 pub struct Limits {
     copies: usize,
     per_owner: Option<u32>,
+    per_zone: Option<u32>,
 }
 
 impl Limits {
@@ -38,6 +41,13 @@ impl Limits {
     #[must_use]
     pub fn of(class: &ClassRow) -> Self {
         Self::new(class.copies, class.bounds.max_copies_per_owner)
+            .with_zone_limit(class.max_copies_per_zone())
+    }
+
+    /// The same limits with at most `per_zone` copies in one zone.
+    #[must_use]
+    pub fn with_zone_limit(self, per_zone: Option<u32>) -> Self {
+        Self { per_zone, ..self }
     }
 
     /// The limits of a class with `copies` copies, at most `per_owner` of them with one owner.
@@ -46,13 +56,16 @@ impl Limits {
         Self {
             copies: copies as usize,
             per_owner,
+            per_zone: None,
         }
     }
 
     /// Whether a limit could exclude any combination of `sites`.
     #[must_use]
     pub fn apply_to(self, sites: &[Site<'_>]) -> bool {
-        self.per_owner.is_some() || sites.iter().any(|site| site.on_probation)
+        let is_limited =
+            |site: &Site<'_>| site.on_probation || (self.per_zone.is_some() && site.zone.is_some());
+        self.per_owner.is_some() || sites.iter().any(is_limited)
     }
 
     /// The limit that prevents a copy at `next` in addition to those at `held`.
@@ -60,6 +73,11 @@ impl Limits {
     pub fn excludes(self, held: &[Site<'_>], next: Site<'_>) -> Option<Limit> {
         if next.on_probation && (self.copies == 1 || held.iter().any(|site| site.on_probation)) {
             return Some(Limit::Probation);
+        }
+        if let Some(most) = self.per_zone.filter(|_| next.zone.is_some())
+            && held.iter().filter(|site| site.zone == next.zone).count() >= most as usize
+        {
+            return Some(Limit::Zone(most));
         }
         let most = self.per_owner?;
         let of_owner = held.iter().filter(|site| site.owner == next.owner).count();
@@ -140,21 +158,30 @@ impl Limits {
             per_owner: None,
             ..self
         };
-        self.per_owner
-            .filter(|_| fits(unlimited, &proven))
-            .map(Limit::Owner)
+        if fits(unlimited, &proven) {
+            return self.per_owner.map(Limit::Owner);
+        }
+        self.per_zone
+            .filter(|_| fits(unlimited.with_zone_limit(None), &proven))
+            .map(Limit::Zone)
     }
 
-    /// For each of `sites`, the round in which it is taken if every round gives each owner, and the vendors
+    /// For each of `sites`, the round in which it is taken if every round gives each owner, each limited zone, and the vendors
     /// on probation, one chunk's worth of copies.
     #[must_use]
     pub fn rounds(self, sites: &[Site<'_>]) -> Vec<usize> {
         let mut of_owner: BTreeMap<Option<&str>, usize> = BTreeMap::new();
+        let mut of_zone: BTreeMap<(&str, &str), usize> = BTreeMap::new();
         let mut on_probation = 0;
         let mut rounds = Vec::with_capacity(sites.len());
         for site in sites {
             let earlier = of_owner.entry(site.owner).or_default();
-            let round = self.per_owner.map_or(0, |most| *earlier / most.max(1) as usize);
+            let mut round = self.per_owner.map_or(0, |most| *earlier / most.max(1) as usize);
+            if let Some((most, zone)) = self.per_zone.zip(site.zone) {
+                let in_zone = of_zone.entry(zone).or_default();
+                round = round.max(*in_zone / most.max(1) as usize);
+                *in_zone += 1;
+            }
             rounds.push(round.max(if site.on_probation { on_probation } else { 0 }));
             *earlier += 1;
             on_probation += usize::from(site.on_probation);
@@ -284,6 +311,40 @@ impl<'a> Search<'a> {
         let missing = self.zones.saturating_sub(covered.len());
         let amounts = flow::distribute(&links, spare, vec![1; zones.len()], missing as u128);
         let used = linked.into_iter().zip(amounts).filter(|(_, amount)| *amount > 0);
+        chosen.extend(used.map(|(at, _)| at));
+        self.complete(chosen.clone(), false)
+            .or_else(|| self.complete_within_zone_limit(chosen))
+    }
+
+    /// Completes `chosen` when both owners and zones are limited, where taking the first vendors that fit may
+    /// use up an owner who is the only one in a later zone.
+    fn complete_within_zone_limit(&self, mut chosen: Vec<usize>) -> Option<Vec<usize>> {
+        let (per_owner, per_zone) = self.limits.per_owner.zip(self.limits.per_zone)?;
+        let (mut owners, mut zones) = (BTreeMap::new(), BTreeMap::new());
+        let is_available = |at: &usize| !chosen.contains(at) && !self.candidates[*at].on_probation;
+        let available: Vec<usize> = (0..self.candidates.len()).filter(is_available).collect();
+        let link = |at: &usize| Link {
+            group: index_of(&mut owners, self.candidates[*at].owner),
+            zone: index_of(&mut zones, self.candidates[*at].zone),
+            capacity: 1,
+        };
+        let links: Vec<Link> = available.iter().map(link).collect();
+        let sites = self.sites(&chosen);
+        let spare = |most: u32, used: usize| u128::from(most).saturating_sub(used as u128);
+        let (mut of_owners, mut of_zones) = (vec![0; owners.len()], vec![0; zones.len()]);
+        for (owner, at) in owners {
+            of_owners[at] = spare(per_owner, sites.iter().filter(|site| site.owner == owner).count());
+        }
+        for (zone, at) in zones {
+            let most = if zone.is_some() { per_zone } else { u32::MAX };
+            of_zones[at] = spare(most, sites.iter().filter(|site| site.zone == zone).count());
+        }
+        let missing = self.copies.saturating_sub(chosen.len());
+        let amounts = flow::distribute(&links, of_owners, of_zones, missing as u128);
+        let used = available
+            .into_iter()
+            .zip(amounts)
+            .filter(|(_, amount)| *amount > 0);
         chosen.extend(used.map(|(at, _)| at));
         self.complete(chosen, false)
     }

@@ -16,6 +16,7 @@ use super::queue::{self, Move, SharedContent, Task, VersionRef};
 use super::state;
 use crate::fat::rows::{ChunkLocation, ClassRow};
 use crate::fat::space::SpaceBatch;
+use crate::fat::tolerance::Tolerance;
 use crate::fat::{chunks, placement, query};
 use crate::ids::{BlobId, BucketId};
 use crate::namespace::rows::{BlobRow, BlobStorage, Content, Extent, ManifestRow, VersionEntry, VersionRow};
@@ -207,10 +208,14 @@ fn change_chunk_class(
     Ok(is_allowed)
 }
 
-/// Returns whether copies that satisfy the placement rule of `new` also satisfy that of `old`.
+/// Returns whether `new` protects and constrains data at least as much as `old`. Copies and shards are
+/// compared by the losses that they survive, not by their number.
 fn is_at_least_as_strict(new: &ClassRow, old: &ClassRow) -> bool {
-    new.copies >= old.copies
-        && new.write_quorum >= old.write_quorum
+    let losses_after_write =
+        |class: &ClassRow| class.write_quorum.saturating_sub(class.data_shards.unwrap_or(1));
+    new.parity_shards() >= old.parity_shards()
+        && losses_after_write(new) >= losses_after_write(old)
+        && Tolerance::of(new).zones >= Tolerance::of(old).zones
         && placement::required_zones(new) >= placement::required_zones(old)
         && (old.device_class.is_none() || new.device_class == old.device_class)
         && new.max_price.unwrap_or(u64::MAX) <= old.max_price.unwrap_or(u64::MAX)

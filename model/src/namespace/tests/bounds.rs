@@ -4,7 +4,7 @@ use super::world::{CHUNK, World, etag, key};
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::codec::encode;
 use crate::command::{Command, SessionCommand};
-use crate::fat::rows::{ChunkRow, CopyRow, CopyState};
+use crate::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState};
 use crate::ids::{BlobId, ChunkId, Digest, LeaseId, ManifestId, SessionId, UploadId, UploadRef, VendorId};
 use crate::limits::{
     CHUNKS_PER_SLICE, COMMAND_BYTES_MAX, COPIES_MAX, EXTENTS_PER_PAGE, INLINE_BYTES_MAX, KEY_BYTES_MAX,
@@ -40,6 +40,7 @@ fn chunks(count: usize, copies: u32, device_class: &str) -> Vec<ChunkRow> {
         pieces: u32::MAX,
         score: u16::MAX,
         state: CopyState::Good,
+        kind: CopyKind::Whole,
     };
     let chunk = ChunkRow {
         chunk: ChunkId {
@@ -49,6 +50,7 @@ fn chunks(count: usize, copies: u32, device_class: &str) -> Vec<ChunkRow> {
         plaintext_bytes: u64::MAX,
         digest: Digest([255; 32]),
         copies: vec![copy; copies as usize],
+        stripe: None,
     };
     vec![chunk; count]
 }

@@ -8,7 +8,7 @@ use crate::command::{Command, SessionCommand};
 use crate::decide::decide;
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    Characteristics, ChunkRow, ClassRow, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
+    Characteristics, ChunkRow, ClassRow, CopyKind, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
     PlacementConstraints,
 };
 use crate::fat::vendor::RegisterRequest;
@@ -72,6 +72,7 @@ pub fn class() -> ClassRow {
         pieces: 1,
         settings_version: 0,
         bounds: PlacementConstraints::default(),
+        data_shards: None,
     }
 }
 
@@ -295,6 +296,7 @@ impl World {
             pieces: 1,
             score: 1000,
             state: CopyState::Good,
+            kind: CopyKind::Whole,
         };
         let first = 1 + u64::from(self.chunks % 3);
         ChunkRow {
@@ -305,6 +307,7 @@ impl World {
             plaintext_bytes,
             digest: Digest([9; 32]),
             copies: vec![copy(first), copy(1 + first % 3)],
+            stripe: None,
         }
     }
 

@@ -6,10 +6,12 @@ use crate::Rule;
 use crate::agents::Agent;
 use crate::support::{HDD, STANDARD, device};
 use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::admin::AdminCommand;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{
     ChunkRow, ClassRow, CopyState, DeviceReport, Health, PlacementConstraints, SpaceRow, StoredChunk,
+    default_write_quorum,
 };
 use ullage_model::ids::VendorId;
 use ullage_model::limits::CHUNK_BYTES_MIN;
@@ -73,7 +75,7 @@ impl Rule {
         ClassRow {
             name: STANDARD.to_owned(),
             copies: self.copies,
-            write_quorum: self.copies / 2 + 1,
+            write_quorum: default_write_quorum(self.copies, self.data_shards),
             zones: self.zones.min(self.copies),
             device_class: self.ssd.map(device_class),
             max_price: self.max_price,
@@ -81,12 +83,24 @@ impl Rule {
             pieces: self.pieces,
             settings_version: 0,
             bounds: PlacementConstraints::default(),
+            data_shards: self.data_shards,
         }
     }
 }
 
 impl Cluster {
     pub(super) fn set_class(&mut self, rule: &Rule) {
+        if rule.data_shards.is_some() || self.class().data_shards.is_some() {
+            let session = self.world.session();
+            let set = AdminCommand::SetClass(Box::new(rule.row()));
+            assert_eq!(
+                self.world.submit(session, SessionCommand::Admin(Box::new(set))),
+                Reply::Done
+            );
+            assert_eq!(self.world.decide(&Command::EndSession { session }), Reply::Done);
+            self.world.abandon(session);
+            return;
+        }
         let command = Command::SetClass((&rule.row()).into());
         assert_eq!(self.world.decide(&command), Reply::Done);
     }
@@ -119,7 +133,9 @@ impl Cluster {
         };
         let Some((class_ref, chunks)) = body else { return };
         let class = self.class();
-        let is_satisfied = chunks.iter().all(|chunk| self.satisfies_class(&class, chunk));
+        let is_satisfied = chunks
+            .iter()
+            .all(|chunk| self.satisfies_class(&class.rule_for(chunk.shape()), chunk));
         match reply {
             Reply::Done | Reply::Stored { .. } => {
                 assert!(is_satisfied, "{chunks:?} was committed under {class:?}");
@@ -136,10 +152,10 @@ impl Cluster {
     }
 
     fn satisfies_class(&self, class: &ClassRow, chunk: &ChunkRow) -> bool {
-        let (mut vendors, mut zones) = (BTreeSet::new(), BTreeSet::new());
+        let (mut vendors, mut zones) = (BTreeSet::new(), BTreeMap::new());
         for copy in &chunk.copies {
             let offer = self.agent(copy.vendor).offer;
-            let pieces = u64::from(class.pieces).min(frames(chunk.plaintext_bytes));
+            let pieces = u64::from(class.pieces).min(frames(chunk.contents(copy).plaintext_bytes));
             let good = class.max_price.is_none_or(|most| offer.price <= most)
                 && class
                     .device_class
@@ -151,7 +167,7 @@ impl Cluster {
             }
             vendors.insert(copy.vendor);
             if !offer.zone.is_empty() {
-                zones.insert(offer.zone);
+                *zones.entry(offer.zone).or_insert(0_u32) += 1;
             }
         }
         // Each missing copy excuses one missing zone.
@@ -162,7 +178,12 @@ impl Cluster {
         } else {
             class.copies
         };
-        let spread = wanted < 2 || zones.len() >= wanted;
+        let per_zone = match class.data_shards {
+            Some(data) if class.zones != 1 => class.copies - data,
+            _ => u32::MAX,
+        };
+        let spread =
+            (wanted < 2 || zones.len() >= wanted) && zones.values().all(|shards| *shards <= per_zone);
         vendors.len() >= write_quorum as usize
             && vendors.len() == chunk.copies.len()
             && spread

@@ -1,10 +1,11 @@
 //! Gateways write blobs: they send chunks to vendors first, and commit them later or never.
 
 use super::{Cluster, KEYS, ROOT};
+use crate::support::stripes::{IDS_PER_CHUNK, laid_out_chunk};
 use crate::support::{STANDARD, blob, chunk, sealed};
 use ullage_model::checksum::Etag;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::rows::ChunkRow;
+use ullage_model::fat::rows::{ChunkRow, StripeShape};
 use ullage_model::limits::CHUNK_BYTES_MIN;
 use ullage_model::namespace::request::{
     Body, Conditions, CopyObject, CopySource, FinalizeObject, SetObjectTags,
@@ -19,6 +20,10 @@ impl Cluster {
     /// Returns `None` if too few stored it. Those that did keep it until the lease closes.
     pub(super) fn send(&mut self, at: usize, (lease, mask): (u8, u8), bytes: u64) -> Option<ChunkRow> {
         let class = self.class();
+        // Occasionally a gateway uses fewer data shards, as it does while vendors are offline.
+        let data_shards = class.data_shards.map(|data| data - u32::from(mask % 7 == 0));
+        let shape = data_shards.and_then(|data| StripeShape::new(bytes, data, class.parity_shards()));
+        let class = class.rule_for(shape).into_owned();
         // Occasionally a gateway reaches only the write quorum.
         let quorum_only = self.is_repair_enabled() && mask % 5 == 0;
         let wanted = if quorum_only {
@@ -28,13 +33,13 @@ impl Cluster {
         } as usize;
         // Some vendors do not cut a chunk into the requested number of pieces.
         let requested_pieces = if mask % 8 == 7 { 1 } else { class.pieces };
-        let pieces = requested_pieces.min(u32::try_from(frames(bytes)).unwrap());
-        let needed = disk_space(bytes, pieces);
+        let pieces = |bytes| requested_pieces.min(u32::try_from(frames(bytes)).unwrap());
+        let longest = shape.map_or(bytes, |shape| shape.shard_plaintext_bytes(bytes, 0));
+        let needed = disk_space(longest, pieces(longest));
         let lease = self.lease_with_space(at, lease, (wanted, needed))?;
         let gateway = &mut self.gateways[at];
-        let counter = gateway.chunks;
-        gateway.chunks += 1;
-        let mut stored_copies = Vec::new();
+        let mut row = laid_out_chunk((lease, gateway.chunks), bytes, shape, &[]);
+        gateway.chunks += IDS_PER_CHUNK;
         let start = usize::from(mask) % self.agents.len();
         for offset in 0..self.agents.len() {
             let number = (start + offset) % self.agents.len();
@@ -42,22 +47,20 @@ impl Cluster {
             let Some((leased_bytes, sent)) = gateway.leased.get_mut(&(lease, agent.vendor)) else {
                 continue;
             };
-            if stored_copies.len() == wanted || *sent + needed > *leased_bytes {
+            if row.copies.len() == wanted || *sent + needed > *leased_bytes {
                 continue;
             }
-            let mut row = chunk(lease, counter, bytes, &[agent.vendor]);
-            let mut copy = row.copies.remove(0);
-            copy.pieces = pieces;
+            let mut copy = chunk(lease, 0, bytes, &[agent.vendor]).copies.remove(0);
+            let shard = u8::try_from(row.copies.len()).unwrap() + mask % 16;
+            copy.kind = shape.map(|shape| shard % shape.shards()).into();
+            copy.pieces = pieces(row.contents(&copy).plaintext_bytes);
             copy.device_class = agent.offer.device_class.to_owned();
             *sent += needed;
-            if agent.store(row.copy_id(&copy), needed) {
-                stored_copies.push(copy);
+            if agent.store(row.copy_id(&copy), row.copy_space(&copy)) {
+                row.copies.push(copy);
             }
         }
-        (stored_copies.len() == wanted).then(|| ChunkRow {
-            copies: stored_copies,
-            ..chunk(lease, counter, bytes, &[])
-        })
+        (row.copies.len() == wanted).then_some(row)
     }
 
     pub(super) fn slice(&mut self, at: usize, (lease, mask): (u8, u8), chunks: u8) {

@@ -2,11 +2,12 @@
 
 use super::{Cluster, pick};
 use crate::support::chunk;
+use std::collections::BTreeSet;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::moves::{self, Need, Vendors};
-use ullage_model::fat::rows::{ChunkLocation, Health, StoredChunk, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, Selection, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
@@ -76,43 +77,86 @@ impl Cluster {
         pick(&queued, number).is_some_and(|at| self.repair_chunk(queued[at].0, crashes))
     }
 
+    /// Takes the next repair step for a chunk, and checks that the chunk keeps its readable shards or copies.
+    /// Only a forced drain may drop one.
     fn repair_chunk(&mut self, place: ChunkLocation, crashes: bool) -> bool {
         let vendors = Vendors::read(&self.world.rows).unwrap();
         let stored = chunks::get(&self.world.rows, place).unwrap().unwrap();
-        match moves::next_step(&self.world.rows, &vendors, &stored).unwrap() {
-            Need::Nothing | Need::Blocked(_) => false,
-            Need::TrimSurplus => self.world.decide(&Command::RemoveSurplusCopies(vec![place])) == Reply::Done,
+        let need = moves::next_step(&self.world.rows, &vendors, &stored).unwrap();
+        let made_progress = self.take_step(place, &stored, need.clone(), crashes);
+        if let Some(class) = query::class(&self.world.rows, &stored.class).unwrap() {
+            let rule = class.rule_for(stored.row.shape());
+            let protected = match need {
+                Need::DropCopy { .. } => rule.write_quorum,
+                _ => rule.copies,
+            };
+            let readable = |chunk: &StoredChunk| chunk.row.count_distinct(|copy| copy.state.is_readable());
+            let after = chunks::get(&self.world.rows, place).unwrap().unwrap();
+            assert!(
+                readable(&after) >= readable(&stored).min(protected as usize),
+                "{need:?} turned {stored:?} into {after:?}"
+            );
+        }
+        made_progress
+    }
+
+    fn take_step(&mut self, place: ChunkLocation, stored: &StoredChunk, need: Need, crashes: bool) -> bool {
+        let (sources, to, reason, shard) = match need {
+            Need::Nothing | Need::Blocked(_) => return false,
+            Need::TrimSurplus => {
+                return self.world.decide(&Command::RemoveSurplusCopies(vec![place])) == Reply::Done;
+            }
             Need::DropCopy { copy, vendor } => {
                 let command = Command::DropCopy { place, copy, vendor };
                 assert_eq!(self.world.decide(&command), Reply::Done);
-                true
+                return true;
             }
             Need::Copy {
                 sources,
                 targets,
-                reason: why,
+                reason,
+                shard,
+            } => (sources[..1].to_vec(), targets[0], reason, shard),
+            Need::Rebuild {
+                shard,
+                sources,
+                targets,
             } => {
-                let (source, to) = (sources[0], targets[0]);
-                let Some(copy) = self.send_copy(&stored, to, crashes) else {
-                    return false;
-                };
-                let add = AddCopy {
-                    session: self.repair_session.unwrap(),
-                    place,
-                    source,
-                    copy,
-                    reason: why,
-                    instead_of: None,
-                };
-                assert_eq!(self.world.decide(&Command::AddCopy(add.clone())), Reply::Done);
-                let again = self.world.decide(&Command::AddCopy(add));
-                assert!(
-                    matches!(again, Reply::Refused(_)),
-                    "the same copy was added twice"
-                );
-                true
+                let sources = sources[..stored.row.needed()].to_vec();
+                let distinct: BTreeSet<_> = sources.iter().map(|(copy, _)| copy.chunk).collect();
+                assert_eq!(distinct.len(), sources.len(), "a rebuild reads one shard twice");
+                (sources, targets[0], MoveReason::Repair, Some(shard))
             }
-        }
+        };
+        let Some(copy) = self.send_copy(stored, shard, to, crashes) else {
+            return false;
+        };
+        let add = AddCopy {
+            session: self.repair_session.unwrap(),
+            place,
+            source: sources[0],
+            copy,
+            reason,
+            instead_of: None,
+        };
+        let command = match &sources[1..] {
+            [] => Command::AddCopy(add),
+            others => {
+                self.coverage.rebuilds += 1;
+                Command::AddRebuiltShard {
+                    add,
+                    selection: Selection::default(),
+                    other_sources: others.iter().map(|(_, vendor)| *vendor).collect(),
+                }
+            }
+        };
+        assert_eq!(self.world.decide(&command), Reply::Done);
+        let again = self.world.decide(&command);
+        assert!(
+            matches!(again, Reply::Refused(_)),
+            "the same copy was added twice"
+        );
+        true
     }
 
     /// Stores a copy at a vendor under a lease of the leader's session. Returns `None` if the leader crashes
@@ -120,6 +164,7 @@ impl Cluster {
     fn send_copy(
         &mut self,
         StoredChunk { row, class, .. }: &StoredChunk,
+        shard: Option<u8>,
         to: VendorId,
         crashes: bool,
     ) -> Option<ullage_model::fat::rows::CopyRow> {
@@ -127,10 +172,11 @@ impl Cluster {
             .unwrap()
             .unwrap_or_else(|| self.class());
         let session = self.repair_session();
+        let contents = row.contents_of(shard);
         let pieces = class
             .pieces
-            .min(u32::try_from(frames(row.plaintext_bytes)).unwrap());
-        let bytes = disk_space(row.plaintext_bytes, class.pieces);
+            .min(u32::try_from(frames(contents.plaintext_bytes)).unwrap());
+        let bytes = disk_space(contents.plaintext_bytes, class.pieces);
         let device_class = self.agent(to).offer.device_class.to_owned();
         let allocate = SessionCommand::Allocate {
             class: class.name,
@@ -141,13 +187,13 @@ impl Cluster {
             panic!("{to} was chosen as a target but has no space")
         };
         let mut copy = chunk(lease, 0, 1, &[to]).copies.remove(0);
-        (copy.pieces, copy.device_class) = (pieces, device_class);
+        (copy.pieces, copy.device_class, copy.kind) = (pieces, device_class, shard.into());
         let name = CopyId {
-            chunk: row.chunk,
+            chunk: contents.chunk,
             lease,
         };
         let agent = self.agents.iter_mut().find(|agent| agent.vendor == to).unwrap();
-        assert!(agent.store(name, disk_space(row.plaintext_bytes, pieces)));
+        assert!(agent.store(name, disk_space(contents.plaintext_bytes, pieces)));
         if crashes {
             self.repair_session = None;
             return None;

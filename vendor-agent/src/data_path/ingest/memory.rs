@@ -71,7 +71,7 @@ impl Intake {
 
     /// Reserves `bytes` of memory, in order of arrival. A request larger than the whole budget gets the whole
     /// budget.
-    pub(super) async fn reserve(&self, bytes: u64) -> Result<MemoryReservation, ChunkRejection> {
+    pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryReservation, ChunkRejection> {
         let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
             .unwrap_or(u32::MAX)
             .min(self.total);

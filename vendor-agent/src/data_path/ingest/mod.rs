@@ -18,17 +18,18 @@ use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt};
+use bytes::Bytes;
 use futures::StreamExt as _;
 pub(crate) use memory::Intake;
 use memory::MemoryReservation;
 use reports::Reports;
 use std::sync::Arc;
 use tokio::sync::oneshot;
-use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_model::limits::{CHUNK_BYTES_MAX, COPIES_MAX, PIECES_MAX};
 use ullage_model::units;
 use ullage_protocol::chunk::{
-    ChunkHeader, ChunkRejection, HopReport, PieceReceipt, Receipt, SignedReceipts, TokenAction,
+    ChunkHeader, ChunkPart, ChunkRejection, HopReport, PieceReceipt, Receipt, SignedReceipts, TokenAction,
 };
 
 /// A chunk that has passed admission: its copy ID, lease space and memory are reserved.
@@ -56,8 +57,16 @@ impl PendingChunk {
     /// available, and the work continues if it is dropped. If `with_progress` is set, progress reports
     /// precede them.
     pub(crate) fn receive(self, parts: ChunkParts, with_progress: bool) -> HopReports {
+        let parts = self
+            .ingest
+            .traffic
+            .pace_download(self.admitted.header.chunk, parts);
+        self.store(parts, with_progress)
+    }
+
+    /// Like [`PendingChunk::receive`], without the owner's download rate.
+    fn store(self, parts: ChunkParts, with_progress: bool) -> HopReports {
         let Self { ingest, admitted } = self;
-        let parts = ingest.traffic.pace_download(admitted.header.chunk, parts);
         let (reports, stream) = Reports::new(admitted.header.route.len(), with_progress);
         tokio::spawn(async move {
             let vendor = admitted.local_vendor;
@@ -134,6 +143,22 @@ impl Ingest {
                 self.count_refusal(&refusal);
                 Err(refusal)
             }
+        }
+    }
+
+    /// Stores a shard that this agent has rebuilt, and returns its receipt.
+    pub(crate) async fn store_rebuilt(
+        self: &Arc<Self>,
+        header: ChunkHeader,
+        shard: Bytes,
+        digest: Digest,
+    ) -> Result<SignedReceipts, ChunkRejection> {
+        let parts = futures::stream::iter([Ok(ChunkPart::Data(shard)), Ok(ChunkPart::End(digest))]);
+        let mut reports = self.begin_chunk(header).await?.store(parts.boxed(), false);
+        match reports.next().await {
+            Some(HopReport::Stored { receipts, .. }) => Ok(receipts),
+            Some(HopReport::Failed { refusal, .. }) => Err(refusal),
+            Some(HopReport::Progress { .. }) | None => Err(ChunkRejection::NotReady),
         }
     }
 

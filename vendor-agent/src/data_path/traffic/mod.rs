@@ -17,7 +17,7 @@ pub(crate) use meter::Meter;
 pub(crate) use usage::record_usage;
 
 use crate::config::Config;
-use crate::environment::ChunkParts;
+use crate::environment::{ChunkParts, StoredBytes};
 use crate::storage::device::data_dir::DataDir;
 use crate::sync::{Shared, lock};
 use bytes::Bytes;
@@ -36,8 +36,6 @@ use usage::Usage;
 
 /// The initial window of HTTP/2, which a sender may use before it has received the settings.
 const WINDOW_BYTES_MIN: u32 = 64 * 1024;
-
-type StoredByteStream = BoxStream<'static, Result<Bytes, ChunkRejection>>;
 
 /// The limits and the usage of one agent.
 pub(crate) struct Traffic {
@@ -153,9 +151,14 @@ impl Traffic {
     /// Refuses to send a copy to another vendor at the monthly limit, unless it is urgent and some reserve is
     /// left.
     pub(crate) fn check_move(&self, chunk: ChunkId) -> Result<(), ChunkRejection> {
+        self.check_upload(self.is_urgent(chunk))
+    }
+
+    /// Like [`Traffic::check_move`], for a transfer whose urgency is known.
+    pub(crate) fn check_upload(&self, is_urgent: bool) -> Result<(), ChunkRejection> {
         match self.state() {
             TrafficState::Normal | TrafficState::NearLimit => Ok(()),
-            TrafficState::AtLimit if self.is_urgent(chunk) => Ok(()),
+            TrafficState::AtLimit if is_urgent => Ok(()),
             TrafficState::AtLimit | TrafficState::Exhausted => Err(ChunkRejection::Overloaded),
         }
     }
@@ -171,11 +174,8 @@ impl Traffic {
     }
 
     /// Applies the upload rate to a client's read.
-    pub(crate) fn pace_read(&self, stored: StoredByteStream) -> StoredByteStream {
-        match &self.upload {
-            None => stored,
-            Some(pacer) => paced(Arc::clone(pacer), stored, || false, Ok, |bytes| bytes),
-        }
+    pub(crate) fn pace_read(&self, stored: StoredBytes) -> StoredBytes {
+        pace_bytes(self.upload.as_ref(), stored, false)
     }
 
     /// Applies the upload rate to a chunk that is sent to another vendor.
@@ -186,6 +186,16 @@ impl Traffic {
     /// Applies the download rate to a chunk that is being received.
     pub(crate) fn pace_download(&self, chunk: ChunkId, parts: ChunkParts) -> ChunkParts {
         self.pace_chunk(self.download.as_ref(), chunk, parts)
+    }
+
+    /// Applies the upload rate to a shard that another vendor reads for a rebuild.
+    pub(crate) fn pace_shard_upload(&self, stored: StoredBytes, is_urgent: bool) -> StoredBytes {
+        pace_bytes(self.upload.as_ref(), stored, is_urgent)
+    }
+
+    /// Applies the download rate to a source of the shard `rebuilt`.
+    pub(crate) fn pace_shard_download(&self, rebuilt: ChunkId, stored: StoredBytes) -> StoredBytes {
+        pace_bytes(self.download.as_ref(), stored, self.is_urgent(rebuilt))
     }
 
     fn pace_chunk(&self, pacer: Option<&Arc<Pacer>>, chunk: ChunkId, parts: ChunkParts) -> ChunkParts {
@@ -199,6 +209,13 @@ impl Traffic {
             end @ ChunkPart::End(_) => Err(end),
         };
         paced(Arc::clone(pacer), parts, is_urgent, data, ChunkPart::Data)
+    }
+}
+
+fn pace_bytes(pacer: Option<&Arc<Pacer>>, stored: StoredBytes, is_urgent: bool) -> StoredBytes {
+    match pacer {
+        None => stored,
+        Some(pacer) => paced(Arc::clone(pacer), stored, move || is_urgent, Ok, |bytes| bytes),
     }
 }
 

@@ -28,7 +28,9 @@ use ullage_protocol::chunk::{
     ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, ChunkHeader, ChunkPart, ChunkRejection, Hop,
     HopReport, RECEIPTS_CONTEXT, ReadRequest, Receipt, ReceiptList, SignedReceipts, TokenAction,
 };
+use ullage_protocol::rebuild::{RebuildOrder, RebuildResult, ShardReadRequest};
 use ullage_protocol::repair::{OfferReply, OfferRequest, SendOrder, SendResult};
+use ullage_vendor_agent::StoredBytes;
 use ullage_vendor_agent::storage::device::Device;
 use ullage_vendor_agent::storage::local_fat::IndexBackend;
 use ullage_vendor_agent::{
@@ -84,6 +86,10 @@ pub struct MetadState {
     pub send: Vec<SendOrder>,
     /// The reported results of send orders.
     pub sent: Vec<SendResult>,
+    /// Orders to rebuild shards. Each is repeated until the agent reports its result.
+    pub rebuild: Vec<RebuildOrder>,
+    /// The reported results of rebuild orders.
+    pub rebuilt: Vec<RebuildResult>,
     /// Orders to prove that parts of copies are stored.
     pub audits: Vec<AuditOrder>,
     /// The number of heartbeats that got a response.
@@ -123,6 +129,8 @@ impl FakeMetad {
             found: BTreeSet::new(),
             send: vec![],
             sent: vec![],
+            rebuild: vec![],
+            rebuilt: vec![],
             audits: vec![],
             heartbeat_responses: 0,
             unavailable: false,
@@ -259,6 +267,10 @@ impl MetadClient for FakeMetad {
                 state.send.retain(|order| order.copy != sent.copy);
                 state.sent.push(sent.clone());
             }
+            for result in heartbeat.rebuilds.iter().flat_map(|report| &report.finished) {
+                state.rebuild.retain(|order| order.copy() != Some(result.copy));
+                state.rebuilt.push(result.clone());
+            }
             state.heartbeats.push(heartbeat);
             if state.heartbeats.len() > 100 {
                 state.heartbeats.remove(0);
@@ -286,6 +298,7 @@ impl MetadClient for FakeMetad {
                 scrubs: Default::default(),
                 gateways: Default::default(),
                 urgent: Vec::new(),
+                rebuild: state.rebuild.clone(),
             })
         });
         Box::pin(async move { reply })
@@ -331,6 +344,19 @@ pub struct Peers {
 }
 
 impl PeerSender for Peers {
+    fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredBytes, ChunkRejection>> {
+        let agent = self
+            .agents
+            .lock()
+            .unwrap()
+            .get(&request.source)
+            .and_then(Weak::upgrade);
+        Box::pin(async move {
+            let agent = agent.ok_or_else(|| ChunkRejection::Link("no such vendor".to_owned()))?;
+            agent.read_shard(request).await
+        })
+    }
+
     fn put_chunk(
         &self,
         vendor: VendorId,

@@ -5,7 +5,10 @@ use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
 use ullage_admin_api::classes::{Class, DeleteClass, DeletedClass, ListClasses, SetClass, UpdateClass};
+use ullage_admin_api::redundancy::Redundancy;
 use ullage_model::admin::AdminCommand;
+use ullage_model::admin::class_update::ClassChange;
+use ullage_model::fat::rows::ERASURE_LEVEL;
 use ullage_model::fat::trust::TRUST_LEVEL;
 use ullage_s3_protocol::limits::STORAGE_CLASS_BYTES_MAX;
 
@@ -29,9 +32,17 @@ async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Cla
         )));
     }
     let (sets_write_quorum, has_owner_limit) = (rule.least.is_some(), rule.max_copies_per_owner.is_some());
-    let row = rule.into_row(name);
+    let mut row = rule.into_row(name)?;
+    check_format_level(call, Redundancy::of(&row)).await?;
+    let stored = call.store.class(&row.name).await?;
+    // The commands of earlier format levels cannot express shards, so they can neither add nor remove them.
+    let involves_shards =
+        row.data_shards.is_some() || stored.as_ref().is_some_and(|it| it.data_shards.is_some());
+    if involves_shards && !has_owner_limit {
+        row.bounds.max_copies_per_owner = stored.and_then(|it| it.bounds.max_copies_per_owner);
+    }
     let can_have_limit = call.store.view().format_level >= TRUST_LEVEL;
-    if row.bounds.max_copies_per_owner.is_some() || (has_owner_limit && can_have_limit) {
+    if involves_shards || row.bounds.max_copies_per_owner.is_some() || (has_owner_limit && can_have_limit) {
         let command = AdminCommand::SetClass(Box::new(row.clone()));
         call.store.administer(command).await?;
     } else {
@@ -43,7 +54,17 @@ async fn set(call: &Call, SetClass { name, body: rule }: SetClass) -> Result<Cla
 }
 
 async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<Class> {
-    let changes = body.changes()?;
+    let redundancy = body.redundancy()?;
+    let mut changes = body.changes()?;
+    if let Some(redundancy) = redundancy {
+        check_format_level(call, redundancy).await?;
+        let stored = call.store.class(&name).await?;
+        let is_converted = stored.is_some_and(|it| Redundancy::of(&it).needs_conversion_to(redundancy));
+        // A write quorum that was chosen for one layout has a different meaning in another.
+        if is_converted && !changes.iter().any(|it| matches!(it, ClassChange::WriteQuorum(_))) {
+            changes.push(ClassChange::WriteQuorum(None));
+        }
+    }
     let line = AuditLine::new(|outcome| {
         info!(target: AUDIT, user = call.name, class = name, ?changes, outcome, "class update");
     });
@@ -53,6 +74,23 @@ async fn update(call: &Call, UpdateClass { name, body }: UpdateClass) -> Result<
     let row = call.store.class(&name).await?;
     let deleted = || AdminError::not_found(format!("class {name} was deleted after this update"));
     row.map(Class::from).ok_or_else(deleted)
+}
+
+/// Rejects erasure coding in a cluster whose upgrade has not been finalized.
+async fn check_format_level(call: &Call, redundancy: Redundancy) -> Result<()> {
+    if redundancy.data_shards().is_none() {
+        return Ok(());
+    }
+    // The format level may have been raised too recently for this gateway's view to show it.
+    Box::pin(call.store.refresh()).await?;
+    let level = call.store.view().format_level;
+    if level < ERASURE_LEVEL {
+        return Err(AdminError::invalid(format!(
+            "erasure coding requires format level {ERASURE_LEVEL}, but the cluster is at level {level}; upgrade all \
+             services, then run `ullage admin upgrade finalize`"
+        )));
+    }
+    Ok(())
 }
 
 /// Deletes an unused class. In a large store, one request may only make progress towards that.

@@ -1,10 +1,13 @@
-//! Status, pausing and rate limits of repair and rebalancing.
+//! Status, pausing and rate limits of repair, rebalancing and conversion.
 
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use tracing::info;
-use ullage_admin_api::moves::{GetRebalance, GetRepair, MoveState, SetRebalance, SetRepair};
+use ullage_admin_api::moves::{
+    ConversionState, GetConversion, GetRebalance, GetRepair, MoveState, SetConversion, SetRebalance,
+    SetRepair,
+};
 use ullage_model::fat::move_controls::{ControlChange, MoveKind};
 
 pub(super) const HANDLERS: &[Handler] = &[
@@ -12,6 +15,8 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(SetRepair => set_repair),
     handler!(GetRebalance => rebalance),
     handler!(SetRebalance => set_rebalance),
+    handler!(GetConversion => conversion),
+    handler!(SetConversion => set_conversion),
 ];
 
 async fn repair(call: &Call, _: GetRepair) -> Result<MoveState> {
@@ -19,7 +24,8 @@ async fn repair(call: &Call, _: GetRepair) -> Result<MoveState> {
 }
 
 async fn set_repair(call: &Call, request: SetRepair) -> Result<MoveState> {
-    apply(call, MoveKind::Repair, request.body.to_change()?).await
+    apply(call, MoveKind::Repair, request.body.to_change()?).await?;
+    state(call, MoveKind::Repair).await
 }
 
 async fn rebalance(call: &Call, _: GetRebalance) -> Result<MoveState> {
@@ -27,10 +33,20 @@ async fn rebalance(call: &Call, _: GetRebalance) -> Result<MoveState> {
 }
 
 async fn set_rebalance(call: &Call, request: SetRebalance) -> Result<MoveState> {
-    apply(call, MoveKind::Rebalance, request.body.to_change()?).await
+    apply(call, MoveKind::Rebalance, request.body.to_change()?).await?;
+    state(call, MoveKind::Rebalance).await
 }
 
-async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<MoveState> {
+async fn conversion(call: &Call, _: GetConversion) -> Result<ConversionState> {
+    Ok(call.store.conversion().await?.map(Into::into).unwrap_or_default())
+}
+
+async fn set_conversion(call: &Call, request: SetConversion) -> Result<ConversionState> {
+    apply(call, MoveKind::Conversion, request.body.to_change()?).await?;
+    conversion(call, GetConversion {}).await
+}
+
+async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<()> {
     let what = match change {
         ControlChange::Paused(true) => "paused",
         ControlChange::Paused(false) => "resumed",
@@ -40,8 +56,7 @@ async fn apply(call: &Call, kind: MoveKind, change: ControlChange) -> Result<Mov
         info!(target: AUDIT, user = call.name, ?change, outcome, "{} {what}", kind.name());
     });
     let changed = async { Ok(call.store.control_moves(kind, change).await?) };
-    line.during(changed, |error: &AdminError| error.code).await?;
-    state(call, kind).await
+    line.during(changed, |error: &AdminError| error.code).await
 }
 
 async fn state(call: &Call, kind: MoveKind) -> Result<MoveState> {

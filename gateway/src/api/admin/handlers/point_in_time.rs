@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use ullage_admin_api::fat::{FatChunk, FatObject, GetFatObject};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::history::HistoryPage;
-use ullage_model::fat::history::{copies_at, state_at};
+use ullage_model::fat::history::{copies_at, layout_at, state_at};
 use ullage_model::fat::rows::{ChunkLocation, CopyRow, HistorySubject};
 use ullage_model::ids::{VendorId, VersionName};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
@@ -74,7 +74,7 @@ pub(super) async fn object_at(call: &Call, request: &GetFatObject, text: &str) -
         let copies: Vec<Vec<CopyRow>> = histories.iter().map(|history| copies_at(history, at)).collect();
         let involved_vendors = copies.iter().flatten().map(|copy| copy.vendor).collect();
         load_vendors(call, &mut vendors, involved_vendors, at).await?;
-        for ((mut span, _), mut copies) in placed.into_iter().zip(copies) {
+        for (((mut span, _), mut copies), history) in placed.into_iter().zip(copies).zip(&histories) {
             for copy in &mut copies {
                 if let Some(vendor) = vendors.get(&copy.vendor) {
                     copy.state = state_at(copy.state, vendor, at);
@@ -82,6 +82,10 @@ pub(super) async fn object_at(call: &Call, request: &GetFatObject, text: &str) -
             }
             copies.sort_by_key(|copy| copy.vendor);
             if let SpanLocation::Chunk { row, .. } = &mut span.place {
+                if let Some(earlier) = layout_at(history, at) {
+                    row.chunk = earlier.chunk;
+                    row.stripe.clone_from(&earlier.stripe);
+                }
                 row.copies = copies;
             }
             fat_object.chunks.extend(FatChunk::of(span));

@@ -12,7 +12,7 @@ use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::proof::{COPIES_PER_PROOF_REQUEST, ProvenCopy};
 use ullage_protocol::proof_document::{
-    Copy, MissingReceipt, Object, Page, ProvenPage, Receipt, Span, Vendor, digest_to_hex, key_digest,
+    Copy, MissingReceipt, Object, Page, ProvenPage, Receipt, Span, Stripe, Vendor, digest_to_hex, key_digest,
 };
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetProof => page)];
@@ -128,6 +128,7 @@ fn span_of(span: LocatedSpan, key_digest: String, read: &mut BTreeMap<VendorId, 
         digest: String::new(),
         inline: true,
         copies: Vec::new(),
+        stripe: None,
     };
     match span.place {
         SpanLocation::Inline(sealed) => proof_span.digest = digest_to_hex(&Digest::of(&sealed)),
@@ -137,19 +138,21 @@ fn span_of(span: LocatedSpan, key_digest: String, read: &mut BTreeMap<VendorId, 
             proof_span.chunk_offset = offset;
             proof_span.chunk_length = row.plaintext_bytes;
             proof_span.digest = digest_to_hex(&row.digest);
+            proof_span.stripe = row.stripe.as_deref().map(Stripe::of);
             for copy in row.copies.iter().filter(|copy| copy.state != CopyState::Deleting) {
-                let name = row.copy_id(copy);
+                let (name, contents) = (row.copy_id(copy), row.contents(copy));
                 proof_span.copies.push(Copy {
                     vendor: copy.vendor.0,
                     copy: hex::encode(name.to_bytes()),
+                    shard: copy.shard(),
                 });
                 let vendor_reads = read.entry(copy.vendor).or_default();
                 // Two spans may be in the same chunk.
                 if !vendor_reads.iter().any(|it| it.copy == name) {
                     vendor_reads.push(ProvenCopy {
                         copy: name,
-                        digest: row.digest,
-                        stored_bytes: stored_bytes(row.plaintext_bytes),
+                        digest: contents.digest,
+                        stored_bytes: stored_bytes(contents.plaintext_bytes),
                     });
                 }
             }

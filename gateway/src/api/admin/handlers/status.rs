@@ -33,6 +33,8 @@ async fn status(call: &Call, _: GetStatus) -> Result<Status> {
         .await
         .map_err(AdminError::from_status_query)?;
     (status.repair, status.rebalance) = (controls.repair.into(), controls.rebalance.into());
+    let conversion = store.conversion().await.map_err(AdminError::from_status_query)?;
+    status.conversion = conversion.filter(|page| page.state.queued > 0).map(Into::into);
     let lifecycle = store
         .lifecycle_status()
         .await

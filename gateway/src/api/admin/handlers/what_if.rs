@@ -15,6 +15,7 @@ const STANDARD: &str = "STANDARD";
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetWhatIf => estimate)];
 
 async fn estimate(call: &Call, request: GetWhatIf) -> Result<Estimate> {
+    request.check_layout()?;
     let vendors = call.store.vendors().await?;
     let rows: Vec<VendorRow> = vendors.into_iter().map(|(row, _)| row).collect();
     let class = request.apply_to(base_class(call, &request).await?);
@@ -34,10 +35,11 @@ async fn estimate(call: &Call, request: GetWhatIf) -> Result<Estimate> {
         bytes,
         without,
     };
-    let outcome = call.store.what_if(query.clone()).await?;
+    let (outcome, layout) = call.store.what_if(query.clone()).await?;
     Ok(Estimate::new(
         &query,
         outcome,
+        layout.as_ref(),
         &rows,
         rate.filter(|rate| *rate > 0),
     ))
@@ -53,7 +55,7 @@ async fn base_class(call: &Call, request: &GetWhatIf) -> Result<ClassRow> {
     }
     call.store.class(name).await?.ok_or_else(|| {
         AdminError::not_found(format!(
-            "class {name} does not exist; to simulate it, specify its number of copies"
+            "class {name} does not exist; to simulate it, specify its number of copies, or of data and parity shards"
         ))
     })
 }

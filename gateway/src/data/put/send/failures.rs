@@ -62,7 +62,7 @@ impl ChunkSender<'_> {
         let Some((from, to, reason)) = transfer.broken_link() else {
             return;
         };
-        tracing::warn!(%from, %to, chunk = %self.id, reason, "forwarding a chunk between vendors failed");
+        tracing::warn!(%from, %to, chunk = %self.row.chunk, reason, "forwarding a chunk between vendors failed");
         let context = &self.engine.context;
         let link = [from.0.to_string(), to.0.to_string()];
         context
@@ -78,7 +78,7 @@ impl ChunkSender<'_> {
     pub(super) fn reject_receipt(&mut self, pending: PendingCopy, fault: ReceiptFault) {
         let vendor = pending.placement.vendor;
         let metrics = &self.engine.context.metrics;
-        tracing::warn!(%vendor, chunk = %self.id, %fault, "rejected an invalid receipt from a vendor");
+        tracing::warn!(%vendor, chunk = %self.row.chunk, %fault, "rejected an invalid receipt from a vendor");
         metrics.receipts_rejected.inc();
         self.last_fault = format!("{vendor}: {fault}");
         if pending.relayed && matches!(fault, ReceiptFault::Signature | ReceiptFault::Layout(_)) {
@@ -157,7 +157,7 @@ impl ChunkSender<'_> {
             self.update_transfer(pending.transfer, |transfer| transfer.failed(vendor));
         }
         let reason = reason(refusal);
-        tracing::debug!(%vendor, chunk = %self.id, %refusal, blamed, "failed to store a copy");
+        tracing::debug!(%vendor, chunk = %self.row.chunk, %refusal, blamed, "failed to store a copy");
         self.engine
             .context
             .metrics

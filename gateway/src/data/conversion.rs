@@ -1,0 +1,245 @@
+//! Converts chunks between whole copies and shards: see `ullage_model::fat::conversion`.
+//!
+//! The gateway that holds the claim on the queue goes through it page by page. It reads each chunk's
+//! ciphertext, checks it against the chunk's digest, stores it in the layout of its class, and commits that
+//! layout. No key is needed. A chunk that cannot be converted stays in the queue for the next pass, and the
+//! reason is reported with the claim, so that it appears in the cluster's health.
+
+use crate::cluster::session::Session;
+use crate::data::chunker::SealedChunk;
+use crate::data::engine::Engine;
+use crate::data::get::sealed::read_sealed_chunk;
+use crate::data::put::plan::Plan;
+use crate::data::put::send::{check_complete, send_complete};
+use crate::error::Error;
+use futures::StreamExt as _;
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_model::command::SessionCommand;
+use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, Recode};
+use ullage_model::fat::rows::{ChunkLocation, ChunkRow};
+use ullage_model::ids::SessionId;
+use ullage_model::limits::{CONVERSION_CLAIM_MS, LOCATE_PAGE_CHUNKS};
+use ullage_model::query::{Query, QueryResponse};
+use ullage_model::rejection::Rejection;
+use ullage_model::reply::Reply;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a page of which no chunk could be converted.
+const FAILED_PAGE_DELAY: Duration = Duration::from_millis(100);
+const CLAIM_INTERVAL: Duration = Duration::from_millis(CONVERSION_CLAIM_MS / 6);
+const CHUNKS_IN_FLIGHT: usize = 4;
+/// No further chunk of a page is started after this long, so that a pause or a new limit takes effect soon.
+const PAGE_TIME: Duration = Duration::from_secs(2);
+
+/// Converts queued chunks until the future is dropped.
+pub async fn run(engine: Arc<Engine>) {
+    let mut converter = Converter {
+        engine: &engine,
+        after: None,
+        claim: None,
+        failure: String::new(),
+        has_failed_in_pass: false,
+        throttle: Throttle {
+            debt_bytes: 0,
+            updated: Instant::now(),
+        },
+    };
+    loop {
+        let delay = converter.step().await.unwrap_or_else(|error| {
+            tracing::debug!(%error, "cannot read or claim the conversion queue");
+            POLL_INTERVAL
+        });
+        sleep(delay).await;
+    }
+}
+
+struct Converter<'a> {
+    engine: &'a Engine,
+    /// The last chunk that was attempted in this pass over the queue.
+    after: Option<ChunkLocation>,
+    claim: Option<Claim>,
+    /// The last failure. It is cleared by a pass without failures.
+    failure: String,
+    has_failed_in_pass: bool,
+    throttle: Throttle,
+}
+
+/// This gateway's last request for the claim.
+struct Claim {
+    session: SessionId,
+    at: Instant,
+    is_granted: bool,
+    has_reported_failure: bool,
+}
+
+impl Converter<'_> {
+    /// Works on the next page of the queue, and returns how long to wait before the next step.
+    async fn step(&mut self) -> Result<Duration, Error> {
+        let session = self.engine.keeper.session();
+        if session.view().unconverted == 0 {
+            self.failure.clear();
+            return Ok(POLL_INTERVAL);
+        }
+        if !self.has_claim(&session).await? {
+            return Ok(POLL_INTERVAL);
+        }
+        let (after, limit) = (self.after, LOCATE_PAGE_CHUNKS);
+        let QueryResponse::Conversions(page) =
+            session.query(Query::Conversions { after, limit }).await?.response
+        else {
+            return Err(Error::UnexpectedResponse("a conversion queue query"));
+        };
+        let throttled_for = self.throttle.delay(page.control.limit);
+        if page.control.paused {
+            return Ok(POLL_INTERVAL);
+        }
+        if !throttled_for.is_zero() {
+            return Ok(throttled_for.min(POLL_INTERVAL));
+        }
+        if page.chunks.is_empty() {
+            self.after = None;
+            if !std::mem::take(&mut self.has_failed_in_pass) {
+                self.failure.clear();
+            }
+            return Ok(POLL_INTERVAL);
+        }
+        let has_converted = self.convert_page(&session, *page).await;
+        Ok(if has_converted {
+            Duration::ZERO
+        } else {
+            FAILED_PAGE_DELAY
+        })
+    }
+
+    async fn has_claim(&mut self, session: &Session) -> Result<bool, Error> {
+        let has_failure = !self.failure.is_empty();
+        if let Some(claim) = &self.claim
+            && claim.session == session.id
+            && claim.at.elapsed() < CLAIM_INTERVAL
+            && claim.has_reported_failure == has_failure
+        {
+            return Ok(claim.is_granted);
+        }
+        let command = ConversionCommand::Claim {
+            failure: self.failure.clone(),
+        };
+        let reply = session
+            .submit(SessionCommand::Conversion(Box::new(command)))
+            .await?;
+        let is_granted = reply == Reply::Progress { more: true };
+        self.claim = Some(Claim {
+            session: session.id,
+            at: Instant::now(),
+            is_granted,
+            has_reported_failure: has_failure,
+        });
+        Ok(is_granted)
+    }
+
+    /// Converts chunks from the front of `page`, and returns whether any succeeded.
+    async fn convert_page(&mut self, session: &Arc<Session>, page: ConversionPage) -> bool {
+        let (engine, started) = (self.engine, Instant::now());
+        let mut allowance = page.control.limit.map_or(u64::MAX, NonZeroU64::get);
+        let chunks = page.chunks.into_iter().take_while(move |(_, _, row)| {
+            let is_allowed = allowance > 0 && started.elapsed() < PAGE_TIME;
+            allowance = allowance.saturating_sub(row.plaintext_bytes);
+            is_allowed
+        });
+        let attempt = |(place, class, row): (ChunkLocation, String, ChunkRow)| async move {
+            (
+                place,
+                row.plaintext_bytes,
+                convert(engine, session, place, &class, &row).await,
+            )
+        };
+        let mut outcomes = futures::stream::iter(chunks)
+            .map(attempt)
+            .buffer_unordered(CHUNKS_IN_FLIGHT);
+        let (metrics, mut has_converted) = (&engine.context.metrics, false);
+        while let Some((place, bytes, outcome)) = outcomes.next().await {
+            self.after = self.after.max(Some(place));
+            match outcome {
+                Ok(()) => {
+                    has_converted = true;
+                    self.throttle.debt_bytes += bytes;
+                    metrics.converted_bytes.inc_by(bytes);
+                }
+                Err(error) => {
+                    metrics.conversions_failed.inc();
+                    if self.failure.is_empty() {
+                        tracing::warn!(blob = %place.blob, index = place.index, %error, "cannot convert a chunk; it keeps its layout and will be retried");
+                    }
+                    self.failure = error.to_string();
+                    self.has_failed_in_pass = true;
+                }
+            }
+        }
+        has_converted
+    }
+}
+
+async fn convert(
+    engine: &Engine,
+    session: &Arc<Session>,
+    place: ChunkLocation,
+    class: &str,
+    row: &ChunkRow,
+) -> Result<(), Error> {
+    let rule = |session: &Session| session.view().classes.get(class).cloned();
+    // The queue may already reflect a change of the class that this gateway has not seen yet.
+    if rule(session).is_none_or(|rule| rule.stripe_shape(row.plaintext_bytes) == row.shape()) {
+        engine.keeper.refresh().await?;
+    }
+    let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
+    let plan = Plan::for_conversion(
+        engine,
+        Arc::clone(session),
+        rule,
+        (place.blob, row.plaintext_bytes),
+    )
+    .await?;
+    check_complete(engine, &plan, row.plaintext_bytes).await?;
+    let sealed = SealedChunk {
+        index: place.index,
+        plaintext_bytes: row.plaintext_bytes,
+        stored: read_sealed_chunk(engine, session, row).await?,
+    };
+    let stored = send_complete(engine, &plan, &sealed).await?;
+    let command = ConversionCommand::Recode(Recode {
+        place,
+        from: row.chunk,
+        class: (plan.class.name.clone(), plan.class.settings_version),
+        chunk: stored.row().clone(),
+        note: stored.note().clone(),
+    });
+    session
+        .submit(SessionCommand::Conversion(Box::new(command)))
+        .await?;
+    stored.committed();
+    Ok(())
+}
+
+/// Keeps the average rate within the operator's limit, by waiting after bytes were converted.
+struct Throttle {
+    debt_bytes: u64,
+    updated: Instant,
+}
+
+impl Throttle {
+    /// Returns how long to wait before the next chunk under `limit`, in bytes per second.
+    fn delay(&mut self, limit: Option<NonZeroU64>) -> Duration {
+        let elapsed = std::mem::replace(&mut self.updated, Instant::now()).elapsed();
+        let Some(limit) = limit else {
+            self.debt_bytes = 0;
+            return Duration::ZERO;
+        };
+        let earned = u128::from(limit.get()) * elapsed.as_micros() / 1_000_000;
+        self.debt_bytes = self
+            .debt_bytes
+            .saturating_sub(u64::try_from(earned).unwrap_or(u64::MAX));
+        Duration::from_millis(self.debt_bytes.saturating_mul(1000) / limit)
+    }
+}

@@ -1,0 +1,468 @@
+//! Tests of reads of erasure-coded objects, while vendors are offline, frozen or slow, or return wrong bytes.
+
+use super::CHUNK;
+use crate::support::agents::MockAgentClient;
+use crate::support::harness::{Harness, Setup, parts};
+use crate::support::metad::classes;
+use crate::support::random::Random;
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
+use ullage_gateway::data::store::Store;
+use ullage_gateway::error::Error;
+use ullage_gateway::limits::{READ_MEMORY, SEGMENT_BYTES};
+use ullage_model::admin::AdminCommand;
+use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
+use ullage_model::ids::{CopyId, Digest, VendorId};
+use ullage_model::limits::FRAME_BYTES;
+use ullage_model::namespace::lookup::{ByteRange, SpanLocation};
+use ullage_model::namespace::request::Conditions;
+use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
+
+const SECOND: Duration = Duration::from_secs(1);
+/// The plaintext size of a shard of a full chunk at 4+2.
+const SHARD: u64 = CHUNK / 4;
+const SHARD_FRAMES: u64 = SHARD / FRAME_BYTES;
+
+/// How a vendor responds to reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Trouble {
+    Offline,
+    /// It never responds.
+    Frozen,
+    /// It sends one byte per second.
+    Trickles,
+    /// It sends only half of each response.
+    Truncates,
+    /// It changes every byte.
+    Lies,
+    /// It changes every byte unless the whole shard is requested, which is when a digest could expose it.
+    LiesInRanges,
+}
+
+/// A gateway's client that records its reads and injects trouble into them.
+#[derive(Debug)]
+struct TroubledClient {
+    inner: MockAgentClient,
+    troubles: BTreeMap<VendorId, Trouble>,
+    /// Copies that their vendors report as not found.
+    lost: Mutex<BTreeSet<CopyId>>,
+    /// The vendor and the number of frames of each read.
+    requests: Mutex<Vec<(VendorId, u64)>>,
+}
+
+impl AgentClient for TroubledClient {
+    fn put_chunk(
+        &self,
+        to: VendorId,
+        header: ChunkHeader,
+        parts: ChunkStream,
+    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
+        self.inner.put_chunk(to, header, parts)
+    }
+
+    fn read(
+        &self,
+        to: VendorId,
+        request: ReadRequest,
+    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
+        let frames = u64::from(request.frames);
+        self.requests.lock().unwrap().push((to, frames));
+        if self.lost.lock().unwrap().contains(&request.copy) {
+            return std::future::ready(Err(ChunkRejection::NotFound(request.copy))).boxed();
+        }
+        let honest = self.inner.read(to, request);
+        let invert = |bytes: Bytes| Bytes::from_iter(bytes.iter().map(|byte| !byte));
+        let change: fn(Bytes) -> Bytes = match self.troubles.get(&to) {
+            None => return honest,
+            Some(Trouble::LiesInRanges) if frames == SHARD_FRAMES => return honest,
+            Some(Trouble::Offline) => return async { Err(ChunkRejection::Link("down".to_owned())) }.boxed(),
+            Some(Trouble::Frozen) => return std::future::pending().boxed(),
+            Some(Trouble::Trickles) => {
+                let trickle =
+                    stream::repeat(()).then(|()| sleep(SECOND).map(|()| Ok(Bytes::from_static(&[0]))));
+                return async { Ok(trickle.boxed()) }.boxed();
+            }
+            Some(Trouble::Truncates) => return honest.map_ok(|stored| truncate(stored).boxed()).boxed(),
+            Some(Trouble::Lies | Trouble::LiesInRanges) => invert,
+        };
+        honest
+            .map_ok(move |stored| stored.map(move |bytes| bytes.map(change)).boxed())
+            .boxed()
+    }
+}
+
+fn truncate(stored: StoredStream) -> impl futures::Stream<Item = Result<Bytes, ChunkRejection>> {
+    stored
+        .take(1)
+        .map(|bytes| bytes.map(|bytes| bytes.slice(..bytes.len() / 2)))
+}
+
+/// An object in a 4+2 class on six vendors.
+struct Coded {
+    writer: Harness,
+    body: Bytes,
+}
+
+impl Coded {
+    async fn new(bytes: u64) -> Self {
+        let writer = Harness::new(Setup {
+            vendors: 6,
+            ..Setup::default()
+        })
+        .await;
+        writer.metad.finalize_upgrade().await;
+        set_class(&writer, Some(4)).await;
+        sleep(30 * SECOND).await;
+        let body = Bytes::new();
+        let mut coded = Self { writer, body };
+        coded.replace(bytes).await;
+        coded
+    }
+
+    async fn replace(&mut self, bytes: u64) {
+        self.body = self.writer.body(bytes);
+        let put = self
+            .writer
+            .put_as("key", &self.body, "CODED", Conditions::default());
+        put.await.unwrap();
+    }
+
+    /// Returns the current row of the first chunk.
+    async fn row(&self) -> ChunkRow {
+        let Harness { store, bucket, .. } = &self.writer;
+        let found = store
+            .head(bucket, &self.writer.name("key"))
+            .await
+            .unwrap()
+            .found()
+            .unwrap();
+        match store.locate(&found.version, 0).await.unwrap().remove(0).place {
+            SpanLocation::Chunk { row, .. } => row,
+            SpanLocation::Inline(_) => panic!("the object is stored inline"),
+        }
+    }
+
+    /// Starts a gateway that knows nothing about the vendors yet, and has trouble with those that hold the given
+    /// shards of the first chunk.
+    async fn reader(&self, troubles: &[(u8, Trouble)]) -> Reader {
+        let row = self.row().await;
+        let client = Arc::new(TroubledClient {
+            inner: MockAgentClient(Arc::clone(&self.writer.agents)),
+            troubles: troubles
+                .iter()
+                .map(|&(shard, trouble)| (holder(&row, shard), trouble))
+                .collect(),
+            lost: Mutex::default(),
+            requests: Mutex::default(),
+        });
+        let mut parts = parts(&self.writer.metad, &self.writer.agents, &Setup::default());
+        parts.name = "reader".to_owned();
+        parts.agents = Arc::<TroubledClient>::clone(&client);
+        let gateway = Harness {
+            agents: Arc::clone(&self.writer.agents),
+            metad: Arc::clone(&self.writer.metad),
+            bucket: Arc::clone(&self.writer.bucket),
+            random: Random::new(1),
+            metrics: parts.metrics.clone(),
+            store: Store::start(parts).await.unwrap(),
+        };
+        let body = self.body.clone();
+        Reader {
+            gateway,
+            client,
+            body,
+        }
+    }
+
+    /// Waits for reports to reach the FAT, and returns the shards of the first chunk that are not good.
+    async fn blamed(&self) -> BTreeSet<u8> {
+        sleep(3 * SECOND).await;
+        let row = self.row().await;
+        let is_good = |shard| {
+            row.copies
+                .iter()
+                .any(|it| it.shard() == Some(shard) && it.state == CopyState::Good)
+        };
+        (0..6).filter(|&shard| !is_good(shard)).collect()
+    }
+}
+
+/// Creates or changes the class, with two parity shards, or with three copies if `data_shards` is `None`.
+async fn set_class(gateway: &Harness, data_shards: Option<u32>) {
+    let copies = data_shards.unwrap_or(1) + 2;
+    let class = ClassRow {
+        name: "CODED".to_owned(),
+        data_shards,
+        copies,
+        write_quorum: copies,
+        zones: 1,
+        ..classes().remove(0)
+    };
+    let command = AdminCommand::SetClass(Box::new(class));
+    gateway.store.administer(command).await.unwrap();
+}
+
+fn holder(row: &ChunkRow, shard: u8) -> VendorId {
+    let copy = row.copies.iter().find(|copy| copy.shard() == Some(shard));
+    copy.unwrap().vendor
+}
+
+struct Reader {
+    gateway: Harness,
+    client: Arc<TroubledClient>,
+    body: Bytes,
+}
+
+impl Reader {
+    /// Reads a range, checks its bytes, and returns the requests that were sent for it.
+    async fn read(&self, first: u64, bytes: u64) -> Vec<(VendorId, u64)> {
+        let case = format!(
+            "{first}+{bytes} of {} with {:?}",
+            self.body.len(),
+            self.client.troubles
+        );
+        let read = self.gateway.get_range("key", first, bytes).await;
+        let read = read.unwrap_or_else(|error| panic!("{case}: {error}")).unwrap();
+        let end = first.saturating_add(bytes).min(self.body.len() as u64);
+        assert!(read == self.body.slice(first as usize..end as usize), "{case}");
+        std::mem::take(&mut self.client.requests.lock().unwrap())
+    }
+}
+
+fn pairs(shards: u8) -> impl Iterator<Item = (u8, u8)> {
+    (0..shards).flat_map(move |one| (one + 1..shards).map(move |other| (one, other)))
+}
+
+#[tokio::test(start_paused = true)]
+async fn healthy_reads_decode_nothing_and_touch_only_the_shards_in_range() {
+    let coded = Coded::new(2 * CHUNK).await;
+    let (row, reader) = (coded.row().await, coded.reader(&[]).await);
+    let from = |shard, frames| (holder(&row, shard), frames);
+    assert_eq!(reader.read(0, 1).await, [from(0, 1)]);
+    assert_eq!(reader.read(SHARD, SHARD).await, [from(1, SHARD_FRAMES)]);
+    assert_eq!(reader.read(3 * SHARD - 1, 2).await, [from(2, 1), from(3, 1)]);
+    assert_eq!(
+        reader.read(0, CHUNK).await,
+        [0, 1, 2, 3].map(|shard| from(shard, SHARD_FRAMES))
+    );
+    reader.read(1, u64::MAX).await;
+    assert_eq!(reader.gateway.metrics.decoded_bytes.get(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reads_survive_every_loss_of_two_shards_at_boundary_lengths_and_ranges() {
+    let mut coded = Coded::new(CHUNK).await;
+    // Two data shards, the last with one byte; four full shards; a last shard that lacks whole frames.
+    for bytes in [
+        4 * FRAME_BYTES + 1,
+        16 * FRAME_BYTES,
+        16 * FRAME_BYTES + 1,
+        CHUNK - 1,
+    ] {
+        coded.replace(bytes).await;
+        let shape = coded.row().await.shape().unwrap();
+        let shard = u64::from(shape.shard_frames) * FRAME_BYTES;
+        for (one, other) in pairs(shape.shards()) {
+            let reader = coded
+                .reader(&[(one, Trouble::Offline), (other, Trouble::Offline)])
+                .await;
+            for (first, length) in [(0, bytes), (0, bytes), (1, bytes), (shard - 1, 2), (bytes - 1, 1)] {
+                reader.read(first, length).await;
+            }
+            let has_decoded = reader.gateway.metrics.decoded_bytes.get() > 0;
+            assert_eq!(
+                has_decoded,
+                one < shape.data_shards,
+                "{one} and {other} of {shape:?}"
+            );
+        }
+    }
+    assert_eq!(coded.blamed().await, BTreeSet::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_fails_if_three_shards_are_missing_unless_its_range_avoids_them() {
+    let coded = Coded::new(CHUNK).await;
+    let reader = coded
+        .reader(&[0, 1, 4].map(|shard| (shard, Trouble::Offline)))
+        .await;
+    let outcome = reader.gateway.get("key").await;
+    assert!(matches!(outcome, Err(Error::Unreadable { .. })), "{outcome:?}");
+    reader.read(2 * SHARD, 2 * SHARD).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_vendors_are_bypassed_within_seconds_and_not_blamed() {
+    let coded = Coded::new(CHUNK).await;
+    for trouble in [Trouble::Frozen, Trouble::Trickles, Trouble::Truncates] {
+        for (one, other) in [(0, 1), (0, 4), (3, 5)] {
+            for (first, bytes) in [(0, CHUNK), (u64::from(one) * SHARD, 1)] {
+                let reader = coded.reader(&[(one, trouble), (other, trouble)]).await;
+                let began = Instant::now();
+                reader.read(first, bytes).await;
+                let took = began.elapsed();
+                assert!(
+                    took < 4 * SECOND,
+                    "{took:?} with {trouble:?} at {one} and {other}"
+                );
+            }
+        }
+    }
+    assert_eq!(coded.blamed().await, BTreeSet::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_degraded_read_transfers_no_more_than_a_healthy_one_and_skips_known_dead_vendors() {
+    let coded = Coded::new(8 * CHUNK).await;
+    for trouble in [Trouble::Offline, Trouble::Frozen] {
+        let reader = coded.reader(&[(0, trouble), (2, trouble)]).await;
+        reader.read(0, CHUNK).await;
+        let began = Instant::now();
+        let requests = reader.read(0, u64::MAX).await;
+        assert!(began.elapsed() < SECOND / 2, "{trouble:?}: {:?}", began.elapsed());
+        assert!(
+            requests
+                .iter()
+                .all(|(vendor, _)| !reader.client.troubles.contains_key(vendor))
+        );
+        let frames: u64 = requests.iter().map(|(_, frames)| frames).sum();
+        assert_eq!(frames * FRAME_BYTES, 8 * CHUNK, "{trouble:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_shards_never_reach_the_client_and_only_their_vendors_are_blamed() {
+    for (one, other) in pairs(6).filter(|&(one, _)| one < 4) {
+        let coded = Coded::new(CHUNK).await;
+        let reader = coded
+            .reader(&[(one, Trouble::Lies), (other, Trouble::Lies)])
+            .await;
+        reader.read(u64::from(one) * SHARD + 1, 1).await;
+        reader.read(0, CHUNK).await;
+        // The second parity shard is not needed while the first is good.
+        let proven = [one, other].into_iter().filter(|&shard| shard != 5).collect();
+        assert_eq!(coded.blamed().await, proven);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn wrong_parity_is_blamed_only_if_it_fails_its_digest() {
+    let coded = Coded::new(CHUNK).await;
+    let reader = coded
+        .reader(&[(1, Trouble::Offline), (4, Trouble::LiesInRanges)])
+        .await;
+    // The vendor passes the digest check, so nothing is proven, but the bytes that passed are decoded.
+    reader.read(SHARD, 1).await;
+    assert_eq!(reader.gateway.metrics.decode_mismatches.get(), 1);
+    assert_eq!(coded.blamed().await, BTreeSet::new());
+
+    let reader = coded.reader(&[(1, Trouble::Offline), (4, Trouble::Lies)]).await;
+    let offline = holder(&coded.row().await, 1);
+    coded.writer.metad.make_stale(offline).await;
+    reader.gateway.store.refresh().await.unwrap();
+    reader.read(0, CHUNK).await;
+    assert_eq!(coded.blamed().await, BTreeSet::from([4]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn degraded_reads_complete_while_they_hold_all_read_memory() {
+    let coded = Coded::new(CHUNK).await;
+    let reader = coded.reader(&[(0, Trouble::Frozen)]).await;
+    let clients = (0..READ_MEMORY / SEGMENT_BYTES.0 + 20).map(|_| reader.read(0, SHARD));
+    join_all(clients).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn sealed_chunk_is_read_around_missing_and_wrong_shards() {
+    let coded = Coded::new(CHUNK - FRAME_BYTES - 1).await;
+    let row = coded.row().await;
+    let read = async |troubles: &[(u8, Trouble)]| {
+        let reader = coded.reader(troubles).await;
+        let sealed = reader.gateway.store.read_sealed_chunk(&row).await;
+        (sealed.map(|sealed| Digest::of(&sealed)), coded.blamed().await)
+    };
+    for troubles in [&[][..], &[(3, Trouble::Frozen), (0, Trouble::Offline)]] {
+        let (digest, blamed) = read(troubles).await;
+        assert_eq!((digest.unwrap(), blamed), (row.digest, BTreeSet::new()));
+    }
+    let (digest, _) = read(&[0, 1, 2].map(|shard| (shard, Trouble::Offline))).await;
+    assert!(matches!(digest, Err(Error::ChunkUnreadable { .. })), "{digest:?}");
+    let (digest, blamed) = read(&[(2, Trouble::Lies), (4, Trouble::Lies)]).await;
+    assert_eq!((digest.unwrap(), blamed), (row.digest, BTreeSet::from([2, 4])));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sealed_chunk_is_read_from_an_intact_whole_copy() {
+    let coded = Coded::new(2 * FRAME_BYTES).await;
+    let (row, writer) = (coded.row().await, &coded.writer);
+    assert_eq!((row.shape(), row.copies.len()), (None, 3));
+    row.copies[..2]
+        .iter()
+        .for_each(|copy| writer.agents.damage_all(copy.vendor));
+    let sealed = writer.store.read_sealed_chunk(&row).await.unwrap();
+    assert_eq!(Digest::of(&sealed), row.digest);
+    writer.agents.damage_all(row.copies[2].vendor);
+    let outcome = writer.store.read_sealed_chunk(&row).await;
+    assert!(
+        matches!(outcome, Err(Error::ChunkUnreadable { .. })),
+        "{outcome:?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn read_continues_when_its_chunk_is_converted_to_another_layout() {
+    for (from, to) in [
+        (None, Some(4)),
+        (Some(4), Some(3)),
+        (Some(3), Some(4)),
+        (Some(4), None),
+    ] {
+        let mut coded = Coded::new(CHUNK).await;
+        set_class(&coded.writer, from).await;
+        coded.replace(CHUNK).await;
+        let (old, reader) = (coded.row().await, coded.reader(&[]).await);
+        let gateway = &reader.gateway;
+        let range = ByteRange::From {
+            first: 0,
+            bytes: CHUNK,
+        };
+        let opened = gateway
+            .store
+            .open(&gateway.bucket, gateway.name("key"), range)
+            .await;
+        let mut stream = opened.unwrap().found().unwrap().read(0, CHUNK);
+
+        set_class(&coded.writer, to).await;
+        let began = Instant::now();
+        while coded.row().await.chunk == old.chunk {
+            assert!(
+                began.elapsed() < 60 * SECOND,
+                "{from:?} was not converted to {to:?}"
+            );
+            sleep(SECOND).await;
+        }
+        // The old copies are kept for a registered read, so their loss has to be simulated.
+        let mut lost: BTreeSet<CopyId> = old.copies.iter().map(|copy| old.copy_id(copy)).collect();
+        let new = coded.row().await;
+        let second_shard = new.copies.iter().filter(|copy| copy.shard() == Some(1));
+        lost.extend(second_shard.map(|copy| new.copy_id(copy)));
+        *reader.client.lost.lock().unwrap() = lost;
+
+        let mut read = Vec::new();
+        while let Some(bytes) = stream.next().await.unwrap() {
+            read.extend_from_slice(&bytes);
+        }
+        assert!(read == coded.body, "{from:?} to {to:?}");
+        assert_eq!(
+            gateway.metrics.decoded_bytes.get() > 0,
+            to.is_some(),
+            "{from:?} to {to:?}"
+        );
+    }
+}

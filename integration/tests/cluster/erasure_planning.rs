@@ -1,0 +1,233 @@
+//! Health findings, rolling restarts, reservations and what-if estimates for erasure-coded classes.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use rustix::process::Signal;
+use serde_json::Value;
+use ullage_integration::admin_json::{Admin, Finding};
+use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::s3::Request;
+use ullage_integration::{seed, settle};
+
+const BUCKET: &str = "coded";
+const MIB: u64 = 1 << 20;
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// Vendors soon count as offline, but are not declared lost while a test runs.
+const QUICK_OUTAGES: &str = "vendors.heartbeat_ms = 300\nvendors.stale_ms = 3000";
+
+/// Starts a cluster with one vendor for each of `zones`, and sets STANDARD to `data` + `parity` shards.
+async fn start(zones: &[&str], (data, parity): (&str, &str)) -> anyhow::Result<Cluster> {
+    let agent = |zone: &&str| AgentPlan {
+        devices: 1,
+        zone: Some((*zone).to_owned()),
+        settings: "shutdown_timeout_s = 120".to_owned(),
+        ..AgentPlan::default()
+    };
+    let cluster = Cluster::start(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: zones.iter().map(agent).collect(),
+        metad_settings: QUICK_OUTAGES.to_owned(),
+        ..Plan::default()
+    })
+    .await?;
+    let shards = ["--data-shards", data, "--parity-shards", parity];
+    let set = ["class", "set", "STANDARD", "--chunk", "1MiB"];
+    cluster.admin(0).run(&[&set[..], &shards].concat())?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    Ok(cluster)
+}
+
+/// Stores an object, and waits until its first chunk has `shards` shards.
+async fn put(cluster: &Cluster, key: &str, content: Content, shards: usize) -> anyhow::Result<()> {
+    cluster
+        .s3(0)
+        .put(BUCKET, key, Body::Content(content))
+        .await?
+        .expect(200)?;
+    let admin = cluster.admin(0);
+    settle::until(TIMEOUT, async || {
+        let stored = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies.len();
+        ensure!(stored == shards, "{key} has {stored} shards");
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_replicated(TIMEOUT).await.map(drop)
+}
+
+async fn wait_for_finding(admin: &Admin, code: &str, text: &str) -> anyhow::Result<Finding> {
+    settle::until(TIMEOUT, async || {
+        let findings = admin.findings()?;
+        let all = format!("{findings:?}");
+        let found = findings
+            .into_iter()
+            .find(|it| it.code == code && it.cause.contains(text));
+        found.with_context(|| format!("no {code} with {text:?} in {all}"))
+    })
+    .await
+}
+
+fn what_if(admin: &Admin, arguments: &[&str]) -> anyhow::Result<Value> {
+    Ok(serde_json::from_str(
+        &admin.run(&[&["--json", "fat", "what-if"], arguments].concat())?,
+    )?)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_offline"), "object", MIB);
+    let mut cluster = start(&["a", "b", "c", "d", "e", "f"], ("4", "2")).await?;
+    let admin = cluster.admin(0);
+    put(&cluster, "object", content, 6).await?;
+
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    wait_for_finding(
+        &admin,
+        "class_degraded",
+        "needs 6 vendors for 4+2 shards, and 4 vendors",
+    )
+    .await?;
+    let status = admin.status()?;
+    ensure!(
+        !status.healthy && status.finding("data_unreadable").is_none(),
+        "{status:?}"
+    );
+
+    cluster.agents[2].kill()?;
+    wait_for_finding(
+        &admin,
+        "data_unreadable",
+        "1 chunk has all copies or too many shards",
+    )
+    .await?;
+    let listed: Value = serde_json::from_str(&admin.run(&["--json", "fat", "lost"])?)?;
+    ensure!(
+        listed[0]["key"] == "object" && listed[0]["state"] == "unreadable",
+        "{listed}"
+    );
+
+    cluster.agents[3].kill()?;
+    cluster.agents[4].kill()?;
+    wait_for_finding(&admin, "class_unwritable", "5 offline")
+        .await
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_too_few_zones_until_the_class_opts_out() -> anyhow::Result<()> {
+    let cluster = start(&["a", "a", "b"], ("2", "1")).await?;
+    let admin = cluster.admin(0);
+    let finding = wait_for_finding(&admin, "class_degraded", "2+1 shards").await?;
+    ensure!(
+        finding
+            .next_step
+            .contains("3 shards with at most 1 per zone need at least 3 zones"),
+        "{finding:?}"
+    );
+    ensure!(!admin.status()?.healthy);
+    admin.run(&["class", "update", "STANDARD", "--zones", "1"])?;
+    admin.wait_until_healthy(TIMEOUT).await
+}
+
+/// Restarts a vendor that has received SIGTERM as soon as it exits, as a service manager would.
+async fn restart_after_exit(agent: &mut Node) -> anyhow::Result<()> {
+    let status = agent.daemon.wait_exit(TIMEOUT).await?;
+    ensure!(status.success(), "a vendor exited with {status}");
+    agent.restart().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn vendors_of_a_zone_with_more_than_m_shards_restart_one_at_a_time() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_restart"), "object", MIB);
+    let mut cluster = start(&["a", "a", "b"], ("2", "1")).await?;
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
+    admin.run(&["class", "update", "STANDARD", "--zones", "1"])?;
+    put(&cluster, "object", content, 3).await?;
+    // The class now limits shards per zone again, but the stored stripe still has two in zone a.
+    admin.run(&["class", "update", "STANDARD", "--zones", "0"])?;
+
+    let [first, second, _] = &mut cluster.agents[..] else {
+        anyhow::bail!("expected three vendors")
+    };
+    first.stop().await?;
+    second.daemon.signal(Signal::TERM)?;
+    settle::until(TIMEOUT, async || {
+        let vendors = admin.run(&["--json", "vendor", "list"])?;
+        ensure!(vendors.contains(" is offline"), "no vendor is waiting: {vendors}");
+        Ok(())
+    })
+    .await?;
+    let is_done = AtomicBool::new(false);
+    let restarts = async {
+        first.restart().await?;
+        restart_after_exit(second).await?;
+        is_done.store(true, Ordering::Relaxed);
+        Ok(())
+    };
+    let reads = async {
+        while !is_done.load(Ordering::Relaxed) {
+            s3.check(BUCKET, "object", content).await?;
+        }
+        anyhow::Ok(())
+    };
+    tokio::try_join!(restarts, reads).map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reservation_and_what_if_count_shards_instead_of_copies() -> anyhow::Result<()> {
+    const BYTES: u64 = 16 * MIB;
+    let content = Content::new(seed::announce("erasure_planning_space"), "object", BYTES);
+    let cluster = start(&["a", "a", "b", "b", "c", "c"], ("4", "2")).await?;
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
+
+    let reservation = admin.reservation(&["reserve", "create", "--size", "16MiB", "--for", "1h"])?;
+    // Each vendor holds a quarter of the data, and two chunks of headroom.
+    let shares: Vec<u64> = reservation.vendors.iter().map(|it| it.reserved / MIB).collect();
+    ensure!(shares == [6; 6], "{reservation:?}");
+    let headers = [("x-ullage-reservation", reservation.reservation.as_str())];
+    let request = Request::object("PUT", BUCKET, "object").headers(&headers);
+    s3.send(&request, Body::Content(content)).await?.expect(200)?;
+    admin.wait_until_replicated(TIMEOUT).await?;
+    let after = admin.reservation(&["reserve", "show", &reservation.reservation])?;
+    ensure!(after.used > BYTES * 8 / 10 && after.short == 0, "{after:?}");
+
+    let estimate = what_if(&admin, &["--bytes", "100MiB", "--without", "vendor-1"])?;
+    let layout = &estimate["layout"];
+    ensure!(
+        layout["vendor_losses"] == 2 && layout["zone_losses"] == 1,
+        "{estimate}"
+    );
+    ensure!(
+        layout["repair_factor"] == 4 && layout["space_percent"] == 155,
+        "{estimate}"
+    );
+    ensure!(
+        layout["repair_bytes"].as_u64().map(|bytes| bytes / MIB) == Some(16),
+        "{estimate}"
+    );
+    ensure!(
+        layout["usable_bytes"] == 0,
+        "five vendors hold no full stripe: {estimate}"
+    );
+
+    let estimate = what_if(&admin, &["--data-shards", "2", "--parity-shards", "1"])?;
+    let conversion = &estimate["layout"]["conversion"];
+    ensure!(conversion["chunks"] == 16, "{estimate}");
+    ensure!(
+        conversion["written_bytes"].as_u64().map(|bytes| bytes / MIB) == Some(24),
+        "{estimate}"
+    );
+    let text = admin.run(&["fat", "what-if", "--copies", "3"])?;
+    ensure!(text.contains("Converting 16 stored chunks"), "{text}");
+    ensure!(
+        admin
+            .run(&["fat", "what-if", "--data-shards", "1", "--parity-shards", "1"])
+            .is_err()
+    );
+    Ok(())
+}

@@ -1,0 +1,49 @@
+//! Findings about chunks that await conversion to the layout of their class.
+
+use super::Inputs;
+use ullage_model::fat::{conversion, move_controls, query};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::limits::CONVERSION_CLAIM_MS;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::units::count;
+
+/// A failure is reported only if no chunk was converted for this long, in ms of cluster time.
+const FAILING_MS: u64 = 5000;
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let state = conversion::state(inputs.rows)?;
+    if state.queued == 0 {
+        return Ok(());
+    }
+    let (now, waiting) = (query::cluster_time(inputs.rows)?, count(state.queued, "chunk"));
+    let claimed = state
+        .claim
+        .map_or(state.progressed, |(_, at)| at.max(state.progressed));
+    let (code, cause, next_step) = if move_controls::get(inputs.rows)?.conversion.paused {
+        (
+            Code::ConversionPaused,
+            format!("conversion is paused with {waiting} still in the previous layout"),
+            "Run `ullage admin conversion resume`. To keep the load low, set a rate with `ullage admin conversion limit`.",
+        )
+    } else if now.since(claimed) > CONVERSION_CLAIM_MS {
+        (
+            Code::ConversionStalled,
+            format!("no gateway is converting, which leaves {waiting} in the previous layout"),
+            "Start a gateway of the current release.",
+        )
+    } else if !state.failure.is_empty() && now.since(state.progressed) > FAILING_MS {
+        (
+            Code::ConversionStalled,
+            format!(
+                "conversion is failing, which leaves {waiting} in the previous layout: {}",
+                state.failure
+            ),
+            "Bring vendors back, add vendors or free space, or choose fewer shards with `ullage admin class set`. \
+             Until then these chunks keep their previous protection.",
+        )
+    } else {
+        return Ok(());
+    };
+    findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
+    Ok(())
+}

@@ -1,0 +1,107 @@
+//! Tracks which vendors can rebuild shards, and which of them keep failing.
+//!
+//! The leader cannot tell whether a rebuild failed because of its sources or because the rebuilder lies about
+//! them. A failure therefore has no lasting effect on any vendor. The chunk is offered to other targets for a
+//! while, and a rebuilder that fails repeatedly is used only for chunks that have no other target.
+
+use super::FAILURE_BACKOFF;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use ullage_model::fat::rows::ChunkLocation;
+use ullage_model::ids::VendorId;
+
+/// A rebuilder is avoided after this many consecutive failures.
+const FAILURES_MAX: u32 = 3;
+/// How long it is avoided after its last failure.
+const AVOID_FOR: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Default)]
+pub(crate) struct Rebuilders {
+    /// The vendors whose last heartbeat showed that their release understands rebuild orders.
+    capable: BTreeSet<VendorId>,
+    /// The number of consecutive failures of a vendor, and the time of the last one.
+    failures: BTreeMap<VendorId, (u32, Duration)>,
+    /// When a vendor last failed to rebuild a shard of a chunk.
+    failed_chunks: BTreeMap<(ChunkLocation, VendorId), Duration>,
+}
+
+impl Rebuilders {
+    pub(super) fn set_capable(&mut self, vendor: VendorId, is_capable: bool) {
+        if is_capable {
+            self.capable.insert(vendor);
+        } else {
+            self.capable.remove(&vendor);
+        }
+    }
+
+    pub(crate) fn is_capable(&self, vendor: VendorId) -> bool {
+        self.capable.contains(&vendor)
+    }
+
+    pub(crate) fn succeeded(&mut self, vendor: VendorId) {
+        self.failures.remove(&vendor);
+    }
+
+    pub(crate) fn failed(&mut self, vendor: VendorId, place: ChunkLocation, now: Duration) {
+        let count = self.failures.get(&vendor).map_or(0, |(count, _)| *count);
+        self.failures.insert(vendor, (count.saturating_add(1), now));
+        self.failed_chunks
+            .retain(|_, at| now.saturating_sub(*at) < FAILURE_BACKOFF);
+        self.failed_chunks.insert((place, vendor), now);
+    }
+
+    /// Removes the targets that have just failed for the chunk at `place`, and those that keep failing unless
+    /// no other is left.
+    pub(crate) fn keep_reliable(&self, targets: &mut Vec<VendorId>, place: ChunkLocation, now: Duration) {
+        targets.retain(|vendor| {
+            let at = self.failed_chunks.get(&(place, *vendor));
+            at.is_none_or(|at| now.saturating_sub(*at) >= FAILURE_BACKOFF)
+        });
+        let is_reliable = |vendor: &VendorId| {
+            let failures = self.failures.get(vendor);
+            failures.is_none_or(|(count, at)| *count < FAILURES_MAX || now.saturating_sub(*at) >= AVOID_FOR)
+        };
+        if targets.iter().any(is_reliable) {
+            targets.retain(is_reliable);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{AVOID_FOR, ChunkLocation, Duration, FAILURE_BACKOFF, FAILURES_MAX, Rebuilders, VendorId};
+    use ullage_model::ids::{BlobId, SessionId};
+
+    const BAD: VendorId = VendorId(1);
+    const GOOD: VendorId = VendorId(2);
+
+    fn place(index: u32) -> ChunkLocation {
+        let blob = BlobId {
+            session: SessionId(1),
+            counter: 1,
+        };
+        ChunkLocation { blob, index }
+    }
+
+    #[test]
+    fn rebuilder_that_keeps_failing_is_the_last_choice() {
+        let (mut rebuilders, start) = (Rebuilders::default(), Duration::ZERO);
+        let kept = |rebuilders: &Rebuilders, targets: &[VendorId], index, now| {
+            let mut targets = targets.to_vec();
+            rebuilders.keep_reliable(&mut targets, place(index), now);
+            targets
+        };
+        rebuilders.failed(BAD, place(0), start);
+        assert_eq!(kept(&rebuilders, &[BAD], 0, start), []);
+        assert_eq!(kept(&rebuilders, &[BAD], 0, FAILURE_BACKOFF), [BAD]);
+        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [BAD, GOOD]);
+        for index in 1..FAILURES_MAX {
+            rebuilders.failed(BAD, place(index), start);
+        }
+        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [GOOD]);
+        assert_eq!(kept(&rebuilders, &[BAD], 9, start), [BAD]);
+        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, AVOID_FOR), [BAD, GOOD]);
+        rebuilders.succeeded(BAD);
+        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [BAD, GOOD]);
+    }
+}

@@ -1,0 +1,167 @@
+//! Starts the rebuild of a lost shard: chooses the target, ranks the sources, and builds the order for the
+//! target.
+//!
+//! The order lists every readable shard, so that the target can replace a source that fails without another
+//! round trip. Only the best `k` count towards the load of their vendors.
+
+use super::send::SendOutcome;
+use super::{MovePlanner, PlannerInputs};
+use crate::error::Error;
+use crate::leader::moves::{Candidate, InFlight, Inner, Order, Progress};
+use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::fat::rows::{ChunkLocation, MoveReason, StoredChunk, VendorState};
+use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::store::Read;
+use ullage_model::traffic::TrafficState;
+use ullage_protocol::chunk::TokenAction;
+use ullage_protocol::rebuild::{RebuildOrder, RebuildSource};
+
+/// A missing shard, and the vendors that can take part in its rebuild.
+pub(super) struct RebuildRoute {
+    pub(super) shard: u8,
+    /// The readable copies of other shards, with their vendors.
+    pub(super) sources: Vec<(CopyId, VendorId)>,
+    /// The eligible targets, best first.
+    pub(super) targets: Vec<VendorId>,
+}
+
+/// A readable shard: its number, its copy and its vendor.
+type Source = (u8, CopyId, VendorId);
+
+impl MovePlanner {
+    /// Starts a rebuild if enough sources, a target and leased space are available.
+    pub(super) fn rebuild(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        (place, chunk): (ChunkLocation, &StoredChunk),
+        route: RebuildRoute,
+    ) -> Result<SendOutcome, Error> {
+        let (needed, now) = (chunk.row.needed(), inputs.now);
+        let mut sources = rank_sources(inputs, inner, chunk, &route.sources);
+        let Some(stripe) = chunk.row.stripe.as_ref().filter(|_| sources.len() >= needed) else {
+            return Ok(SendOutcome::Failed);
+        };
+        let targets = match free_targets(inputs, inner, place, route.targets) {
+            Ok(targets) => targets,
+            Err(outcome) => return Ok(outcome),
+        };
+        if !sources[..needed]
+            .iter()
+            .all(|source| inner.can_send(source.2, now))
+        {
+            return Ok(SendOutcome::Busy);
+        }
+        let contents = chunk.row.contents_of(Some(route.shard));
+        let destination = match self.reserve(inputs, inner, (chunk, contents), targets)? {
+            Ok(destination) => destination,
+            Err(outcome) => return Ok(outcome),
+        };
+        let (reader, is_urgent) = (destination.placed.vendor, inputs.is_urgent(chunk));
+        sources.sort_by_key(|source| inner.has_failed(source.2, reader, now));
+        let authorize = |&(shard, copy, vendor): &Source| {
+            let contents = chunk.row.contents_of(Some(shard));
+            let action = TokenAction::ReadShard {
+                copy,
+                reader,
+                is_urgent,
+            };
+            RebuildSource {
+                shard,
+                vendor,
+                copy,
+                plaintext_bytes: contents.plaintext_bytes,
+                digest: contents.digest,
+                access_token: inputs.sign_token(destination.header.owner, vendor, action),
+            }
+        };
+        let order = Order::Rebuild(RebuildOrder {
+            sources: sources.iter().map(authorize).collect(),
+            header: destination.header,
+            digest: contents.digest,
+            code: stripe.code,
+            shape: stripe.shape,
+            shard: route.shard,
+        });
+        let bytes = order.transfer_bytes();
+        inner.begin(InFlight {
+            place,
+            chunk: chunk.row.chunk,
+            shard: Some(route.shard),
+            source: (sources[0].1, sources[0].2),
+            placed: destination.placed,
+            order,
+            reason: MoveReason::Repair,
+            is_urgent,
+            selection: destination.selection,
+            instead_of: None,
+            since: now,
+            progress: Progress::default(),
+            is_committing: false,
+        });
+        Ok(SendOutcome::Started { bytes })
+    }
+}
+
+/// Returns those of `targets` that can start a rebuild now, or the reason why none can.
+fn free_targets(
+    inputs: &PlannerInputs<'_, impl Read>,
+    inner: &Inner,
+    place: ChunkLocation,
+    mut targets: Vec<VendorId>,
+) -> Result<Vec<VendorId>, SendOutcome> {
+    let or_else = |targets: &[VendorId], outcome| if targets.is_empty() { Err(outcome) } else { Ok(()) };
+    or_else(&targets, SendOutcome::NoSpace)?;
+    targets.retain(|to| inner.rebuilders.is_capable(*to));
+    or_else(&targets, SendOutcome::NoRebuilder)?;
+    targets.retain(|to| !inner.has_failed(*to, *to, inputs.now));
+    inner.rebuilders.keep_reliable(&mut targets, place, inputs.now);
+    or_else(&targets, SendOutcome::Failed)?;
+    targets.retain(|to| inner.can_receive(*to, inputs.now));
+    or_else(&targets, SendOutcome::Busy)?;
+    Ok(targets)
+}
+
+/// Returns one copy of each readable shard, best first. The preferences are those for the source of any move:
+/// online, without traffic limits, fast, and then least busy.
+fn rank_sources(
+    inputs: &PlannerInputs<'_, impl Read>,
+    inner: &Inner,
+    chunk: &StoredChunk,
+    sources: &[(CopyId, VendorId)],
+) -> Vec<Source> {
+    let view = |vendor| inputs.vendors.get(vendor);
+    let candidate = |&(_, vendor): &(CopyId, VendorId)| Candidate {
+        vendor,
+        is_online: view(vendor).is_some_and(|view| view.row.state == VendorState::Healthy),
+        is_leaving: view(vendor).is_some_and(|view| view.plan.drain.is_some()),
+    };
+    let mut remaining: Vec<Candidate> = sources.iter().map(candidate).collect();
+    let mut tiers = BTreeMap::new();
+    for tier in 0..sources.len() {
+        let mut best = remaining.clone();
+        inner.links.keep_best(&mut best, inputs.now);
+        tiers.extend(best.iter().map(|it| (it.vendor, (!it.is_online, tier))));
+        remaining.retain(|it| !tiers.contains_key(&it.vendor));
+    }
+    let numbered = |&(copy, vendor): &(CopyId, VendorId)| {
+        let shard = chunk.row.find(vendor, copy)?.shard()?;
+        Some((shard, copy, vendor))
+    };
+    let mut ranked: Vec<Source> = sources.iter().filter_map(numbered).collect();
+    ranked.sort_by_cached_key(|&(_, _, vendor)| {
+        let (is_offline, tier) = tiers.get(&vendor).copied().unwrap_or_default();
+        let is_near_limit = view(vendor).is_none_or(|view| view.traffic != TrafficState::Normal);
+        let is_busy = !inner.can_send(vendor, inputs.now);
+        (
+            is_offline,
+            is_near_limit,
+            tier,
+            is_busy,
+            inner.of_vendor(vendor).0,
+        )
+    });
+    let mut seen = BTreeSet::new();
+    ranked.retain(|source| seen.insert(source.0));
+    ranked
+}

@@ -1,0 +1,203 @@
+//! The leader's side of rebuilds. It orders them only from vendors that support them, commits only receipts
+//! with the recorded digest, and does not act on a rebuilder's accusation except by auditing.
+
+use crate::fakes::{GIB, Gateway, Node, Vendor, device, eventually};
+use std::sync::Arc;
+use tempfile::TempDir;
+use ullage_metad::node::DEFAULT_CLASS;
+use ullage_model::admin::AdminCommand;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::damage::DamagedCopy;
+use ullage_model::fat::rows::{
+    ChunkLocation, CopyKind, CopyState, ErasureCode, Health, StandingRow, StoredChunk, Stripe, StripeShape,
+};
+use ullage_model::fat::{chunks, query};
+use ullage_model::ids::{DeviceId, Digest};
+use ullage_model::reply::Reply;
+use ullage_model::units::frames;
+use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
+use ullage_protocol::chunk::{PieceReceipt, Receipt};
+use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildReport, RebuildResult, SourceFault};
+
+const BYTES: u64 = 1 << 20;
+
+/// A 2+1 stripe on the first three of six vendors, whose first shard is lost.
+struct DegradedStripe {
+    node: Node,
+    vendors: Vec<Arc<Vendor>>,
+    place: ChunkLocation,
+    _data_dir: TempDir,
+}
+
+impl DegradedStripe {
+    async fn new() -> Self {
+        let data_dir = TempDir::new().unwrap();
+        // Scheduled audits are rare enough not to occur.
+        let node = Node::start_with(data_dir.path(), |config| config.audits_per_day = 1).await;
+        let mut vendors = Vec::new();
+        for number in 0..6 {
+            let vendor = Vendor::register(&node, &format!("v{number}"), GIB).await;
+            vendor.heartbeat(&node).await;
+            vendors.push(vendor);
+        }
+        let gateway = Gateway::open(&node).await;
+        let mut class = query::class(&**node.metad.rows(), DEFAULT_CLASS)
+            .unwrap()
+            .unwrap();
+        (class.copies, class.write_quorum, class.data_shards) = (3, 3, Some(2));
+        let set_class = SessionCommand::Admin(Box::new(AdminCommand::SetClass(Box::new(class))));
+        let reply = gateway.submit(&node, set_class).await;
+        assert_eq!(reply.unwrap(), Reply::Done);
+
+        let mut request = gateway.allocate_request(4 * BYTES);
+        request.avoid = vendors[3..].iter().map(|vendor| vendor.id).collect();
+        let lease = node.metad.allocate(request).await.unwrap().lease;
+        let mut chunk = gateway.chunk(lease, BYTES, &[&vendors[0], &vendors[1], &vendors[2]]);
+        chunk.stripe = Some(Box::new(Stripe {
+            code: ErasureCode::CauchyGf256,
+            shape: StripeShape::new(BYTES, 2, 1).unwrap(),
+            digests: (0..3).map(|shard| Digest::of(&[shard])).collect(),
+        }));
+        for (shard, copy) in (0..).zip(&mut chunk.copies) {
+            copy.kind = CopyKind::Shard(shard);
+        }
+        let lost = DamagedCopy {
+            copy: chunk.copy_id(&chunk.copies[0]),
+            lost: true,
+        };
+        let blob = gateway.blob();
+        let body = Gateway::body(blob, (BYTES, BYTES), 0, vec![chunk], gateway.class(&node).await);
+        let reply = gateway.submit(&node, gateway.finalize("object", body)).await;
+        assert!(matches!(reply, Ok(Reply::Stored { .. })), "{reply:?}");
+        let damage = Command::ReportDamaged {
+            vendor: vendors[0].id,
+            copies: vec![lost],
+        };
+        node.metad.propose(&damage).await.unwrap();
+        Self {
+            node,
+            vendors,
+            place: ChunkLocation { blob, index: 0 },
+            _data_dir: data_dir,
+        }
+    }
+
+    fn chunk(&self) -> StoredChunk {
+        chunks::get(&**self.node.metad.rows(), self.place)
+            .unwrap()
+            .unwrap()
+    }
+
+    /// Sends the heartbeat of a vendor that supports audits and rebuilds.
+    async fn report(&self, vendor: &Vendor, finished: Vec<RebuildResult>) -> HeartbeatReply {
+        let heartbeat = Heartbeat {
+            audits: Some(Vec::new()),
+            rebuilds: Some(RebuildReport {
+                running: Vec::new(),
+                finished,
+            }),
+            ..Heartbeat::new(vendor.id, vec![device(GIB)])
+        };
+        self.node.metad.heartbeat(heartbeat).await.unwrap()
+    }
+
+    /// Waits until one of the vendors without a shard is ordered to rebuild.
+    async fn next_order(&self) -> (&Vendor, RebuildOrder) {
+        let mut ordered = None;
+        eventually("a rebuild is ordered", async || {
+            for vendor in &self.vendors[3..] {
+                if let Some(order) = self.report(vendor, Vec::new()).await.rebuild.pop() {
+                    ordered = Some((&**vendor, order));
+                }
+            }
+            ordered.is_some()
+        })
+        .await;
+        ordered.unwrap()
+    }
+}
+
+/// Returns the result with which `signer` claims to have stored data with `digest`.
+fn stored(signer: &Vendor, order: &RebuildOrder, digest: Digest) -> RebuildResult {
+    let (copy, plaintext_bytes) = (order.copy().unwrap(), order.header.plaintext_bytes);
+    let pieces = vec![PieceReceipt {
+        device: DeviceId(0),
+        first_frame: 0,
+        frames: u32::try_from(frames(plaintext_bytes)).unwrap(),
+    }];
+    let receipt = Receipt {
+        copy,
+        digest,
+        plaintext_bytes,
+        pieces,
+    };
+    RebuildResult {
+        copy,
+        faults: Vec::new(),
+        result: Ok(signer.sign_receipt(order.header.owner, receipt)),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rebuild_waits_for_a_vendor_that_supports_it() {
+    let stripe = DegradedStripe::new().await;
+    eventually("the repair status gives the reason", async || {
+        for vendor in &stripe.vendors {
+            assert_eq!(vendor.report(&stripe.node).await.unwrap().rebuild, []);
+        }
+        let status = stripe.node.metad.repair_status().await.unwrap();
+        status
+            .waiting
+            .iter()
+            .any(|(reason, _)| reason.contains("can rebuild shards"))
+    })
+    .await;
+    let (_, order) = stripe.next_order().await;
+    assert_eq!((order.shard, order.digest), (0, Digest::of(&[0])));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn lying_rebuilders_neither_corrupt_the_stripe_nor_harm_its_sources() {
+    let stripe = DegradedStripe::new().await;
+    let before = stripe.chunk().row;
+    assert_eq!(stripe.chunk().health, Health::Last);
+
+    let (forger, order) = stripe.next_order().await;
+    stripe
+        .report(forger, vec![stored(forger, &order, Digest::of(b"other bytes"))])
+        .await;
+    assert_eq!(stripe.chunk().row, before);
+
+    let (accuser, order) = stripe.next_order().await;
+    assert_ne!(accuser.id, forger.id);
+    let accused = order.sources[0].clone();
+    let accusation = RebuildResult {
+        copy: order.copy().unwrap(),
+        faults: vec![(accused.shard, SourceFault::WrongData)],
+        result: Err(RebuildFailure::TooFewSources),
+    };
+    stripe.report(accuser, vec![accusation]).await;
+    let source = stripe
+        .vendors
+        .iter()
+        .find(|vendor| vendor.id == accused.vendor)
+        .unwrap();
+    eventually("the accused copy is audited", async || {
+        let audits = stripe.report(source, Vec::new()).await.audits;
+        audits.iter().any(|audit| audit.copy == accused.copy)
+    })
+    .await;
+    assert_eq!(stripe.chunk().row, before);
+    let standing = query::standing(&**stripe.node.metad.rows(), source.id).unwrap();
+    assert_eq!(standing, StandingRow::default());
+
+    let (honest, order) = stripe.next_order().await;
+    assert!(honest.id != forger.id && honest.id != accuser.id);
+    stripe
+        .report(honest, vec![stored(honest, &order, order.digest)])
+        .await;
+    let row = stripe.chunk().row;
+    assert_eq!(row.count_distinct(|copy| copy.state == CopyState::Good), 3);
+    let rebuilt = row.find(honest.id, order.copy().unwrap());
+    assert_eq!(rebuilt.and_then(|copy| copy.shard()), Some(0));
+}

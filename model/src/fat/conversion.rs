@@ -1,0 +1,295 @@
+//! Conversion of chunks between whole copies and shards, or from one stripe shape to another.
+//!
+//! A chunk enters the conversion queue whenever its row is written with a layout other than that of its class:
+//! after a class change, a lifecycle transition, or a write for which too few vendors were online. Gateways
+//! do the work, because a vendor could invent parity and matching digests unnoticed. One gateway at a time
+//! holds a claim on the queue, so that work is not duplicated and one rate limit covers the cluster. Safety
+//! does not depend on the claim.
+//!
+//! The gateway stores the complete new layout under new ids. One command then commits it and orders the
+//! deletion of the old copies, so a chunk is never less protected than in either layout. If the gateway fails
+//! earlier, its copies are deleted when its lease closes.
+
+use crate::cluster_time::ClusterTime;
+use crate::codec::versioned;
+use crate::fat::commit::ChunkCommit;
+use crate::fat::rows::{
+    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, Selection,
+    SessionState, StoredChunk,
+};
+use crate::fat::{chunks, class, history, keys, move_controls, placement, placement_scan, query};
+use crate::ids::{ChunkId, SessionId, VendorId};
+use crate::limits::{
+    CHUNK_BYTES_MAX, CONVERSION_CLAIM_MS, COPIES_PER_CHUNK_MAX, LOCATE_PAGE_CHUNKS, NAME_BYTES_MAX,
+};
+use crate::planted::{Defect, is_planted};
+use crate::rejection::{ChunkReason, Violation, check_level};
+use crate::reply::Reply;
+use crate::step::{ReadRows, Step, TransitionError};
+use crate::store::{Column, Direction, KeyRange, Read, StoreError};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::ops::{Bound, ControlFlow};
+
+/// The state of the conversion queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConversionRow {
+    /// The number of chunks in the queue.
+    pub queued: u64,
+    /// When a chunk was last converted, or when the queue stopped being empty if that was later.
+    pub progressed: ClusterTime,
+    /// The session that converts chunks, and when it last claimed the queue.
+    pub claim: Option<(SessionId, ClusterTime)>,
+    /// Why that gateway last failed to convert a chunk. Empty if it has not failed since its last claim.
+    pub failure: String,
+}
+
+versioned!(ConversionRow);
+
+/// See [`crate::command::SessionCommand::Conversion`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConversionCommand {
+    /// Takes or renews the claim on the queue. Returns `Reply::Progress`, in which `more` says whether this
+    /// session now has the claim.
+    Claim {
+        /// See [`ConversionRow::failure`].
+        failure: String,
+    },
+    Recode(Recode),
+}
+
+/// Replaces the layout of a chunk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recode {
+    pub place: ChunkLocation,
+    /// The id that the chunk had when the gateway read it.
+    pub from: ChunkId,
+    /// The name and version of the class whose rule was used for placement.
+    pub class: (String, u64),
+    /// The chunk under its new id, with all copies or shards of its class's layout.
+    pub chunk: ChunkRow,
+    pub note: ChunkNote,
+}
+
+/// The response to `Query::Conversions`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConversionPage {
+    pub state: ConversionRow,
+    /// The operator's pause and rate limit.
+    pub control: move_controls::MoveControl,
+    /// The next chunks in the queue, each with the name of its class.
+    pub chunks: Vec<(ChunkLocation, String, ChunkRow)>,
+}
+
+pub fn state(rows: &dyn Read) -> Result<ConversionRow, StoreError> {
+    Ok(rows.row(Column::System, keys::CONVERSION)?.unwrap_or_default())
+}
+
+/// Returns the locations of up to `limit` queued chunks after `after`.
+pub fn queued(
+    rows: &dyn Read,
+    after: Option<ChunkLocation>,
+    limit: usize,
+) -> Result<Vec<ChunkLocation>, StoreError> {
+    let mut range = KeyRange::prefix(keys::UNCONVERTED);
+    if let Some(after) = after {
+        range = range.from(Bound::Excluded(keys::unconverted(after)));
+    }
+    let mut places = Vec::new();
+    if limit > 0 {
+        rows.scan(Column::Blobs, &range, Direction::Forward, &mut |key, _| {
+            places.push(placement_scan::parse_chunk_key(&key[keys::UNCONVERTED.len()..]));
+            if places.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
+        })?;
+    }
+    places.into_iter().collect()
+}
+
+/// Serves `Query::Conversions`.
+pub fn page(
+    rows: &dyn Read,
+    after: Option<ChunkLocation>,
+    limit: usize,
+) -> Result<ConversionPage, StoreError> {
+    let state = state(rows)?;
+    // Do not scan an empty queue, which may consist of many tombstones.
+    let limit = if state.queued == 0 {
+        0
+    } else {
+        limit.min(LOCATE_PAGE_CHUNKS)
+    };
+    let mut found = Vec::new();
+    for place in queued(rows, after, limit)? {
+        let chunk = chunks::require(rows, place)?;
+        found.push((place, chunk.class, chunk.row));
+    }
+    Ok(ConversionPage {
+        state,
+        control: move_controls::get(rows)?.conversion,
+        chunks: found,
+    })
+}
+
+/// Returns whether the layout of a live chunk differs from that of `class`.
+#[must_use]
+pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
+    class.stripe_shape(chunk.row.plaintext_bytes) != chunk.row.shape()
+}
+
+/// Adds a chunk to the queue or removes it.
+pub(super) fn update_queue(
+    step: &mut Step<'_>,
+    place: ChunkLocation,
+    was_queued: bool,
+    is_queued: bool,
+) -> Result<(), StoreError> {
+    if was_queued == is_queued {
+        return Ok(());
+    }
+    let mut row = state(step)?;
+    if is_queued {
+        if row.queued == 0 {
+            row.progressed = step.at.cluster_time;
+            row.failure.clear();
+        }
+        row.queued += 1;
+        step.put_bytes(Column::Blobs, keys::unconverted(place), Bytes::new());
+    } else {
+        row.queued = row.queued.checked_sub(1).ok_or_else(|| {
+            StoreError::Inconsistent("more chunks await conversion than were counted".to_owned())
+        })?;
+        step.delete(Column::Blobs, keys::unconverted(place));
+    }
+    put(step, &row);
+    Ok(())
+}
+
+fn put(step: &mut Step<'_>, row: &ConversionRow) {
+    step.put(Column::System, Bytes::from_static(keys::CONVERSION), row);
+}
+
+pub(crate) fn decide(
+    step: &mut Step<'_>,
+    session: SessionId,
+    command: &ConversionCommand,
+) -> Result<Reply, TransitionError> {
+    check_level(step.level, ERASURE_LEVEL)?;
+    match command {
+        ConversionCommand::Claim { failure } => Ok(Reply::Progress {
+            more: claim(step, session, failure)?,
+        }),
+        ConversionCommand::Recode(command) => recode(step, session, command),
+    }
+}
+
+fn claim(step: &mut Step<'_>, session: SessionId, failure: &str) -> Result<bool, StoreError> {
+    let (mut row, now) = (state(step)?, step.at.cluster_time);
+    if let Some((holder, since)) = row.claim
+        && holder != session
+        && now.since(since) < CONVERSION_CLAIM_MS
+        && query::session(step, holder)?.is_some_and(|row| row.state == SessionState::Live)
+    {
+        return Ok(false);
+    }
+    row.claim = Some((session, now));
+    failure[..failure.floor_char_boundary(2 * NAME_BYTES_MAX)].clone_into(&mut row.failure);
+    put(step, &row);
+    Ok(true)
+}
+
+fn recode(step: &mut Step<'_>, session: SessionId, command: &Recode) -> Result<Reply, TransitionError> {
+    let Recode {
+        place, chunk: new, ..
+    } = command;
+    let class = class::current(step, &command.class)?;
+    let old = source(step, command)?;
+    if new.shape() != class.stripe_shape(new.plaintext_bytes) {
+        return Err(placement::violation(&class, Violation::Layout { chunk: new.chunk }).into());
+    }
+    placement::check_layout(&class, new)?;
+    // A chunk keeps its length, which may exceed the chunk size of its new class.
+    let rule = ClassRow {
+        chunk_bytes: CHUNK_BYTES_MAX,
+        ..class.rule_for(new.shape()).into_owned()
+    };
+    let required = match is_planted(Defect::IncompleteConversion) {
+        true => rule.write_quorum,
+        false => rule.copies,
+    };
+    placement::check_chunk(&rule, required, new)?;
+    command.note.selection.check()?;
+    let mut batch = ChunkCommit::default();
+    batch.check_vendors(step, &rule, new)?;
+    for copy in &new.copies {
+        batch.commit_copy(step, (session, &class), new, copy, *place)?;
+    }
+    let mut row = batch.stored_chunk(step, &class, new).row;
+    // A vendor may have been declared lost or drained since it signed its receipt.
+    if row.copies.iter().any(|copy| copy.state != CopyState::Good) {
+        return Err(ChunkReason::ConversionOutdated { chunk: command.from }.into());
+    }
+    let mut retired = old.row.clone();
+    let vendors: Vec<VendorId> = retired.copies.iter().map(|copy| copy.vendor).collect();
+    let now = (step.at.index, step.at.cluster_time);
+    for vendor in vendors {
+        chunks::retire(step, &mut batch.space_rows, now, *place, &mut retired, vendor)?;
+    }
+    for copy in &retired.copies {
+        let mut superseded = copy.clone();
+        let mut contents = retired.contents(copy);
+        if is_planted(Defect::SupersededUnderNewId) {
+            contents.chunk = new.chunk;
+        }
+        superseded.kind = CopyKind::Superseded(Box::new(contents));
+        row.copies.push(superseded);
+    }
+    let selection = Selection {
+        moved_to: None,
+        ..command.note.selection.clone()
+    };
+    let event = history::record_conversion(step, *place, &old)?;
+    chunks::write(
+        step,
+        *place,
+        StoredChunk {
+            row,
+            selections: vec![selection],
+            event,
+            ..old
+        },
+    )?;
+    batch.write(step);
+    let progressed = step.at.cluster_time;
+    put(
+        step,
+        &ConversionRow {
+            progressed,
+            ..state(step)?
+        },
+    );
+    Ok(Reply::Done)
+}
+
+/// Returns the chunk that `command` replaces, if it still needs exactly that conversion.
+fn source(step: &Step<'_>, command: &Recode) -> Result<StoredChunk, TransitionError> {
+    let (new, chunk) = (&command.chunk, command.from);
+    let is_unchanged = |old: &StoredChunk| {
+        old.unconverted
+            && old.row.chunk == command.from
+            && old.class == command.class.0
+            && old.row.plaintext_bytes == new.plaintext_bytes
+            && (old.row.digest == new.digest || is_planted(Defect::OtherBytesConverted))
+            && !old.row.has_id(new.chunk)
+            && !new.has_id(old.row.chunk)
+    };
+    let old = chunks::get(step, command.place)?.filter(is_unchanged);
+    let old = old.ok_or(ChunkReason::ConversionOutdated { chunk })?;
+    if old.row.copies.len() + new.copies.len() > COPIES_PER_CHUNK_MAX {
+        return Err(ChunkReason::TooManySuperseded { chunk }.into());
+    }
+    Ok(old)
+}

@@ -1,0 +1,83 @@
+//! Decides which copies of an erasure-coded chunk are surplus.
+//!
+//! Whole copies are interchangeable, but shards are not: a copy of a shard is surplus only if another copy of
+//! the same shard counts towards the class. Duplicates arise when a shard moves, and when a vendor returns
+//! after its shard was rebuilt. They are deleted even while other shards are missing, because their vendors
+//! may be the only ones that could take those shards.
+
+use crate::fat::rows::{ChunkRow, ClassRow, CopyRow, CopyState, VendorRow, VendorState};
+use crate::fat::site::Site;
+use crate::fat::trust::Limits;
+use crate::fat::{placement, query};
+use crate::ids::VendorId;
+use crate::planted::{Defect, is_planted};
+use crate::store::{Read, StoreError};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The most ways of choosing among duplicates that are compared.
+const CHOICES_MAX: usize = 256;
+
+/// Implements [`super::chunks::surplus`] for a stripe. `qualifying` are the vendors whose copies count towards
+/// `rule`, with those whose copies should be deleted first at the front.
+pub(super) fn surplus(
+    rows: &dyn Read,
+    rule: &ClassRow,
+    chunk: &ChunkRow,
+    qualifying: &[VendorRow],
+) -> Result<Option<Vec<VendorId>>, StoreError> {
+    let live = || {
+        chunk
+            .copies
+            .iter()
+            .filter(|copy| copy.state != CopyState::Deleting)
+    };
+    let sites = query::sites(rows, qualifying.iter())?;
+    let mut holders: BTreeMap<Option<u8>, Vec<(VendorId, Site<'_>)>> = BTreeMap::new();
+    let mut on_healthy_vendor = BTreeSet::new();
+    for (row, site) in qualifying.iter().zip(sites).rev() {
+        let Some(copy) = live().find(|copy| copy.vendor == row.vendor) else {
+            continue;
+        };
+        // A better placement does not justify replacing a readable shard with one that may never return.
+        if row.state == VendorState::Healthy {
+            on_healthy_vendor.insert(copy.shard());
+        } else if on_healthy_vendor.contains(&copy.shard()) {
+            continue;
+        }
+        holders.entry(copy.shard()).or_default().push((row.vendor, site));
+    }
+    let (kept, well_placed) = best_choice(rule, &holders);
+    let is_surplus = |copy: &&CopyRow| {
+        let is_replaced = holders.contains_key(&copy.shard()) || is_planted(Defect::LastShardTrimmed);
+        is_replaced && !kept.contains(&copy.vendor)
+    };
+    let surplus: Vec<VendorId> = live().filter(is_surplus).map(|copy| copy.vendor).collect();
+    Ok((!surplus.is_empty() || well_placed == rule.copies as usize).then_some(surplus))
+}
+
+/// Chooses one holder of each shard, so that as many shards as possible are within the class's zones and
+/// limits. Returns the vendors and that number. Earlier holders are preferred.
+fn best_choice(
+    rule: &ClassRow,
+    holders: &BTreeMap<Option<u8>, Vec<(VendorId, Site<'_>)>>,
+) -> (Vec<VendorId>, usize) {
+    let (limits, zones) = (Limits::of(rule), placement::required_zones(rule));
+    let choices = holders.values().map(Vec::len).fold(1, usize::saturating_mul);
+    let mut best: Option<(Vec<VendorId>, usize)> = None;
+    for mut choice in 0..choices.min(CHOICES_MAX) {
+        let pick = |of_shard: &Vec<_>| {
+            let holder = of_shard[choice % of_shard.len()];
+            choice /= of_shard.len();
+            holder
+        };
+        let (vendors, sites): (Vec<VendorId>, Vec<Site<'_>>) = holders.values().map(pick).unzip();
+        let well_placed = limits.useful_copies(&sites, zones);
+        if well_placed == holders.len() {
+            return (vendors, well_placed);
+        }
+        if best.as_ref().is_none_or(|(_, most)| well_placed > *most) {
+            best = Some((vendors, well_placed));
+        }
+    }
+    best.unwrap_or_default()
+}
