@@ -8,7 +8,7 @@ use ullage_model::limits::{
 /// The default memory budget for chunks being uploaded, in plaintext bytes.
 pub const UPLOAD_MEMORY_DEFAULT: u64 = 256 * 1024 * 1024;
 /// The memory budget for read-ahead, in plaintext bytes.
-pub const READ_MEMORY: u64 = 128 * 1024 * 1024;
+pub const READ_MEMORY: u64 = 128 * 1024 * 1024 - DECODE_MEMORY;
 /// The memory for decoding shards while [`READ_MEMORY`] is used up. Without it, the reads that hold that memory
 /// would wait for each other.
 pub const DECODE_MEMORY: u64 = 8 * 1024 * 1024;

@@ -122,7 +122,7 @@ impl fmt::Display for BlobId {
 }
 
 /// A contiguous part of a blob, identified by the lease under which it was first placed and a counter within
-/// that lease.
+/// that lease. A conversion derives both fields differently: see `fat::salvage`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ChunkId {
     /// The lease under which the chunk was first sent.

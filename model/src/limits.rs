@@ -21,6 +21,11 @@ pub const SHARD_FRAMES_MIN: u64 = 4;
 /// A chunk is not converted while its row would then list more copies than this. Superseded copies stay in the
 /// row for as long as their vendors are offline.
 pub const COPIES_PER_CHUNK_MAX: usize = 4 * COPIES_MAX as usize;
+/// The quarantined copies from conversions that the row of a lost chunk lists for one vendor. Failed attempts
+/// may have left it every shard of two layouts.
+pub const SALVAGE_SOURCES_PER_VENDOR: usize = 2 * COPIES_MAX as usize;
+/// The same for all vendors together.
+pub const SALVAGE_SOURCES_MAX: usize = 8 * SALVAGE_SOURCES_PER_VENDOR;
 /// How long a gateway keeps the right to convert chunks after it last claimed it, in ms of cluster time.
 pub const CONVERSION_CLAIM_MS: u64 = 60_000;
 /// The maximum number of rows that one command may change. This keeps every Raft entry and every apply step

@@ -258,6 +258,7 @@ fn chunk_health_rows() {
         selections: vec![choice::selection()],
         event: Some(70_000),
         unconverted: false,
+        salvage: Vec::new(),
     };
     let released = StoredChunk3::from(&chunk);
     check("kept", &StoredChunk2::from(&released));

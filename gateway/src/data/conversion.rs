@@ -8,9 +8,10 @@
 use crate::cluster::session::Session;
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
+use crate::data::get::salvage::read_offered_chunk;
 use crate::data::get::sealed::read_sealed_chunk;
 use crate::data::put::plan::Plan;
-use crate::data::put::send::{check_complete, send_complete};
+use crate::data::put::send::complete::{check_complete, send_complete};
 use crate::error::Error;
 use futures::StreamExt as _;
 use std::num::NonZeroU64;
@@ -18,8 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, Recode};
-use ullage_model::fat::rows::{ChunkLocation, ChunkRow};
+use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, QueuedChunk, Recode};
+use ullage_model::fat::rows::ChunkLocation;
+use ullage_model::fat::salvage;
 use ullage_model::ids::SessionId;
 use ullage_model::limits::{CONVERSION_CLAIM_MS, LOCATE_PAGE_CHUNKS};
 use ullage_model::query::{Query, QueryResponse};
@@ -39,6 +41,7 @@ pub async fn run(engine: Arc<Engine>) {
     let mut converter = Converter {
         engine: &engine,
         after: None,
+        attempts: None,
         claim: None,
         failure: String::new(),
         has_failed_in_pass: false,
@@ -60,6 +63,9 @@ struct Converter<'a> {
     engine: &'a Engine,
     /// The last chunk that was attempted in this pass over the queue.
     after: Option<ChunkLocation>,
+    /// Numbers the attempts, which makes their chunk IDs unique. It starts at random, so that another gateway is
+    /// unlikely to choose an ID that the chunk still has, which would be rejected.
+    attempts: Option<u32>,
     claim: Option<Claim>,
     /// The last failure. It is cleared by a pass without failures.
     failure: String,
@@ -143,17 +149,23 @@ impl Converter<'_> {
     async fn convert_page(&mut self, session: &Arc<Session>, page: ConversionPage) -> bool {
         let (engine, started) = (self.engine, Instant::now());
         let mut allowance = page.control.limit.map_or(u64::MAX, NonZeroU64::get);
-        let chunks = page.chunks.into_iter().take_while(move |(_, _, row)| {
+        let chunks = page.chunks.into_iter().take_while(move |chunk| {
             let is_allowed = allowance > 0 && started.elapsed() < PAGE_TIME;
-            allowance = allowance.saturating_sub(row.plaintext_bytes);
+            allowance = allowance.saturating_sub(chunk.row.plaintext_bytes);
             is_allowed
         });
-        let attempt = |(place, class, row): (ChunkLocation, String, ChunkRow)| async move {
-            (
-                place,
-                row.plaintext_bytes,
-                convert(engine, session, place, &class, &row).await,
-            )
+        let attempts = self.attempts.get_or_insert_with(|| {
+            let mut bytes = [0; 4];
+            engine.context.random.fill(&mut bytes);
+            u32::from_be_bytes(bytes)
+        });
+        let attempt = |chunk: QueuedChunk| {
+            *attempts = attempts.wrapping_add(1);
+            let attempt = *attempts;
+            async move {
+                let outcome = convert(engine, session, &chunk, attempt).await;
+                (chunk.place, chunk.row.plaintext_bytes, outcome)
+            }
         };
         let mut outcomes = futures::stream::iter(chunks)
             .map(attempt)
@@ -184,13 +196,16 @@ impl Converter<'_> {
 async fn convert(
     engine: &Engine,
     session: &Arc<Session>,
-    place: ChunkLocation,
-    class: &str,
-    row: &ChunkRow,
+    chunk: &QueuedChunk,
+    attempt: u32,
 ) -> Result<(), Error> {
+    let (place, class, row) = (chunk.place, chunk.class.as_str(), &chunk.row);
+    let offered = salvage::offered_layouts(row, &chunk.salvage);
     let rule = |session: &Session| session.view().classes.get(class).cloned();
     // The queue may already reflect a change of the class that this gateway has not seen yet.
-    if rule(session).is_none_or(|rule| rule.stripe_shape(row.plaintext_bytes) == row.shape()) {
+    if rule(session)
+        .is_none_or(|rule| rule.stripe_shape(row.plaintext_bytes) == row.shape() && offered.is_empty())
+    {
         engine.keeper.refresh().await?;
     }
     let rule = rule(session).ok_or_else(|| Rejection::NoSuchClass(class.to_owned()))?;
@@ -205,9 +220,14 @@ async fn convert(
     let sealed = SealedChunk {
         index: place.index,
         plaintext_bytes: row.plaintext_bytes,
-        stored: read_sealed_chunk(engine, session, row).await?,
+        stored: if offered.is_empty() {
+            read_sealed_chunk(engine, session, row).await?
+        } else {
+            read_offered_chunk(engine, session, row, &offered).await?
+        },
     };
-    let stored = send_complete(engine, &plan, &sealed).await?;
+    let id = salvage::converted_id(&row.digest, plan.class.stripe_shape(row.plaintext_bytes), attempt);
+    let stored = send_complete(engine, &plan, &sealed, id).await?;
     let command = ConversionCommand::Recode(Recode {
         place,
         from: row.chunk,

@@ -57,8 +57,9 @@ impl Engine {
     /// Updates the memory metrics, and frees pooled buffers when the gateway is idle. Never returns.
     pub async fn watch_memory(self: Arc<Self>) {
         let metrics = &self.context.metrics;
-        for (direction, budget) in [("upload", &self.upload_memory), ("read", &self.read_memory)] {
-            let max_bytes = i64::try_from(budget.total()).unwrap_or(i64::MAX);
+        let read_bytes = self.read_memory.total() + self.decode_memory.total();
+        for (direction, bytes) in [("upload", self.upload_memory.total()), ("read", read_bytes)] {
+            let max_bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
             metrics
                 .memory_max_bytes
                 .with_label_values(&[direction])
@@ -69,7 +70,7 @@ impl Engine {
             tokio::time::sleep(SESSION_MAINTENANCE_INTERVAL).await;
             let used = [
                 ("upload", self.upload_memory.in_use()),
-                ("read", self.read_memory.in_use()),
+                ("read", self.read_memory.in_use() + self.decode_memory.in_use()),
             ];
             for (direction, bytes) in used {
                 let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);

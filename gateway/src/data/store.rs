@@ -368,15 +368,6 @@ impl Store {
         self.engine.settings.user(access_key).await
     }
 
-    /// Returns the encrypted bytes of a chunk, verified against its digest. The caller reserves the memory.
-    pub async fn read_sealed_chunk(
-        &self,
-        row: &ullage_model::fat::rows::ChunkRow,
-    ) -> Result<bytes::Bytes, Error> {
-        let session = self.engine.keeper.live_session().await?;
-        get::sealed::read_sealed_chunk(&self.engine, &session, row).await
-    }
-
     /// Returns the locations of all copies of a version's chunks, starting at byte `offset`. The result is
     /// empty at the end of the version.
     pub async fn locate(

@@ -18,7 +18,7 @@ use ullage_gateway::error::Error;
 use ullage_gateway::limits::{READ_MEMORY, SEGMENT_BYTES};
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
-use ullage_model::ids::{CopyId, Digest, VendorId};
+use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{ByteRange, SpanLocation};
 use ullage_model::namespace::request::Conditions;
@@ -31,7 +31,7 @@ const SHARD_FRAMES: u64 = SHARD / FRAME_BYTES;
 
 /// How a vendor responds to reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Trouble {
+pub enum Trouble {
     Offline,
     /// It never responds.
     Frozen,
@@ -104,13 +104,13 @@ fn truncate(stored: StoredStream) -> impl futures::Stream<Item = Result<Bytes, C
 }
 
 /// An object in a 4+2 class on six vendors.
-struct Coded {
-    writer: Harness,
+pub struct Coded {
+    pub writer: Harness,
     body: Bytes,
 }
 
 impl Coded {
-    async fn new(bytes: u64) -> Self {
+    pub async fn new(bytes: u64) -> Self {
         let writer = Harness::new(Setup {
             vendors: 6,
             ..Setup::default()
@@ -125,7 +125,7 @@ impl Coded {
         coded
     }
 
-    async fn replace(&mut self, bytes: u64) {
+    pub async fn replace(&mut self, bytes: u64) {
         self.body = self.writer.body(bytes);
         let put = self
             .writer
@@ -134,7 +134,7 @@ impl Coded {
     }
 
     /// Returns the current row of the first chunk.
-    async fn row(&self) -> ChunkRow {
+    pub async fn row(&self) -> ChunkRow {
         let Harness { store, bucket, .. } = &self.writer;
         let found = store
             .head(bucket, &self.writer.name("key"))
@@ -150,7 +150,7 @@ impl Coded {
 
     /// Starts a gateway that knows nothing about the vendors yet, and has trouble with those that hold the given
     /// shards of the first chunk.
-    async fn reader(&self, troubles: &[(u8, Trouble)]) -> Reader {
+    pub async fn reader(&self, troubles: &[(u8, Trouble)]) -> Reader {
         let row = self.row().await;
         let client = Arc::new(TroubledClient {
             inner: MockAgentClient(Arc::clone(&self.writer.agents)),
@@ -194,7 +194,7 @@ impl Coded {
 }
 
 /// Creates or changes the class, with two parity shards, or with three copies if `data_shards` is `None`.
-async fn set_class(gateway: &Harness, data_shards: Option<u32>) {
+pub async fn set_class(gateway: &Harness, data_shards: Option<u32>) {
     let copies = data_shards.unwrap_or(1) + 2;
     let class = ClassRow {
         name: "CODED".to_owned(),
@@ -208,12 +208,12 @@ async fn set_class(gateway: &Harness, data_shards: Option<u32>) {
     gateway.store.administer(command).await.unwrap();
 }
 
-fn holder(row: &ChunkRow, shard: u8) -> VendorId {
+pub fn holder(row: &ChunkRow, shard: u8) -> VendorId {
     let copy = row.copies.iter().find(|copy| copy.shard() == Some(shard));
     copy.unwrap().vendor
 }
 
-struct Reader {
+pub struct Reader {
     gateway: Harness,
     client: Arc<TroubledClient>,
     body: Bytes,
@@ -221,7 +221,7 @@ struct Reader {
 
 impl Reader {
     /// Reads a range, checks its bytes, and returns the requests that were sent for it.
-    async fn read(&self, first: u64, bytes: u64) -> Vec<(VendorId, u64)> {
+    pub async fn read(&self, first: u64, bytes: u64) -> Vec<(VendorId, u64)> {
         let case = format!(
             "{first}+{bytes} of {} with {:?}",
             self.body.len(),
@@ -376,43 +376,6 @@ async fn degraded_reads_complete_while_they_hold_all_read_memory() {
     let reader = coded.reader(&[(0, Trouble::Frozen)]).await;
     let clients = (0..READ_MEMORY / SEGMENT_BYTES.0 + 20).map(|_| reader.read(0, SHARD));
     join_all(clients).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn sealed_chunk_is_read_around_missing_and_wrong_shards() {
-    let coded = Coded::new(CHUNK - FRAME_BYTES - 1).await;
-    let row = coded.row().await;
-    let read = async |troubles: &[(u8, Trouble)]| {
-        let reader = coded.reader(troubles).await;
-        let sealed = reader.gateway.store.read_sealed_chunk(&row).await;
-        (sealed.map(|sealed| Digest::of(&sealed)), coded.blamed().await)
-    };
-    for troubles in [&[][..], &[(3, Trouble::Frozen), (0, Trouble::Offline)]] {
-        let (digest, blamed) = read(troubles).await;
-        assert_eq!((digest.unwrap(), blamed), (row.digest, BTreeSet::new()));
-    }
-    let (digest, _) = read(&[0, 1, 2].map(|shard| (shard, Trouble::Offline))).await;
-    assert!(matches!(digest, Err(Error::ChunkUnreadable { .. })), "{digest:?}");
-    let (digest, blamed) = read(&[(2, Trouble::Lies), (4, Trouble::Lies)]).await;
-    assert_eq!((digest.unwrap(), blamed), (row.digest, BTreeSet::from([2, 4])));
-}
-
-#[tokio::test(start_paused = true)]
-async fn sealed_chunk_is_read_from_an_intact_whole_copy() {
-    let coded = Coded::new(2 * FRAME_BYTES).await;
-    let (row, writer) = (coded.row().await, &coded.writer);
-    assert_eq!((row.shape(), row.copies.len()), (None, 3));
-    row.copies[..2]
-        .iter()
-        .for_each(|copy| writer.agents.damage_all(copy.vendor));
-    let sealed = writer.store.read_sealed_chunk(&row).await.unwrap();
-    assert_eq!(Digest::of(&sealed), row.digest);
-    writer.agents.damage_all(row.copies[2].vendor);
-    let outcome = writer.store.read_sealed_chunk(&row).await;
-    assert!(
-        matches!(outcome, Err(Error::ChunkUnreadable { .. })),
-        "{outcome:?}"
-    );
 }
 
 #[tokio::test(start_paused = true)]

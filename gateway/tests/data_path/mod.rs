@@ -5,6 +5,7 @@ mod chains;
 mod clients;
 mod coded_reads;
 mod commands;
+mod conversions;
 mod network_links;
 mod outcomes;
 mod slow_reads;

@@ -16,7 +16,7 @@ use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::{flip_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{layout, seed, settle};
+use ullage_integration::{layout, retry, seed, settle};
 use ullage_model::units::stored_bytes;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -326,6 +326,77 @@ async fn restore_adopts_a_shard_that_moved_after_the_backup() -> anyhow::Result<
         fixture.cluster.s3(0).check(BUCKET, KEY, fixture.content).await
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyhow::Result<()> {
+    let test = "restore_recovers_objects_that_were_converted_after_the_backup";
+    let mut fixture = Fixture::start(test, 5, 0).await?;
+    let (s3, content) = (fixture.cluster.s3(0), fixture.content);
+    retry::put(&s3, BUCKET, "copied", Body::Content(content)).await?;
+    let backup = fixture.backup()?;
+    for (class, key, layout, copies) in [
+        (CLASS, KEY, "--data-shards 3 --parity-shards 1", 4),
+        (CLASS, KEY, "--copies 2", 2),
+        ("STANDARD", "copied", "--data-shards 3 --parity-shards 2", 5),
+    ] {
+        let command = format!("class update {class} {layout}");
+        fixture.admin.run(&command.split(' ').collect::<Vec<_>>())?;
+        // The old copies are listed until their vendors have deleted them.
+        settle::until(settle::deadline(), async || {
+            let listed = fixture.admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+            let is_done = listed.len() == copies && listed.iter().all(|copy| copy.state == "good");
+            ensure!(is_done, "{listed:?}");
+            Ok(())
+        })
+        .await?;
+    }
+
+    fixture.restore(backup).await?;
+    let check = async || {
+        s3.check(BUCKET, KEY, content).await?;
+        s3.check(BUCKET, "copied", content).await
+    };
+    settle::until(settle::deadline(), &check).await?;
+    fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
+    settle::until(settle::deadline(), async || {
+        let status = fixture.json(&["status"])?;
+        ensure!(status["quarantined_bytes"] == 0, "{status}");
+        Ok(())
+    })
+    .await?;
+    fixture.admin.wait_until_replicated(settle::deadline()).await?;
+    check().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn checkout_after_a_conversion_waits_for_a_superseded_shard() -> anyhow::Result<()> {
+    let test = "checkout_after_a_conversion_waits_for_a_superseded_shard";
+    let mut fixture = Fixture::start(test, SHARDS, 0).await?;
+    fixture.cluster.agents[0].kill()?;
+    fixture.admin.run(&["class", "update", CLASS, "--copies", "2"])?;
+    fixture.wait_for_event("converted", "").await?;
+    let (proof, file) = (fixture.proof()?, fixture.directory.path().join(KEY));
+    let s3 = format!("http://{}", fixture.cluster.gateways[0].address);
+    let (admin, path) = (fixture.cluster.admin(0), file.display().to_string());
+    let checkout =
+        tokio::task::spawn_blocking(move || admin.run(&["checkout", OBJECT, &path, "--s3", &s3, "--wait"]));
+    settle::until(ready_deadline(), async || {
+        let mut vendors = fixture.admin.vendors()?;
+        vendors.retain(|it| it.room.used + it.room.erasing > 0);
+        ensure!(vendors.len() == 1, "{vendors:?}");
+        Ok(())
+    })
+    .await?;
+    ensure!(!checkout.is_finished(), "an offline vendor still has a shard");
+    fixture.cluster.agents[0].restart().await?;
+    checkout.await??;
+    let printed = verify(&[&file.with_extension("receipts.json"), &proof])?;
+    ensure!(
+        printed.contains("lists 2 copies, and 2 of them have deletion receipts"),
+        "{printed}"
+    );
+    fixture.content.check_file(&file)
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Vendors rebuild the shards of erasure-coded chunks that are lost or damaged, and move readable shards like
 //! any other copy.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::{Admin, Vendor};
@@ -213,8 +213,13 @@ async fn corrupted_shards_are_rebuilt_once_repair_is_resumed() -> anyhow::Result
         "a shard was rebuilt during the pause"
     );
 
+    admin.run(&["repair", "limit", "512KiB/s"])?;
+    let resumed = Instant::now();
     admin.run(&["repair", "resume"])?;
     admin.wait_until_replicated(settle::deadline()).await?;
+    // The limit counts the sources' bytes: the third rebuild starts after 4 MiB, less a second's allowance.
+    let took = resumed.elapsed();
+    ensure!(took >= Duration::from_secs(6), "the rebuilds took only {took:?}");
     ensure!(rebuilt_shards(&cluster, 0).await? >= 3.0);
     // Each of the three rebuilds reads two shards of about 1 MiB.
     let received = total(

@@ -11,11 +11,11 @@
 //!
 //! Each shard of an erasure-coded chunk has its own id and digest, so a shard that was moved or rebuilt is
 //! adopted in the same way, unless that shard already has a readable copy. Copies from a conversion after the
-//! backup cannot be adopted, because the restored FAT knows neither their ids nor their layout.
+//! backup are left to [`super::salvage`].
 
 use crate::fat::rows::{ChunkLocation, ChunkRow, CopyKind, CopyRow, CopyState, StoredChunk, VendorState};
 use crate::fat::space::{Holder, SpaceBatch};
-use crate::fat::{chunks, cluster, epoch, keys, query, vendor};
+use crate::fat::{chunks, cluster, epoch, keys, query, salvage, vendor};
 use crate::ids::{CopyId, Digest, Epoch, VendorId};
 use crate::limits::{CHUNKS_PER_SCAN_STEP, PIECES_MAX};
 use crate::rejection::{ChunkReason, PlacementReason};
@@ -68,6 +68,12 @@ pub fn adopt(
             continue;
         }
         let Some((mut chunk, shard)) = under_replicated_chunk(step, offer)? else {
+            if query::spaces(step, vendor)?
+                .iter()
+                .any(|(name, _)| *name == offer.device_class)
+            {
+                salvage::note_offer(step, vendor, offer)?;
+            }
             continue;
         };
         let has_space_row = spaces.get(step, vendor, &offer.device_class)?.is_some();

@@ -73,6 +73,9 @@ pub(crate) fn write(
         let class = class_of_live(step, &chunk)?;
         chunk.health = health_in(step, class.as_ref(), &chunk.row)?;
         update_health_index(step, place, before, chunk.health)?;
+        if chunk.health != Health::Lost {
+            chunk.salvage.clear();
+        }
         let is_unconverted = class.is_some_and(|class| conversion::is_needed(&class, &chunk));
         conversion::update_queue(step, place, chunk.unconverted, is_unconverted)?;
         chunk.unconverted = is_unconverted;

@@ -9,15 +9,17 @@
 //! The gateway stores the complete new layout under new ids. One command then commits it and orders the
 //! deletion of the old copies, so a chunk is never less protected than in either layout. If the gateway fails
 //! earlier, its copies are deleted when its lease closes.
+//!
+//! After a restore, [`salvage`] uses the same queue and command to recover lost chunks.
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
-    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, Selection,
-    SessionState, StoredChunk,
+    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, SalvageSource,
+    Selection, SessionState, StoredChunk,
 };
-use crate::fat::{chunks, class, history, keys, move_controls, placement, placement_scan, query};
+use crate::fat::{chunks, class, history, keys, move_controls, placement, placement_scan, query, salvage};
 use crate::ids::{ChunkId, SessionId, VendorId};
 use crate::limits::{
     CHUNK_BYTES_MAX, CONVERSION_CLAIM_MS, COPIES_PER_CHUNK_MAX, LOCATE_PAGE_CHUNKS, NAME_BYTES_MAX,
@@ -77,8 +79,17 @@ pub struct ConversionPage {
     pub state: ConversionRow,
     /// The operator's pause and rate limit.
     pub control: move_controls::MoveControl,
-    /// The next chunks in the queue, each with the name of its class.
-    pub chunks: Vec<(ChunkLocation, String, ChunkRow)>,
+    /// The next chunks in the queue.
+    pub chunks: Vec<QueuedChunk>,
+}
+
+/// The parts of a [`StoredChunk`] that a gateway needs to convert it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueuedChunk {
+    pub place: ChunkLocation,
+    pub class: String,
+    pub row: ChunkRow,
+    pub salvage: Vec<SalvageSource>,
 }
 
 pub fn state(rows: &dyn Read) -> Result<ConversionRow, StoreError> {
@@ -125,7 +136,12 @@ pub fn page(
     let mut found = Vec::new();
     for place in queued(rows, after, limit)? {
         let chunk = chunks::require(rows, place)?;
-        found.push((place, chunk.class, chunk.row));
+        found.push(QueuedChunk {
+            place,
+            class: chunk.class,
+            row: chunk.row,
+            salvage: chunk.salvage,
+        });
     }
     Ok(ConversionPage {
         state,
@@ -134,10 +150,11 @@ pub fn page(
     })
 }
 
-/// Returns whether the layout of a live chunk differs from that of `class`.
+/// Returns whether the layout of a live chunk differs from that of `class`, or the chunk can be salvaged.
 #[must_use]
 pub fn is_needed(class: &ClassRow, chunk: &StoredChunk) -> bool {
     class.stripe_shape(chunk.row.plaintext_bytes) != chunk.row.shape()
+        || !salvage::offered_layouts(&chunk.row, &chunk.salvage).is_empty()
 }
 
 /// Adds a chunk to the queue or removes it.
@@ -285,6 +302,11 @@ fn source(step: &Step<'_>, command: &Recode) -> Result<StoredChunk, TransitionEr
             && (old.row.digest == new.digest || is_planted(Defect::OtherBytesConverted))
             && !old.row.has_id(new.chunk)
             && !new.has_id(old.row.chunk)
+            && !old
+                .row
+                .copies
+                .iter()
+                .any(|copy| new.has_id(old.row.contents(copy).chunk))
     };
     let old = chunks::get(step, command.place)?.filter(is_unchanged);
     let old = old.ok_or(ChunkReason::ConversionOutdated { chunk })?;

@@ -25,7 +25,7 @@
 //! Each kind of transition has its own file: [`cluster`], [`vendor`], [`class`] (settings), [`allocate`],
 //! [`commit`], [`close`], [`garbage`], [`checkout`], [`damage`], [`copies`], [`conversion`], [`plan`], [`placement_scan`],
 //! [`invite`], [`trust`] and [`member`]. [`epoch`] takes over the table after metadata nodes were lost, and
-//! [`adopt`] recovers copies that a restored table does not reference. [`ledger`] records the service that
+//! [`adopt`] and [`salvage`] recover copies that a restored table does not reference. [`ledger`] records the service that
 //! vendors provided, and [`history`] records changes to copies. The read-only code is in [`query`],
 //! [`placement`], [`choice`], [`moves`], [`names`], [`selection`] and [`what_if`]. Only [`chunks`] writes
 //! chunk rows. The namespace interacts with the FAT only when space is committed and during garbage
@@ -74,6 +74,7 @@ pub mod prices;
 pub mod query;
 pub mod reservation;
 pub mod rows;
+pub mod salvage;
 pub mod selection;
 pub mod session;
 pub mod shortage;

@@ -35,8 +35,8 @@ pub use ledger::{
 };
 pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
 pub use repair::{
-    ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, StoredChunk, StoredChunk2,
-    StoredChunk3, UnhealthyRow, VendorPlan, VendorScan,
+    ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, SalvageSource, StoredChunk,
+    StoredChunk2, StoredChunk3, UnhealthyRow, VendorPlan, VendorScan,
 };
 pub use reservation::{LeaseOriginRow, ReservationRow, VendorReservation};
 pub use selection::{ChunkNote, EvaluatedVendor, Selection, Verdict};

@@ -7,10 +7,10 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::adopt::OfferedCopy;
-use ullage_model::fat::query;
 use ullage_model::fat::rows::{
     AuditOutcome, ChunkLocation, ClassRow, CopyKind, ErasureCode, Health, Stripe, StripeShape,
 };
+use ullage_model::fat::{query, salvage};
 use ullage_model::ids::{ChunkId, CopyId, Digest};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
@@ -114,6 +114,7 @@ fn lists_missing_shards_in_bounded_pages() {
             fixture.damage(place, shard.into());
             expected.push(offer_of(&fixture, place, shard).copy.chunk);
         }
+        expected.push(salvage::wildcard_id(&fixture.chunk(place).row.digest));
     }
     let (mut listed, mut after) = (Vec::new(), None);
     loop {

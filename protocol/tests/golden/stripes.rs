@@ -6,14 +6,15 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, ConversionRow, Recode};
+use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, ConversionRow, QueuedChunk, Recode};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::move_controls::MoveControl;
 use ullage_model::fat::rows::{
     ChunkLocation, ChunkNote, ChunkRow, Contents, CopyKind, CopyRow, CopyState, EventRow, Health, MoveReason,
-    PlacementChange, Selection, StoredChunk, StripeShape,
+    PlacementChange, SalvageSource, Selection, StoredChunk, StripeShape,
 };
-use ullage_model::ids::{Digest, VendorId};
+use ullage_model::fat::salvage::converted_id;
+use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_model::namespace::request::SliceCommand;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{ChunkReason, ClassReason, PlacementLimit, Reason, Violation};
@@ -25,6 +26,17 @@ const PLACE: ChunkLocation = ChunkLocation { blob: BLOB, index: 7 };
 fn coded_chunk() -> ChunkRow {
     let vendors = [VendorId(1), VendorId(2), VendorId(300)];
     laid_out_chunk((LEASE, 400), 300_000, StripeShape::new(300_000, 2, 1), &vendors)
+}
+
+/// Also pins the derivation of a converted chunk's id, which vendors store.
+fn salvage() -> Vec<SalvageSource> {
+    let chunk = converted_id(&Digest([7; 32]), coded_chunk().shape(), 300);
+    vec![SalvageSource {
+        vendor: VendorId(2),
+        copy: CopyId { chunk, lease: LEASE },
+        digest: Digest([8; 32]),
+        device_class: "hdd".to_owned(),
+    }]
 }
 
 fn queue() -> ConversionRow {
@@ -55,6 +67,7 @@ fn rows() {
         class: "STANDARD".to_owned(),
         health: Health::Last,
         unconverted: true,
+        salvage: salvage(),
         ..StoredChunk::from(row)
     };
     check("coded", &chunk);
@@ -139,7 +152,12 @@ fn queries() {
     let response = QueryResponse::Conversions(Box::new(ConversionPage {
         state: queue(),
         control: MoveControl::default(),
-        chunks: vec![(PLACE, "STANDARD".to_owned(), coded_chunk())],
+        chunks: vec![QueuedChunk {
+            place: PLACE,
+            class: "STANDARD".to_owned(),
+            row: coded_chunk(),
+            salvage: salvage(),
+        }],
     }));
     check("conversions", &QueryReply { index: 9, response });
 }

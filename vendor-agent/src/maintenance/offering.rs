@@ -1,6 +1,7 @@
 //! Offers quarantined copies for reuse. After a restore, a chunk can be under-replicated because its copies
 //! were moved after the backup was taken. The metadata service lists such chunks, and the vendor offers the
-//! copies that it has of them. Each missing shard of an erasure-coded chunk is listed under its own id.
+//! copies that it has of them. Each missing shard of an erasure-coded chunk is listed under its own id,
+//! and a lost chunk also under an id that matches whatever a conversion has made of it.
 
 use crate::environment::MetadClient;
 use crate::error::AgentError;
@@ -10,7 +11,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
+use ullage_model::fat::salvage;
 use ullage_model::ids::{ChunkId, CopyId, LeaseId};
+use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 
 /// The number of quarantined copies that are matched in one pass over the under-replicated chunks. Each takes
@@ -36,6 +39,10 @@ impl Offers {
             let reply = self.send_offers(offered, after).await?;
             offered = self.matching_copies(quarantined, &reply.lacking).await?;
             total += offered.len();
+            while offered.len() > COPIES_PER_BATCH {
+                self.send_offers(offered.split_off(offered.len() - COPIES_PER_BATCH), None)
+                    .await?;
+            }
             after = reply.next;
             if after.is_none() {
                 break;
@@ -73,7 +80,7 @@ impl Offers {
         }
     }
 
-    /// Returns one complete copy from `quarantined` for each chunk in `lacking` that still has one here.
+    /// Returns one complete copy from `quarantined` for each chunk or shard that `lacking` matches.
     async fn matching_copies(
         &self,
         quarantined: &BTreeSet<CopyId>,
@@ -81,6 +88,7 @@ impl Offers {
     ) -> Result<Vec<OfferedCopy>, AgentError> {
         let mut found = Vec::new();
         for UnderReplicatedChunk { place, chunk } in lacking {
+            let mut offered = BTreeSet::new();
             for copy in quarantined.range(copies_of(*chunk)).rev() {
                 let known = self.storage.find(*copy).await?;
                 let Some(entry) = known.filter(|entry| entry.is_complete()) else {
@@ -89,7 +97,9 @@ impl Offers {
                 let Some((_, piece)) = entry.pieces.first() else {
                     continue;
                 };
-                if let Some(device_class) = self.storage.devices.class_of(piece.device) {
+                if let Some(device_class) = self.storage.devices.class_of(piece.device)
+                    && offered.insert(salvage::contents_key(copy.chunk))
+                {
                     found.push(OfferedCopy {
                         place: *place,
                         copy: *copy,
@@ -97,7 +107,6 @@ impl Offers {
                         device_class,
                         pieces: u32::from(piece.pieces),
                     });
-                    break;
                 }
             }
         }
@@ -106,9 +115,14 @@ impl Offers {
 }
 
 fn copies_of(chunk: ChunkId) -> std::ops::RangeInclusive<CopyId> {
-    let placed = |lease| CopyId {
-        chunk,
+    let copy = |counter, lease| CopyId {
+        chunk: ChunkId { counter, ..chunk },
         lease: LeaseId(lease),
     };
-    placed(0)..=placed(u64::MAX)
+    let last = if salvage::is_wildcard(chunk) {
+        u32::MAX
+    } else {
+        chunk.counter
+    };
+    copy(chunk.counter, 0)..=copy(last, u64::MAX)
 }

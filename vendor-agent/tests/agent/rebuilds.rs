@@ -26,6 +26,7 @@ struct Stripe {
     shape: StripeShape,
     shards: Vec<Bytes>,
     agents: Vec<RunningAgent>,
+    peers: Arc<Peers>,
     _directory: TempDir,
 }
 
@@ -90,6 +91,7 @@ impl Stripe {
             shape,
             shards,
             agents,
+            peers,
             _directory: directory,
         }
     }
@@ -191,6 +193,18 @@ async fn spare_replaces_source_that_lies_or_is_unreachable() {
         "{result:?}"
     );
     stripe.check_rebuilt(1, &result).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn spare_replaces_source_that_stalls() {
+    let stripe = Stripe::store(&[]).await;
+    *stripe.peers.stalled.lock().unwrap() = Some(vendor_of(1));
+    let result = stripe.rebuild(stripe.order(0)).await;
+    assert!(
+        matches!(result.faults[..], [(1, SourceFault::Unavailable(_))]),
+        "{result:?}"
+    );
+    stripe.check_rebuilt(0, &result).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 //! Without the key, frames cannot be authenticated, so every copy or shard is compared with the digest that was
 //! recorded when it was written, and the result with the digest of the chunk.
 
-use super::gather::{Gather, Source, SourceCheck};
+use super::gather::{Gather, SourceCheck};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::error::Error;
@@ -51,7 +51,8 @@ pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRo
         let copy = sources.pop().map(|source| Bytes::from_owner(source.stored));
         return copy.ok_or_else(|| unreadable("no copy can be read".to_owned()));
     };
-    let sealed = join(engine, row, shape, &sources).map_err(|error| unreadable(error.to_string()))?;
+    let inputs: Vec<(u8, &[u8])> = sources.iter().map(|it| (it.shard, it.stored.as_ref())).collect();
+    let sealed = join(engine, row, shape, &inputs).map_err(|error| unreadable(error.to_string()))?;
     if Digest::of(&sealed) != row.digest {
         let reason = "its shards match their digests, but the joined chunk does not match its digest";
         return Err(unreadable(reason.to_owned()));
@@ -59,14 +60,13 @@ pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRo
     Ok(sealed)
 }
 
-/// Concatenates the data shards, and decodes those that are not among the sources.
-fn join(
+/// Concatenates the data shards, and decodes those that are not among the inputs.
+pub(super) fn join(
     engine: &Engine,
     row: &ChunkRow,
     shape: StripeShape,
-    sources: &[Source],
+    inputs: &[(u8, &[u8])],
 ) -> Result<Bytes, ErasureError> {
-    let inputs: Vec<(u8, &[u8])> = sources.iter().map(|it| (it.shard, it.stored.as_ref())).collect();
     let capacity = usize::try_from(stored_bytes(row.plaintext_bytes)).unwrap_or(usize::MAX);
     let mut sealed = engine.pool.take(capacity, None);
     for shard in 0..shape.data_shards {
@@ -75,7 +75,7 @@ fn join(
         } else {
             let range = shape.stored_range(row.plaintext_bytes, shard);
             sealed.bytes.resize(range.end, 0);
-            erasure::reconstruct(shape, &inputs, shard, &mut sealed.bytes[range])?;
+            erasure::reconstruct(shape, inputs, shard, &mut sealed.bytes[range])?;
         }
     }
     Ok(Bytes::from_owner(sealed))

@@ -13,6 +13,7 @@
 //!
 //! Each shard of an erasure-coded chunk counts as a copy (`layout.rs`).
 
+pub mod complete;
 mod failures;
 
 use crate::cluster::flow::Permit;
@@ -21,7 +22,7 @@ use crate::cluster::paths::{Direction, Ranking, TransferSample};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::data::put::chain;
-use crate::data::put::choose::{CopiesNeeded, PlacedChunk, online_vendors, place, place_chunk};
+use crate::data::put::choose::{CopiesNeeded, PlacedChunk, place, place_chunk};
 use crate::data::put::grace::{Grace, is_quorum};
 use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
@@ -60,43 +61,6 @@ pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<V
     sent
 }
 
-/// Stores `chunk` in exactly the layout of its class, with all copies or shards.
-///
-/// # Errors
-/// As [`send`], and also if too few vendors are online.
-pub async fn send_complete(
-    engine: &Engine,
-    plan: &Plan,
-    chunk: &SealedChunk,
-) -> Result<ValidatedChunk, Error> {
-    let shape = plan.class.stripe_shape(chunk.plaintext_bytes);
-    let mut rule = plan.class.rule_for(shape).into_owned();
-    rule.write_quorum = rule.copies;
-    let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
-    send_once(engine, &plan.with_rule(rule), &encoded, false)
-        .await
-        .map_err(|(Attempt::NotPlaced(error) | Attempt::NotStored(error))| error)
-}
-
-/// Fails if too few vendors are online for [`send_complete`] to store a chunk of `plaintext_bytes`.
-///
-/// # Errors
-/// `NotStored` with the number of vendors.
-pub async fn check_complete(engine: &Engine, plan: &Plan, plaintext_bytes: u64) -> Result<(), Error> {
-    let needed = plan
-        .class
-        .rule_for(plan.class.stripe_shape(plaintext_bytes))
-        .copies;
-    let online = online_vendors(engine, plan).await?;
-    if online < needed {
-        return Err(Error::NotStored(format!(
-            "class {} needs {needed} vendors for each chunk, but only {online} that satisfy its placement rule are online",
-            plan.class.name
-        )));
-    }
-    Ok(())
-}
-
 async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
     let mut restarts = 0;
     loop {
@@ -106,10 +70,17 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
             Cow::Borrowed(_) => None,
             Cow::Owned(rule) => Some(plan.with_rule(rule)),
         };
-        let error = match send_once(engine, adapted.as_ref().unwrap_or(plan), &encoded, restarts > 0).await {
+        let plan = adapted.as_ref().unwrap_or(plan);
+        let shards = encoded.shape().map_or(0, StripeShape::shards);
+        let placed = place_chunk(engine, plan, encoded.copy_plaintext_bytes(), shards).await?;
+        // Shards differ from each other, so they cannot be sent along a chain.
+        let direct = restarts > 0 || shards > 0;
+        let error = match ChunkSender::new(engine, plan, &encoded, placed.chunk)
+            .run(placed, direct)
+            .await
+        {
             Ok(validated) => return Ok(validated),
-            Err(Attempt::NotPlaced(error)) => return Err(error),
-            Err(Attempt::NotStored(error)) => error,
+            Err(error) => error,
         };
         // Restart under a new chunk ID, so that copies that vendors may still write under the old ID cannot
         // interfere.
@@ -121,29 +92,6 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
         drop(encoded);
         tokio::time::sleep(CHUNK_RESTART_DELAY).await;
     }
-}
-
-/// How far a failed attempt to store a chunk got.
-enum Attempt {
-    NotPlaced(Error),
-    NotStored(Error),
-}
-
-/// Places and sends a chunk under a new ID. Shards differ from each other, so they are always sent directly.
-async fn send_once(
-    engine: &Engine,
-    plan: &Plan,
-    chunk: &EncodedChunk,
-    direct: bool,
-) -> Result<ValidatedChunk, Attempt> {
-    let shards = chunk.shape().map_or(0, StripeShape::shards);
-    let placed = place_chunk(engine, plan, chunk.copy_plaintext_bytes(), shards).await;
-    let placed = placed.map_err(Attempt::NotPlaced)?;
-    let mut sender = ChunkSender::new(engine, plan, chunk, placed.chunk);
-    sender
-        .run(placed, direct || shards > 0)
-        .await
-        .map_err(Attempt::NotStored)
 }
 
 /// The state of sending a chunk under one chunk ID.

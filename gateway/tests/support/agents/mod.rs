@@ -169,6 +169,14 @@ impl Agents {
         });
     }
 
+    pub fn take_copy(&self, vendor: VendorId, copy: CopyId) -> Bytes {
+        self.with(vendor, |agent| agent.copies.remove(&copy).unwrap())
+    }
+
+    pub fn insert_copy(&self, vendor: VendorId, copy: CopyId, stored: Bytes) {
+        self.with(vendor, |agent| agent.copies.insert(copy, stored));
+    }
+
     pub fn copies(&self, vendor: VendorId) -> Vec<CopyId> {
         self.with(vendor, |agent| agent.copies.keys().copied().collect())
     }

@@ -5,10 +5,10 @@ use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end};
 use crate::codec::{extends, follows, versioned};
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
-    UnhealthyRow, VendorPlan,
+    ChunkCounts, ChunkLocation, CopyRow, CopyState, ERASURE_LEVEL, Health, MoveRecord, PlacementScanRow,
+    Selection, UnhealthyRow, VendorPlan,
 };
-use crate::fat::{adopt, chunks, keys, placement_scan};
+use crate::fat::{adopt, chunks, keys, placement_scan, salvage};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
 use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
 use crate::step::ReadRows;
@@ -24,6 +24,7 @@ pub struct UnderReplicatedChunk {
     /// The location of its row.
     pub place: ChunkLocation,
     /// The id that vendors know: that of the chunk, or of a missing shard if the chunk is erasure-coded.
+    /// A lost chunk is also listed under its [`salvage::wildcard_id`].
     pub chunk: ChunkId,
 }
 
@@ -153,8 +154,8 @@ pub fn unhealthy(
 
 /// Returns under-replicated chunks that have no good copy on `vendor`, most urgent first, starting after
 /// `after`. An erasure-coded chunk has one entry for each missing shard. Examines up to `limit` chunks, and
-/// returns where to resume if there may be more. A vendor may offer one copy per entry, so there are at most
-/// `limit` entries, unless they all belong to one chunk.
+/// returns where to resume if there may be more. There are at most `limit` entries, unless they all belong to
+/// one chunk.
 pub fn under_replicated(
     rows: &dyn Read,
     vendor: VendorId,
@@ -165,6 +166,7 @@ pub fn under_replicated(
     if left == 0 {
         return Ok((found, None));
     }
+    let may_be_converted = cluster(rows)?.is_some_and(|row| row.format_level >= ERASURE_LEVEL);
     let is_remaining =
         |health: &Health| health.lacks_copies() && after.is_none_or(|after| *health >= after.health);
     for health in Health::UNHEALTHY.into_iter().filter(is_remaining) {
@@ -176,17 +178,23 @@ pub fn under_replicated(
         for (place, _) in page {
             let is_on_vendor =
                 |copy: &CopyRow| adopt::occupies(copy, vendor) && copy.state != CopyState::Damaged;
-            if let Some(stored) = chunks::get(rows, place)?
-                && !stored.row.copies.iter().any(is_on_vendor)
-            {
-                let missing = adopt::adoptable(&stored.row);
-                if !found.is_empty() && found.len() + missing.len() > limit {
+            if let Some(chunk) = chunks::get(rows, place)?.map(|stored| stored.row) {
+                let mut wanted = Vec::new();
+                if !chunk.copies.iter().any(is_on_vendor) {
+                    let missing = adopt::adoptable(&chunk).into_iter();
+                    wanted.extend(missing.map(|shard| chunk.contents_of(shard).chunk));
+                }
+                if health == Health::Lost && may_be_converted {
+                    wanted.push(salvage::wildcard_id(&chunk.digest));
+                }
+                if !found.is_empty() && found.len() + wanted.len() > limit {
                     return Ok((found, cursor));
                 }
-                found.extend(missing.into_iter().map(|shard| UnderReplicatedChunk {
-                    place,
-                    chunk: stored.row.contents_of(shard).chunk,
-                }));
+                found.extend(
+                    wanted
+                        .into_iter()
+                        .map(|chunk| UnderReplicatedChunk { place, chunk }),
+                );
             }
             cursor = Some(UnderReplicatedCursor { health, place });
         }

@@ -4,7 +4,7 @@
 use super::{ChunkRow, CopyState, Selection, VendorRow, VendorState};
 use crate::cluster_time::ClusterTime;
 use crate::codec::extends;
-use crate::ids::{CopyId, VendorId};
+use crate::ids::{CopyId, Digest, VendorId};
 use serde::{Deserialize, Serialize};
 
 /// The stored form of a chunk row: the chunk together with its repair state and history.
@@ -24,8 +24,20 @@ pub struct StoredChunk {
     pub selections: Vec<Selection>,
     /// The log index of the chunk's latest event: see [`super::EventRow`].
     pub event: Option<u64>,
-    /// Its layout is not that of its class, so it is in the conversion queue.
+    /// It is in the conversion queue, because its layout is not that of its class or it can be salvaged.
     pub unconverted: bool,
+    /// Empty unless the chunk is lost: see [`crate::fat::salvage`].
+    pub salvage: Vec<SalvageSource>,
+}
+
+/// A quarantined copy or shard that, according to its vendor, a conversion of a lost chunk has written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SalvageSource {
+    pub vendor: VendorId,
+    pub copy: CopyId,
+    /// The vendor's claim, which nothing has verified.
+    pub digest: Digest,
+    pub device_class: String,
 }
 
 /// [`StoredChunk`] at format levels 5 and 6.
@@ -39,7 +51,7 @@ pub struct StoredChunk3 {
     pub event: Option<u64>,
 }
 
-extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false });
+extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false, salvage: Vec::new() });
 
 /// [`StoredChunk`] at format level 3.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -13,6 +13,9 @@ pub(super) fn check(rows: &dyn Read, chunks: &Chunks) -> CheckResult {
     let mut unconverted = BTreeSet::new();
     for (&(blob, index), chunk) in chunks {
         check_layout(&chunk.row)?;
+        ensure(chunk.salvage.is_empty() || chunk.health == Health::Lost, || {
+            format!("chunk {index} of {blob} is not lost, but lists quarantined copies: {chunk:?}")
+        })?;
         if chunk.unconverted {
             unconverted.insert((blob, index));
         }

@@ -29,7 +29,7 @@ fn unconverted() -> (ClusterFixture, ChunkLocation) {
 
 fn queue(cluster: &ClusterFixture) -> Vec<ChunkLocation> {
     let page = conversion::page(&cluster.world.rows, None, 100).unwrap();
-    page.chunks.into_iter().map(|(place, ..)| place).collect()
+    page.chunks.into_iter().map(|chunk| chunk.place).collect()
 }
 
 /// Stores the chunk in its class's layout on the vendors `at`, and returns the command that commits it.

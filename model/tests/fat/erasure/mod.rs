@@ -4,6 +4,7 @@
 pub mod commits;
 pub mod conversion;
 pub mod repair;
+mod salvage;
 
 use crate::fixture::{ClusterFixture, LEASE_BYTES, raise_to};
 use crate::support::stripes::laid_out_chunk;

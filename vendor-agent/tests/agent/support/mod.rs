@@ -341,6 +341,8 @@ impl MetadClient for FakeMetad {
 #[derive(Default)]
 pub struct Peers {
     pub agents: Mutex<HashMap<VendorId, Weak<Agent>>>,
+    /// A vendor that accepts reads of shards, but sends nothing.
+    pub stalled: Mutex<Option<VendorId>>,
 }
 
 impl PeerSender for Peers {
@@ -353,6 +355,9 @@ impl PeerSender for Peers {
             .and_then(Weak::upgrade);
         Box::pin(async move {
             let agent = agent.ok_or_else(|| ChunkRejection::Link("no such vendor".to_owned()))?;
+            if *self.stalled.lock().unwrap() == Some(request.source) {
+                return Ok(Box::pin(futures::stream::pending()) as StoredBytes);
+            }
             agent.read_shard(request).await
         })
     }

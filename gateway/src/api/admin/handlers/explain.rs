@@ -50,7 +50,8 @@ async fn low_availability_vendors(call: &Call, class: Option<&ClassRow>) -> Resu
         bytes: 0,
         without: Vec::new(),
     };
-    let found = call.store.what_if(query).await?.vendors.into_iter();
+    let (result, _) = call.store.what_if(query).await?;
+    let found = result.vendors.into_iter();
     Ok(found
         .filter_map(|(vendor, exclusion)| match exclusion {
             Some((Verdict::Unreliable, availability_ppm)) => Some((vendor, availability_ppm)),
