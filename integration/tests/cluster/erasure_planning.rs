@@ -231,3 +231,50 @@ async fn reservation_and_what_if_count_shards_instead_of_copies() -> anyhow::Res
     );
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_that_lacks_one_vendor_keeps_all_parity_shards() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_five"), "object", MIB);
+    let mut cluster = start(&["a", "a", "b", "b", "c"], ("4", "2")).await?;
+    put(&cluster, "object", content, 5).await?;
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    cluster.s3(0).check(BUCKET, "object", content).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_of_shards_and_copies_continue_while_one_of_three_required_zones_is_offline()
+-> anyhow::Result<()> {
+    let seed = seed::announce("erasure_planning_zone_outage");
+    let mut cluster = start(&["a", "a", "b", "b", "c", "c"], ("4", "2")).await?;
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
+    admin.run(&["class", "update", "STANDARD", "--zones", "3"])?;
+    admin.run(&["class", "set", "COPIES", "--copies", "3", "--zones", "3"])?;
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    wait_for_finding(&admin, "class_degraded", "4 vendors in 2 zones").await?;
+    for (class, bytes) in [("STANDARD", MIB), ("STANDARD", 100_000), ("COPIES", MIB)] {
+        let (content, headers) = (Content::new(seed, class, bytes), [("x-amz-storage-class", class)]);
+        let request = Request::object("PUT", BUCKET, class).headers(&headers);
+        s3.send(&request, Body::Content(content)).await?.expect(200)?;
+        s3.check(BUCKET, class, content).await?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_if_places_every_shard_of_the_removed_vendors() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_two_removed"), "object", MIB);
+    let cluster = start(&["a", "b", "c", "d"], ("2", "1")).await?;
+    let admin = cluster.admin(0);
+    put(&cluster, "object", content, 3).await?;
+    let mut holders = admin.vendors()?;
+    holders.retain(|vendor| vendor.room.used > 0);
+    let arguments = ["--without", &holders[0].name, "--without", &holders[1].name];
+    let estimate = what_if(&admin, &arguments)?;
+    ensure!(
+        estimate["moves"]["short"]["no other eligible vendor is online"] == 1,
+        "{estimate}"
+    );
+    Ok(())
+}

@@ -23,6 +23,9 @@ pub(crate) struct OpenAudit {
     pub(crate) digest: Digest,
     /// When the audit started, by the leader's clock.
     pub(crate) since: Duration,
+    /// Another vendor caused it, so only a wrong proof counts. Otherwise false accusations could multiply the
+    /// penalties of a slow vendor, or shorten the probation of an accomplice.
+    pub(crate) is_requested: bool,
 }
 
 /// An audit that has ended.
@@ -126,6 +129,9 @@ impl Audits {
     pub(crate) fn end(&self, vendor: VendorId, open: &OpenAudit, outcome: AuditOutcome) {
         let mut inner = self.lock();
         inner.vendors.insert(vendor, None);
+        if open.is_requested && outcome != AuditOutcome::Wrong {
+            return;
+        }
         inner.finished.push_back(FinishedAudit {
             vendor,
             copy: open.order.copy,
@@ -164,6 +170,7 @@ mod tests {
             },
             digest: Digest([0; 32]),
             since: Duration::ZERO,
+            is_requested: false,
         }
     }
 
@@ -185,6 +192,21 @@ mod tests {
             (outcome, audits.take_finished()),
             (Some(AuditOutcome::Wrong), None)
         );
+    }
+
+    #[test]
+    fn requested_audit_counts_only_if_the_proof_is_wrong() {
+        let (audits, vendor) = (Audits::default(), VendorId(1));
+        let requested = OpenAudit {
+            is_requested: true,
+            ..open(7)
+        };
+        for outcome in [AuditOutcome::Slow, AuditOutcome::Passed, AuditOutcome::Wrong] {
+            audits.begin(vendor, requested);
+            audits.end(vendor, &requested, outcome);
+            assert!(audits.open(vendor).is_none());
+            assert_eq!(audits.take_finished().is_some(), outcome == AuditOutcome::Wrong);
+        }
     }
 
     #[test]

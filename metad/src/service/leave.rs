@@ -44,7 +44,8 @@ impl Metad {
         let by_zone = survive_loss_of_zone(&classes)
             && chunks.misplaced + chunks.degraded + chunks.last == 0
             && query::unconverted_count(&rows)? == 0
-            && !(has_shards && is_scanning(&rows)?);
+            && query::placement_scan(&rows)?.is_none()
+            && !(has_shards && is_scanning_vendor(&rows)?);
         let now = self.clock().now();
         let timeout = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED;
         let neighbour = |row: &VendorRow| {
@@ -97,8 +98,8 @@ fn survive_loss_of_zone(classes: &[ClassRow]) -> bool {
     tolerances.all(|tolerance| tolerance.vendors == 0 || tolerance.zones > 0)
 }
 
-/// Whether chunks are being evaluated again after a change of a class or a vendor.
-fn is_scanning(rows: &dyn Read) -> Result<bool, StoreError> {
+/// Whether chunks are being evaluated again after a change of a vendor.
+fn is_scanning_vendor(rows: &dyn Read) -> Result<bool, StoreError> {
     let plans = query::vendor_plans(rows)?;
-    Ok(query::placement_scan(rows)?.is_some() || plans.iter().any(|(_, plan)| plan.scan.is_some()))
+    Ok(plans.iter().any(|(_, plan)| plan.scan.is_some()))
 }

@@ -96,22 +96,22 @@ impl Task for AuditScheduler {
 
 impl AuditScheduler {
     /// Starts the audit of a copy that a rebuilder has reported as wrong, if there is one. It is in addition
-    /// to the scheduled audits. Returns whether it started.
+    /// to the scheduled audits.
     fn begin_requested_audit(
         &mut self,
         context: &TaskContext<'_>,
         rows: &impl Read,
         vendor: VendorId,
-    ) -> Result<bool, Error> {
+    ) -> Result<(), Error> {
         let (metad, audits) = (context.metad, &context.leadership.audits);
         let now = metad.clock().now();
         let last = self.last_requested.get(&vendor);
         let is_too_soon = last.is_some_and(|at| now.saturating_sub(*at) < REQUESTED_AUDIT_INTERVAL);
         if is_too_soon || audits.supports_audits(vendor) != Some(true) {
-            return Ok(false);
+            return Ok(());
         }
         let Some(copy) = audits.take_request(vendor) else {
-            return Ok(false);
+            return Ok(());
         };
         // A proof that the vendor still owes comes first, so that another copy cannot replace it.
         let copy = query::challenged_copy(rows, vendor)?.map_or(copy, |(owed, _)| owed);
@@ -124,25 +124,15 @@ impl AuditScheduler {
                 .filter(|row| row.state.is_readable())?;
             Some(chunk.row.contents(row))
         }) else {
-            return Ok(false);
+            return Ok(());
         };
-        let stored_bytes = units::stored_bytes(contents.plaintext_bytes);
-        let order = AuditOrder {
-            nonce: metad.random(),
-            copy,
-            stored_bytes,
-            at: metad.random() % stored_bytes.max(1),
+        let audit = OpenAudit {
+            is_requested: true,
+            ..challenge(context, copy, &contents)
         };
-        audits.begin(
-            vendor,
-            OpenAudit {
-                order,
-                digest: contents.digest,
-                since: now,
-            },
-        );
+        audits.begin(vendor, audit);
         self.last_requested.insert(vendor, now);
-        Ok(true)
+        Ok(())
     }
 
     /// Starts the vendor's next audit if it is due, or ends an open audit that will get no response. Returns
@@ -172,12 +162,13 @@ impl AuditScheduler {
             audits.end(vendor, &open, outcome);
             return Ok(true);
         }
-        if is_online && self.begin_requested_audit(context, rows, vendor)? {
-            return Ok(false);
-        }
         // Randomize the interval around its mean, so that the vendor cannot predict its next audit.
         let mut next = || now + interval.mul_f64(2.0 * metad.random() as f64 / u64::MAX as f64);
         if *self.due.entry(vendor).or_insert_with(&mut next) > now {
+            // A scheduled audit comes first, so that a stream of accusations cannot shield a vendor from it.
+            if is_online {
+                self.begin_requested_audit(context, rows, vendor)?;
+            }
             return Ok(false);
         }
         self.due.insert(vendor, next());
@@ -191,17 +182,7 @@ impl AuditScheduler {
         let Some((copy, contents)) = choose_copy(rows, vendor, &|| metad.random())? else {
             return Ok(false);
         };
-        let stored_bytes = units::stored_bytes(contents.plaintext_bytes);
-        let open = OpenAudit {
-            order: AuditOrder {
-                nonce: metad.random(),
-                copy,
-                stored_bytes,
-                at: metad.random() % stored_bytes.max(1),
-            },
-            digest: contents.digest,
-            since: now,
-        };
+        let open = challenge(context, copy, &contents);
         match (is_online, supports_audits) {
             (false, _) => audits.end(vendor, &open, AuditOutcome::Offline),
             // Record only once that the vendor does not support audits.
@@ -210,6 +191,22 @@ impl AuditScheduler {
             (true, _) => audits.begin(vendor, open),
         }
         Ok(!is_online || supports_audits == Some(false))
+    }
+}
+
+/// Returns an audit of a random part of `copy`, which starts now.
+fn challenge(context: &TaskContext<'_>, copy: CopyId, contents: &Contents) -> OpenAudit {
+    let (metad, stored_bytes) = (context.metad, units::stored_bytes(contents.plaintext_bytes));
+    OpenAudit {
+        order: AuditOrder {
+            nonce: metad.random(),
+            copy,
+            stored_bytes,
+            at: metad.random() % stored_bytes.max(1),
+        },
+        digest: contents.digest,
+        since: metad.clock().now(),
+        is_requested: false,
     }
 }
 

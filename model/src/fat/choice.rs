@@ -134,6 +134,28 @@ impl Eligible {
         let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
         Ok(online.max(placement::write_quorum(&class.rule_for(None), level) as usize))
     }
+
+    /// Returns the number of zones that a lease on `vendors` vendors must cover. A zone whose vendors are all
+    /// offline or leaving lowers it, down to the zones of a write quorum, however many vendors the others have.
+    fn zones_needed(&self, rows: &dyn Read, class: &ClassRow, vendors: usize) -> Result<usize, StoreError> {
+        // An erasure-coded class stores its small chunks as whole copies, and the lease must suit both.
+        let rules = [class.rule_for(None), full_chunk_rule(class)];
+        let zones_for = |copies: &dyn Fn(&ClassRow) -> usize| {
+            let zones = rules
+                .iter()
+                .map(|rule| placement::required_zones_for(rule, copies(rule)));
+            zones.max().unwrap_or(0)
+        };
+        let wanted = zones_for(&|_| vendors);
+        let candidates = self.candidates.iter().map(|candidate| &candidate.row);
+        let online = candidates.chain(&self.full).chain(&self.near_traffic_limit);
+        if placement::zones(online.clone().chain(&self.offline).chain(&self.leaving)) < wanted {
+            return Ok(wanted);
+        }
+        let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
+        let of_quorum = zones_for(&|rule| placement::write_quorum(rule, level) as usize);
+        Ok(wanted.min(placement::zones(online).max(of_quorum)))
+    }
 }
 
 /// Chooses the rows of a provisional FAT.
@@ -287,12 +309,12 @@ pub fn outlook(
     let view = SpaceView::AfterRecall(&leased_reserves);
     let eligible = eligible(rows, class, &request, load, view)?;
     let min_copies = eligible.copies_needed(rows, class, view)?;
+    let min_zones = eligible.zones_needed(rows, class, min_copies)?;
     let rule = full_chunk_rule(class);
     let class = rule.as_ref();
     let (limits, sites) = (Limits::of(class), sites(&eligible.candidates));
     let obstacle =
         |copies: usize| limits.obstacle(&sites, copies, placement::required_zones_for(class, copies));
-    let min_zones = lease_zones(class, min_copies);
     Ok(Outlook {
         is_writable: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         vendors: sites.len(),
@@ -393,7 +415,7 @@ fn candidates(
         true => (1, 0),
         false => {
             let min_copies = eligible.copies_needed(rows, class, view)?;
-            (min_copies, lease_zones(class, min_copies))
+            (min_copies, eligible.zones_needed(rows, class, min_copies)?)
         }
     };
     let limits = Limits::of(class);
@@ -413,13 +435,6 @@ fn candidates(
         vendors_offline: limits.select(&[], &sites, min_copies, min_zones).is_some(),
         limit,
     }))
-}
-
-/// Returns the number of zones that a lease on `vendors` vendors must cover. A lease of an erasure-coded class
-/// must also suit its small chunks, which are stored as whole copies.
-fn lease_zones(class: &ClassRow, vendors: usize) -> usize {
-    let of_copies = placement::required_zones_for(&class.rule_for(None), vendors);
-    placement::required_zones_for(&full_chunk_rule(class), vendors).max(of_copies)
 }
 
 /// Returns the allowed device class with the most free bytes on this vendor.

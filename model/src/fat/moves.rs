@@ -364,7 +364,8 @@ pub fn sole_copies(
 }
 
 /// Returns the currently readable copies, with those on healthy vendors first.
-pub(crate) fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
+#[must_use]
+pub fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
     let mut found = Vec::new();
     for copy in chunk.row.copies.iter().filter(|copy| copy.state.is_readable()) {
         let view = vendors

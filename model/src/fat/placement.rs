@@ -142,7 +142,7 @@ pub fn check_devices(
 }
 
 /// Returns whether `class` may use any of the vendor's devices, however full they are.
-pub(crate) fn has_devices_for(class: &ClassRow, vendor: &VendorRow) -> bool {
+pub fn has_devices_for(class: &ClassRow, vendor: &VendorRow) -> bool {
     let mut devices = vendor.devices.iter();
     devices.any(|device| check_devices(class, vendor, &device.class).is_ok())
 }

@@ -331,7 +331,8 @@ impl SampleTotals {
             }
         }
         let class = query::class(step, &chunk.class)?.unwrap_or_else(|| scenario.class.clone());
-        for _ in 0..COPIES_MAX {
+        // Each shard may take two steps, because the one that it replaces is trimmed before the next is placed.
+        for _ in 0..2 * COPIES_MAX {
             let (targets, shard) = match moves::next_step(step, vendors, &chunk)? {
                 Need::Copy { targets, shard, .. } => (targets, shard),
                 Need::Rebuild { targets, shard, .. } => (targets, Some(shard)),
@@ -339,7 +340,12 @@ impl SampleTotals {
                     *self.short.entry(obstacle.to_string()).or_default() += 1;
                     break;
                 }
-                Need::DropCopy { .. } | Need::Nothing | Need::TrimSurplus => break,
+                Need::TrimSurplus => {
+                    let surplus = chunks::surplus(step, &class, &chunk.row, None)?.unwrap_or_default();
+                    chunk.row.copies.retain(|copy| !surplus.contains(&copy.vendor));
+                    continue;
+                }
+                Need::DropCopy { .. } | Need::Nothing => break,
             };
             let Some((target, like)) = targets.first().copied().zip(chunk.row.copies.first().cloned()) else {
                 break;

@@ -257,11 +257,15 @@ fn try_place(
                 .seems_offline(**vendor, view.state(**vendor), now.local)
     };
     let online = view.sites(newest.iter().filter(is_online));
-    let online = Limits::of(&plan.class).capacity(&view.sites(needed.holders), &online);
+    let (limits, held) = (Limits::of(&plan.class), view.sites(needed.holders));
+    let are_too_few_online = match placement::required_zones(&plan.class) {
+        0 => limits.capacity(&held, &online) < needed.copies,
+        zones => limits.select(&held, &online, needed.copies, zones).is_none(),
+    };
     let needed = CopiesNeeded {
         // If enough vendors are online but the leases have no space left at them, request a new lease instead
         // of writing fewer copies.
-        write_quorum: if online < needed.copies {
+        write_quorum: if are_too_few_online {
             needed.write_quorum
         } else {
             needed.copies

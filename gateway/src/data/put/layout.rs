@@ -1,8 +1,9 @@
 //! Chooses whether a chunk is stored as whole copies or as shards, and computes the shards.
 //!
 //! A chunk normally gets the layout of its class. While too few vendors are online for that layout's write
-//! quorum, it gets fewer data shards and the same number of parity shards, down to whole copies. It then takes
-//! more space but survives as many losses, and the conversion worker gives it the right layout later.
+//! quorum, or too few remain to complete it, it gets fewer data shards and the same number of parity shards,
+//! down to whole copies. It then takes more space but survives as many losses, and the conversion worker gives
+//! it the right layout later.
 
 use super::choose::online_vendors;
 use super::plan::Plan;
@@ -12,7 +13,9 @@ use crate::error::Error;
 use crate::memory::Reservation;
 use bytes::Bytes;
 use std::sync::Arc;
-use ullage_model::fat::rows::{ChunkRow, ClassRow, ErasureCode, Stripe, StripeShape};
+use ullage_model::fat::placement;
+use ullage_model::fat::rows::{ChunkRow, ClassRow, ErasureCode, Stripe, StripeShape, VendorState};
+use ullage_model::fat::trust::Limits;
 use ullage_model::ids::{ChunkId, Digest};
 use ullage_model::limits::FRAME_BYTES;
 use ullage_protocol::erasure;
@@ -125,21 +128,30 @@ pub(super) async fn available_shape(
     plan: &Plan,
     plaintext_bytes: u64,
 ) -> Result<Option<StripeShape>, Error> {
-    match plan.class.stripe_shape(plaintext_bytes) {
-        None => Ok(None),
-        Some(_) => Ok(shape_for(
-            &plan.class,
-            plaintext_bytes,
-            online_vendors(engine, plan).await?,
-        )),
-    }
-}
-
-fn shape_for(class: &ClassRow, plaintext_bytes: u64, vendors: u32) -> Option<StripeShape> {
-    let wanted = class.stripe_shape(plaintext_bytes);
-    if vendors >= class.rule_for(wanted).write_quorum {
-        return wanted;
+    let class = &plan.class;
+    let Some(wanted) = class.stripe_shape(plaintext_bytes) else {
+        return Ok(None);
+    };
+    let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
+    if online >= rule.copies || (online >= rule.write_quorum && can_be_completed(plan, &rule)) {
+        return Ok(Some(wanted));
     }
     let parity = class.parity_shards();
-    StripeShape::new(plaintext_bytes, vendors.saturating_sub(parity), parity)
+    Ok(StripeShape::new(
+        plaintext_bytes,
+        online.saturating_sub(parity),
+        parity,
+    ))
+}
+
+/// Returns whether the vendors that are online, or only recently offline, could hold all shards under `rule`.
+/// Otherwise a stripe that is written without some shards would survive fewer losses indefinitely.
+fn can_be_completed(plan: &Plan, rule: &ClassRow) -> bool {
+    let view = plan.session.view();
+    let suitable = view.vendors.values().map(|info| &info.row).filter(|row| {
+        matches!(row.state, VendorState::Healthy | VendorState::Stale)
+            && placement::check_price_and_region(rule, row).is_ok()
+            && placement::has_devices_for(rule, row)
+    });
+    Limits::of(rule).capacity(&[], &view.sites(suitable.map(|row| &row.vendor))) >= rule.copies as usize
 }

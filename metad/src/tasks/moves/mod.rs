@@ -15,8 +15,8 @@
 //! A pass over the queue can take days, and must not delay more urgent work. The scan returns to the chunks
 //! on their last copy whenever their number grows, and restarts if the rate limit blocks it for long. When
 //! the vendors of a chunk are busy, the scan periodically looks a few pages ahead for chunks that other
-//! vendors can repair, and then returns to where it was. Lost chunks are skipped, because they have no copy
-//! to read.
+//! vendors can repair, and then returns to where it was. Lost chunks cannot be repaired, but a drain still
+//! moves their remaining shards, which become useful again if a lost vendor returns.
 //!
 //! None of this state is replicated. A new leader scans the queue from the start.
 
@@ -40,9 +40,9 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::chunks::{self, REPAIR_LEVEL};
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
-use ullage_model::fat::moves::{Need, Obstacle, Vendors};
+use ullage_model::fat::moves::{Need, Obstacle, VendorView, Vendors};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkLocation, Health, VendorState};
+use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
@@ -373,8 +373,12 @@ impl MovePlanner {
         if !self.prepare_scan(inputs, inner)? {
             return Ok(PlanOutcome::Enough);
         }
-        // Lost chunks cannot be repaired until one of their copies comes back online.
-        for health in [Health::Last, Health::Degraded, Health::Misplaced] {
+        let is_draining = |view: &VendorView| view.plan.drain.is_some() && view.fill().0 > 0;
+        let lost = inputs.vendors.all.iter().any(is_draining).then_some(Health::Lost);
+        for health in [Health::Last, Health::Degraded, Health::Misplaced]
+            .into_iter()
+            .chain(lost)
+        {
             if inner.len() >= IN_FLIGHT_MAX {
                 self.end_lookahead(inputs.now);
                 return Ok(PlanOutcome::Enough);
@@ -401,6 +405,7 @@ impl MovePlanner {
                 }
                 let attempt = match inputs.need(&chunk)? {
                     Need::Nothing => continue,
+                    Need::Blocked(_) if health == Health::Lost => continue,
                     Need::TrimSurplus => {
                         with_surplus.push(place);
                         continue;
@@ -428,7 +433,7 @@ impl MovePlanner {
                         sources,
                         targets,
                         reason,
-                        ..
+                        shard,
                     } => {
                         let route = MoveRoute {
                             sources,
@@ -436,7 +441,7 @@ impl MovePlanner {
                             reason,
                             instead_of: None,
                         };
-                        self.send(inputs, inner, (place, &chunk), route)?
+                        self.send_or_rebuild(inputs, inner, (place, &chunk), shard, route)?
                     }
                     Need::Rebuild {
                         shard,
@@ -447,6 +452,7 @@ impl MovePlanner {
                             shard,
                             sources,
                             targets,
+                            reason: MoveReason::Repair,
                         };
                         self.rebuild(inputs, inner, (place, &chunk), route)?
                     }

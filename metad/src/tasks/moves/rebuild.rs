@@ -4,11 +4,12 @@
 //! The order lists every readable shard, so that the target can replace a source that fails without another
 //! round trip. Only the best `k` count towards the load of their vendors.
 
-use super::send::SendOutcome;
+use super::send::{MoveRoute, SendOutcome};
 use super::{MovePlanner, PlannerInputs};
 use crate::error::Error;
 use crate::leader::moves::{Candidate, InFlight, Inner, Order, Progress};
 use std::collections::{BTreeMap, BTreeSet};
+use ullage_model::fat::moves;
 use ullage_model::fat::rows::{ChunkLocation, MoveReason, StoredChunk, VendorState};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::store::Read;
@@ -23,12 +24,49 @@ pub(super) struct RebuildRoute {
     pub(super) sources: Vec<(CopyId, VendorId)>,
     /// The eligible targets, best first.
     pub(super) targets: Vec<VendorId>,
+    pub(super) reason: MoveReason,
 }
 
 /// A readable shard: its number, its copy and its vendor.
 type Source = (u8, CopyId, VendorId);
 
 impl MovePlanner {
+    /// Starts the move of a copy, or of `shard`. A shard usually has one holder, which could block its own drain.
+    /// If that vendor has failed its audits or a recent transfer, the shard is rebuilt from the others instead.
+    pub(super) fn send_or_rebuild(
+        &mut self,
+        inputs: &PlannerInputs<'_, impl Read>,
+        inner: &mut Inner,
+        (place, chunk): (ChunkLocation, &StoredChunk),
+        shard: Option<u8>,
+        route: MoveRoute,
+    ) -> Result<SendOutcome, Error> {
+        let is_unreliable = |&(_, from): &(CopyId, VendorId)| {
+            inputs.vendors.get(from).is_some_and(|view| view.distrusted)
+                || route
+                    .targets
+                    .iter()
+                    .any(|to| inner.has_failed(from, *to, inputs.now))
+        };
+        if let Some(shard) = shard
+            && route.sources.iter().all(is_unreliable)
+        {
+            let mut sources = moves::sources(inputs.vendors, chunk);
+            sources.retain(|source| !route.sources.contains(source));
+            let instead = RebuildRoute {
+                shard,
+                sources,
+                targets: route.targets.clone(),
+                reason: route.reason,
+            };
+            match self.rebuild(inputs, inner, (place, chunk), instead)? {
+                SendOutcome::Failed | SendOutcome::NoRebuilder => {}
+                outcome => return Ok(outcome),
+            }
+        }
+        self.send(inputs, inner, (place, chunk), route)
+    }
+
     /// Starts a rebuild if enough sources, a target and leased space are available.
     pub(super) fn rebuild(
         &mut self,
@@ -91,7 +129,7 @@ impl MovePlanner {
             source: (sources[0].1, sources[0].2),
             placed: destination.placed,
             order,
-            reason: MoveReason::Repair,
+            reason: route.reason,
             is_urgent,
             selection: destination.selection,
             instead_of: None,

@@ -16,21 +16,22 @@ use ullage_model::ids::{DeviceId, Digest};
 use ullage_model::reply::Reply;
 use ullage_model::units::frames;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
-use ullage_protocol::chunk::{PieceReceipt, Receipt};
+use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt};
 use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildReport, RebuildResult, SourceFault};
+use ullage_protocol::repair::{SendOrder, SendResult};
 
 const BYTES: u64 = 1 << 20;
 
-/// A 2+1 stripe on the first three of six vendors, whose first shard is lost.
-struct DegradedStripe {
+/// A 2+1 stripe on the first three of six vendors.
+struct StoredStripe {
     node: Node,
     vendors: Vec<Arc<Vendor>>,
     place: ChunkLocation,
     _data_dir: TempDir,
 }
 
-impl DegradedStripe {
-    async fn new() -> Self {
+impl StoredStripe {
+    async fn without(lost_shards: &[usize]) -> Self {
         let data_dir = TempDir::new().unwrap();
         // Scheduled audits are rare enough not to occur.
         let node = Node::start_with(data_dir.path(), |config| config.audits_per_day = 1).await;
@@ -61,19 +62,21 @@ impl DegradedStripe {
         for (shard, copy) in (0..).zip(&mut chunk.copies) {
             copy.kind = CopyKind::Shard(shard);
         }
-        let lost = DamagedCopy {
-            copy: chunk.copy_id(&chunk.copies[0]),
-            lost: true,
-        };
+        let ids: Vec<_> = chunk.copies.iter().map(|copy| chunk.copy_id(copy)).collect();
         let blob = gateway.blob();
         let body = Gateway::body(blob, (BYTES, BYTES), 0, vec![chunk], gateway.class(&node).await);
         let reply = gateway.submit(&node, gateway.finalize("object", body)).await;
         assert!(matches!(reply, Ok(Reply::Stored { .. })), "{reply:?}");
-        let damage = Command::ReportDamaged {
-            vendor: vendors[0].id,
-            copies: vec![lost],
-        };
-        node.metad.propose(&damage).await.unwrap();
+        for &shard in lost_shards {
+            let damage = Command::ReportDamaged {
+                vendor: vendors[shard].id,
+                copies: vec![DamagedCopy {
+                    copy: ids[shard],
+                    lost: true,
+                }],
+            };
+            node.metad.propose(&damage).await.unwrap();
+        }
         Self {
             node,
             vendors,
@@ -99,6 +102,25 @@ impl DegradedStripe {
             ..Heartbeat::new(vendor.id, vec![device(GIB)])
         };
         self.node.metad.heartbeat(heartbeat).await.unwrap()
+    }
+
+    /// Drains the vendor of the last shard, and returns its order to send that shard.
+    async fn drain(&self) -> SendOrder {
+        let drain = Command::DrainVendor {
+            vendor: self.vendors[2].id,
+            drain: true,
+            forced: false,
+        };
+        assert_eq!(self.node.metad.propose(&drain).await.unwrap(), Reply::Done);
+        let mut orders = Vec::new();
+        eventually("the shard is ordered to move", async || {
+            for vendor in &self.vendors {
+                orders.extend(self.report(vendor, Vec::new()).await.send);
+            }
+            !orders.is_empty()
+        })
+        .await;
+        orders.remove(0)
     }
 
     /// Waits until one of the vendors without a shard is ordered to rebuild.
@@ -140,7 +162,7 @@ fn stored(signer: &Vendor, order: &RebuildOrder, digest: Digest) -> RebuildResul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rebuild_waits_for_a_vendor_that_supports_it() {
-    let stripe = DegradedStripe::new().await;
+    let stripe = StoredStripe::without(&[0]).await;
     eventually("the repair status gives the reason", async || {
         for vendor in &stripe.vendors {
             assert_eq!(vendor.report(&stripe.node).await.unwrap().rebuild, []);
@@ -158,7 +180,7 @@ async fn rebuild_waits_for_a_vendor_that_supports_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lying_rebuilders_neither_corrupt_the_stripe_nor_harm_its_sources() {
-    let stripe = DegradedStripe::new().await;
+    let stripe = StoredStripe::without(&[0]).await;
     let before = stripe.chunk().row;
     assert_eq!(stripe.chunk().health, Health::Last);
 
@@ -200,4 +222,33 @@ async fn lying_rebuilders_neither_corrupt_the_stripe_nor_harm_its_sources() {
     assert_eq!(row.count_distinct(|copy| copy.state == CopyState::Good), 3);
     let rebuilt = row.find(honest.id, order.copy().unwrap());
     assert_eq!(rebuilt.and_then(|copy| copy.shard()), Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drain_rebuilds_a_shard_that_its_vendor_fails_to_send() {
+    let stripe = StoredStripe::without(&[]).await;
+    let (send, drained) = (stripe.drain().await, stripe.vendors[2].id);
+    let heartbeat = Heartbeat {
+        sent: vec![SendResult {
+            copy: send.copy,
+            to: send.header.route[0].vendor,
+            lease: send.header.route[0].lease,
+            result: Err(ChunkRejection::Link("connection refused".to_owned())),
+        }],
+        ..Heartbeat::new(drained, vec![device(GIB)])
+    };
+    stripe.node.metad.heartbeat(heartbeat).await.unwrap();
+    let (rebuilder, order) = stripe.next_order().await;
+    assert!(order.sources.iter().all(|source| source.vendor != drained));
+    stripe
+        .report(rebuilder, vec![stored(rebuilder, &order, order.digest)])
+        .await;
+    assert_eq!(stripe.chunk().health, Health::Full);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn drain_moves_the_remaining_shard_of_a_lost_chunk() {
+    let stripe = StoredStripe::without(&[0, 1]).await;
+    assert_eq!(stripe.chunk().health, Health::Lost);
+    assert_eq!(stripe.drain().await.digest, Digest::of(&[2]));
 }

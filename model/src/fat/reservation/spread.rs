@@ -254,10 +254,7 @@ fn assign(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fi
         offer.assigned = allowance.take(at, first[at]);
     }
     let part = (fits / PARTS).max(share_space(class, class.chunk_bytes));
-    loop {
-        let Some((at, bytes)) = next_assignment(pool, offers, fits, &|at| allowance.spare(at)) else {
-            break;
-        };
+    while let Some((at, bytes)) = next_assignment(pool, offers, fits, &|at| allowance.spare(at)) {
         offers[at].assigned += allowance.take(at, bytes.min(part));
     }
     let assigned = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.assigned)));

@@ -23,7 +23,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::sync::Arc;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use ullage_model::fat::rows::ErasureCode;
 use ullage_model::ids::{CopyId, Digest};
@@ -84,10 +84,16 @@ impl Rebuilder {
             } else {
                 CONCURRENT_REBUILDS
             };
+            // An order that could not read yet stays in the queue. Once started, the leader would abort it for
+            // lack of progress.
             while running.len() < limit
+                && let Ok(mut reads) = self.reads.try_acquire()
                 && let Some((copy, order)) = self.queue.start_next(&self.traffic)
             {
-                running.push(self.carry_out(copy, order));
+                for more in (1..order.shape.data_shards).map_while(|_| self.reads.try_acquire().ok()) {
+                    reads.merge(more);
+                }
+                running.push(self.carry_out(copy, order, reads));
             }
             tokio::select! {
                 biased;
@@ -97,9 +103,9 @@ impl Rebuilder {
         }
     }
 
-    async fn carry_out(&self, copy: CopyId, order: RebuildOrder) {
+    async fn carry_out(&self, copy: CopyId, order: RebuildOrder, reads: SemaphorePermit<'_>) {
         let (started, mut faults) = (Instant::now(), Vec::new());
-        let result = self.rebuild(copy, order, &mut faults).await;
+        let result = self.rebuild(copy, order, reads, &mut faults).await;
         let outcome = if result.is_ok() { "rebuilt" } else { "failed" };
         self.metrics.rebuilds.with_label_values(&[outcome]).inc();
         self.queue.finish(RebuildResult { copy, faults, result });
@@ -111,6 +117,7 @@ impl Rebuilder {
         &self,
         copy: CopyId,
         order: RebuildOrder,
+        reads: SemaphorePermit<'_>,
         faults: &mut Vec<(u8, SourceFault)>,
     ) -> Result<SignedReceipts, RebuildFailure> {
         let header = order.header.clone();
@@ -119,7 +126,11 @@ impl Rebuilder {
             .map_err(RebuildFailure::NotStored)?;
         let memory = self.intake.reserve(memory_needed(&order)?).await;
         let memory = memory.map_err(RebuildFailure::NotStored)?;
-        let shards = self.read_sources(copy, &order, faults).await?;
+        let shards = self
+            .read_sources(copy, &order, reads.num_permits(), faults)
+            .await?;
+        drop(reads);
+        self.queue.work.notify_one();
         let digest = order.digest;
         let decoded = self.storage.workers.blocking(move || decode(&order, &shards));
         let stopped = |_| RebuildFailure::NotStored(ChunkRejection::NotReady);

@@ -27,12 +27,13 @@ impl Rebuilder {
         &self,
         copy: CopyId,
         order: &RebuildOrder,
+        concurrent_reads: usize,
         faults: &mut Vec<(u8, SourceFault)>,
     ) -> Result<Vec<(u8, Vec<u8>)>, RebuildFailure> {
         let needed = usize::from(order.shape.data_shards);
         let (mut unused, mut reads, mut shards) = (order.sources.iter(), FuturesUnordered::new(), Vec::new());
         loop {
-            while shards.len() + reads.len() < needed {
+            while shards.len() + reads.len() < needed && reads.len() < concurrent_reads {
                 let source = unused.next().ok_or(RebuildFailure::TooFewSources)?;
                 reads.push(async move { (source, self.read_source(copy, order, source).await) });
             }
@@ -60,7 +61,6 @@ impl Rebuilder {
         source: &RebuildSource,
     ) -> Result<Vec<u8>, SourceFault> {
         let not_ready = || SourceFault::Unavailable(ChunkRejection::NotReady);
-        let _permit = self.reads.acquire().await.map_err(|_| not_ready())?;
         let request = ShardReadRequest {
             session: order.header.owner,
             source: source.vendor,
