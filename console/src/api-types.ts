@@ -313,6 +313,18 @@ export interface CompletedBackup {
   time_ms: number;
 }
 
+/** The settings and progress of converting chunks to the layout of their class. */
+export interface ConversionState {
+  /** The chunks that are not yet in the layout of their class. */
+  chunks_remaining: number;
+  /** Why the last conversion failed, or null if the last pass over the remaining chunks had no failure. */
+  last_failure: string | null;
+  /** The rate limit for the whole cluster, or null for no limit. */
+  limit_bytes_per_second: number | null;
+  /** Whether these moves are paused. */
+  paused: boolean;
+}
+
 /** A user that was just created. */
 export interface CreatedUser {
   /** Its access key. */
@@ -401,6 +413,8 @@ export interface Estimate {
   bytes: number;
   /** The storage class. */
   class: string;
+  /** Usable space, fault tolerance, repair traffic and conversion. Null below format level 7. */
+  layout: EstimatedLayout | null;
   /** Their cost for 30 days, in millionths of the cluster's currency. */
   month_micro: number;
   /** The moves of existing copies that the change would cause. */
@@ -413,6 +427,36 @@ export interface Estimate {
   summary: string[];
   /** All vendors, with what they would store or why they are not eligible. */
   vendors: EstimatedVendor[];
+}
+
+/** The conversion of stored chunks between copies and shards, or to another number of shards. */
+export interface EstimatedConversion {
+  /** The number of chunks to convert. */
+  chunks: number;
+  /** The disk space of the present layout, which would be freed. */
+  freed_bytes: number;
+  /** The bytes that gateways would read. */
+  read_bytes: number;
+  /** The bytes that gateways would write, which is also the disk space of the new layout. */
+  written_bytes: number;
+}
+
+/** The costs and the protection of a class's copies or shards. */
+export interface EstimatedLayout {
+  /** The conversion of stored chunks that the change would cause. */
+  conversion: EstimatedConversion;
+  /** The bytes that repair would transfer if the removed vendors were lost instead of drained. */
+  repair_bytes: number;
+  /** The bytes that repair transfers for each byte of disk space that is lost. */
+  repair_factor: number;
+  /** The disk space that a large object occupies, as a percentage of its size. */
+  space_percent: number;
+  /** The bytes of large objects that fit into the space that is free now. */
+  usable_bytes: number;
+  /** The number of vendors that may be lost at the same time without losing data. */
+  vendor_losses: number;
+  /** The number of whole zones that may be lost at the same time, as far as the class guarantees it. */
+  zone_losses: number;
 }
 
 /** The moves of existing copies that a change would cause. */
@@ -822,7 +866,7 @@ export interface Members {
   members: Member[];
 }
 
-/** A change to repair or rebalancing. Exactly one field must be set. */
+/** A change to repair, rebalancing or conversion. Exactly one field must be set. */
 export interface MoveChange {
   /** A rate such as `50MiB/s`, or `none`. */
   limit?: string | null;
@@ -830,7 +874,7 @@ export interface MoveChange {
   paused?: boolean | null;
 }
 
-/** The operator's settings for repair or rebalancing. */
+/** The operator's settings for repair, rebalancing or conversion. */
 export interface MoveControl {
   /** The rate limit for the whole cluster, or null for no limit. */
   limit_bytes_per_second: number | null;
@@ -1362,6 +1406,8 @@ export interface Status {
   cluster: string;
   /** The cluster's monotonic time in milliseconds. */
   cluster_time_ms: number;
+  /** The progress of conversion between whole copies and shards. Absent if no chunk awaits it. */
+  conversion?: ConversionState | null;
   /** The names of vendors that failed repeated audits. Absent if there are none. */
   distrusted?: string[];
   /** The cluster's incarnation, which a restore from a backup increases. */
@@ -1788,6 +1834,15 @@ export interface Routes {
     body: ClassRule;
     response: Class;
   };
+  /** Returns the progress of converting chunks between whole copies and shards */
+  "GET /v1/conversion": {
+    response: ConversionState;
+  };
+  /** Pauses, resumes or limits conversion */
+  "PUT /v1/conversion": {
+    body: MoveChange;
+    response: ConversionState;
+  };
   /** Lists the events that affected an object's copies since it was stored, oldest first */
   "GET /v1/fat/history": {
     query: {
@@ -1849,6 +1904,8 @@ export interface Routes {
       without?: string;
       rate?: string;
       copies?: number;
+      data_shards?: number;
+      parity_shards?: number;
       zones?: number;
       max_price?: number;
       device_class?: string;
