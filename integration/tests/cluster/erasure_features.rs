@@ -360,8 +360,9 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
     settle::until(settle::deadline(), &check).await?;
     fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
     settle::until(settle::deadline(), async || {
-        let status = fixture.json(&["status"])?;
-        ensure!(status["quarantined_bytes"] == 0, "{status}");
+        for vendor in fixture.rows(&["vendor", "list"])? {
+            ensure!(vendor["quarantined_bytes"] == 0, "{vendor}");
+        }
         Ok(())
     })
     .await?;
