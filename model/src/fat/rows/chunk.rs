@@ -12,6 +12,7 @@ use crate::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
 use crate::planted::{Defect, is_planted};
 use crate::units::disk_space;
 use serde::de::Error as _;
+use serde::ser::SerializeStruct as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// What a vendor knows about the bytes of a copy.
@@ -251,20 +252,17 @@ fn decode_entry(entry: Entry) -> Result<CopyRow, Box<Stripe>> {
 
 impl Serialize for CopyRow {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self {
-            vendor,
-            lease,
-            device_class,
-            pieces,
-            score,
-            state,
-            kind,
-        } = self;
-        if *kind == CopyKind::Whole {
-            return (vendor, lease, device_class, pieces, score, state).serialize(serializer);
+        let mut row = serializer.serialize_struct("CopyRow", 6)?;
+        row.serialize_field("vendor", &self.vendor)?;
+        row.serialize_field("lease", &self.lease)?;
+        row.serialize_field("device_class", &self.device_class)?;
+        row.serialize_field("pieces", &self.pieces)?;
+        row.serialize_field("score", &self.score)?;
+        match &self.kind {
+            CopyKind::Whole => row.serialize_field("state", &self.state)?,
+            kind => row.serialize_field("state", &LastField::<_, ()>::WithKind(self.state, kind))?,
         }
-        let last = LastField::<_, ()>::WithKind(*state, kind);
-        (vendor, lease, device_class, pieces, score, last).serialize(serializer)
+        row.end()
     }
 }
 
@@ -293,19 +291,15 @@ impl Serialize for CodedEntries<'_> {
 
 impl Serialize for ChunkRow {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self {
-            chunk,
-            plaintext_bytes,
-            digest,
-            copies,
-            stripe,
-        } = self;
-        match stripe {
-            None => (chunk, plaintext_bytes, digest, copies).serialize(serializer),
-            Some(stripe) => {
-                (chunk, plaintext_bytes, digest, CodedEntries(copies, stripe)).serialize(serializer)
-            }
+        let mut row = serializer.serialize_struct("ChunkRow", 4)?;
+        row.serialize_field("chunk", &self.chunk)?;
+        row.serialize_field("plaintext_bytes", &self.plaintext_bytes)?;
+        row.serialize_field("digest", &self.digest)?;
+        match &self.stripe {
+            None => row.serialize_field("copies", &self.copies)?,
+            Some(stripe) => row.serialize_field("copies", &CodedEntries(&self.copies, stripe))?,
         }
+        row.end()
     }
 }
 
