@@ -10,6 +10,7 @@ use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::query;
 use ullage_model::fat::query::{CopyVerdict, UnderReplicatedChunk};
 use ullage_model::fat::rows::{ChunkCounts, ChunkLocation, Health};
+use ullage_model::fat::salvage::wildcard_id;
 use ullage_model::ids::{CopyId, Digest, Epoch, LeaseId, VendorId};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -85,10 +86,10 @@ fn adopting_moved_copies_recovers_a_lost_chunk() {
         fixture.damage(moved, at);
     }
     assert_eq!(fixture.health(moved), Health::Lost);
-    let chunk = fixture.chunk(moved).row.chunk;
+    let lost = fixture.chunk(moved).row;
     assert_eq!(
         under_replicated(&fixture),
-        [UnderReplicatedChunk { place: moved, chunk }]
+        [lost.chunk, wildcard_id(&lost.digest)].map(|chunk| UnderReplicatedChunk { place: moved, chunk })
     );
     let rejected = fixture.world.rejected(&Command::EndQuarantine { forced: false });
     assert!(
@@ -275,13 +276,14 @@ fn lists_under_replicated_chunks_in_pages() {
             break;
         }
     }
-    let lost_first = [0, 2, 4, 1, 3].map(|number: usize| places[number]);
+    // A lost chunk has a second entry, for its converted copies.
+    let lost_first = [0, 0, 2, 2, 4, 4, 1, 3].map(|number: usize| places[number]);
     assert_eq!(listed, lost_first);
     let list_for_second =
         |limit| query::under_replicated(&fixture.world.rows, fixture.vendors[1], None, limit).unwrap();
     assert_eq!(
         list_for_second(10).0.len(),
-        3,
+        3 * 2,
         "the vendor has good copies of the other chunks"
     );
     assert_eq!(list_for_second(0), (Vec::new(), None));

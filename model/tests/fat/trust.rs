@@ -213,6 +213,7 @@ fn older_gateways_preserve_the_limit_and_receive_only_known_verdicts() {
     set_probation(&mut cluster, 0, Some(3));
     let verdict = |query: Query| match evaluate(&cluster.world.rows, &query).unwrap() {
         QueryResponse::WhatIf(Ok(result)) => result.vendors[0].1.map(|(verdict, _)| verdict),
+        QueryResponse::Prediction(Ok(it)) => it.result.vendors[0].1.map(|(verdict, _)| verdict),
         other => panic!("{other:?}"),
     };
     let old = WhatIf1 {
