@@ -20,7 +20,7 @@ test("a stale form does not reduce a class's copies or remove a bucket's quota",
     await setCopies(3);
     await submit(page, "Review");
     await expectError(page, "Save", CHANGED);
-    await see(page.locator("tr", { hasText: "COLD" }), /^3$/);
+    await see(page.locator("tr", { hasText: "COLD" }), /^3 copies$/);
 
     await go(page, "#/buckets/cellar/settings");
     await press(page, "Edit quota");

@@ -92,9 +92,9 @@ async fn vendor_with_the_last_copy_waits_for_repair_after_sigterm() -> anyhow::R
     store.cluster.agents[index].daemon.signal(Signal::TERM)?;
     settle::until(TIMEOUT, async || {
         let log = store.cluster.agents[index].daemon.log()?;
-        ensure!(log.contains("one copy left"), "{log}");
+        ensure!(log.contains("no spare copy"), "{log}");
         let vendors = json(&store.admin, &["vendor", "list"])?;
-        ensure!(vendors.to_string().contains("one copy left"), "{vendors}");
+        ensure!(vendors.to_string().contains("no spare copy"), "{vendors}");
         Ok(())
     })
     .await?;
