@@ -11,6 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::AuditOutcome;
 use ullage_model::ids::{CopyId, Digest, VendorId};
 use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
@@ -26,6 +27,17 @@ pub(crate) struct OpenAudit {
     /// Another vendor caused it, so only a wrong proof counts. Otherwise false accusations could multiply the
     /// penalties of a slow vendor, or shorten the probation of an accomplice.
     pub(crate) is_requested: bool,
+}
+
+impl OpenAudit {
+    /// Returns `None` if the outcome does not count.
+    fn finish(&self, vendor: VendorId, outcome: AuditOutcome) -> Option<FinishedAudit> {
+        (!self.is_requested || outcome == AuditOutcome::Wrong).then_some(FinishedAudit {
+            vendor,
+            copy: self.order.copy,
+            outcome,
+        })
+    }
 }
 
 /// An audit that has ended.
@@ -129,14 +141,24 @@ impl Audits {
     pub(crate) fn end(&self, vendor: VendorId, open: &OpenAudit, outcome: AuditOutcome) {
         let mut inner = self.lock();
         inner.vendors.insert(vendor, None);
-        if open.is_requested && outcome != AuditOutcome::Wrong {
-            return;
-        }
-        inner.finished.push_back(FinishedAudit {
-            vendor,
-            copy: open.order.copy,
-            outcome,
-        });
+        inner.finished.extend(open.finish(vendor, outcome));
+    }
+
+    /// Ends the open audit of `vendor` if it reports the challenged copy in `damaged`. The caller must commit
+    /// the outcome before that report. Otherwise repair may remove the copy first, and the audit of a removed
+    /// copy does not count.
+    pub(crate) fn end_if_reported(&self, vendor: VendorId, damaged: &[DamagedCopy]) -> Option<FinishedAudit> {
+        let mut inner = self.lock();
+        let slot = inner.vendors.get_mut(&vendor)?;
+        let challenged = slot.as_ref()?.order.copy;
+        let outcome = if damaged.iter().find(|it| it.copy == challenged)?.lost {
+            // The challenge stays outstanding, so the report gets the smaller penalty for a lost device.
+            AuditOutcome::Inconclusive
+        } else {
+            tracing::warn!(%vendor, copy = %challenged, reason = %AuditReadError::Damaged, "vendor failed a storage audit");
+            AuditOutcome::Wrong
+        };
+        slot.take()?.finish(vendor, outcome)
     }
 
     /// Removes and returns the oldest outcome. An outcome is never retried, because a proposal that seemed to

@@ -2,12 +2,14 @@
 //! earlier leaders acknowledged, and ends when another node becomes the leader. It owns all of the leader's
 //! unreplicated state.
 
-use super::audits::Audits;
+use super::audits::{Audits, FinishedAudit};
 use super::health::HealthState;
 use super::moves::Moves;
 use super::soft_state::SoftState;
 use std::time::Duration;
+use ullage_model::command::Command;
 use ullage_model::fat::choice::VendorLoad;
+use ullage_model::fat::rows::AuditOutcome;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficState;
 
@@ -28,6 +30,23 @@ pub(crate) struct Leadership {
 }
 
 impl Leadership {
+    /// Orders a scrub if the proof was wrong, and returns the command that records the outcome.
+    pub(crate) fn conclude_audit(&self, audit: FinishedAudit) -> Command {
+        let FinishedAudit {
+            vendor,
+            copy,
+            outcome,
+        } = audit;
+        if outcome == AuditOutcome::Wrong {
+            self.soft.scrubs.damage_found(vendor, [copy]);
+        }
+        Command::NoteAudit {
+            vendor,
+            copy,
+            outcome,
+        }
+    }
+
     /// Returns the load that the vendor last reported.
     pub(crate) fn load_of(&self, vendor: VendorId) -> VendorLoad {
         let report = self.soft.vendor(vendor);

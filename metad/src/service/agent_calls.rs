@@ -147,6 +147,11 @@ impl Metad {
         for outcome in heartbeat.outcomes {
             all_accepted &= self.process_outcome(&leadership, &row, outcome).await?;
         }
+        if let Some(audit) = leadership.audits.end_if_reported(vendor, &heartbeat.damaged) {
+            all_accepted &= self
+                .propose_from_report(vendor, leadership.conclude_audit(audit))
+                .await?;
+        }
         for copies in heartbeat.damaged.chunks(COPIES_PER_BATCH) {
             tracing::warn!(%vendor, copies = copies.len(), "vendor reported damaged copies");
             let copies = copies.to_vec();

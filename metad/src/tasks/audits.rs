@@ -15,10 +15,9 @@
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use crate::leader::audits::{FinishedAudit, OpenAudit};
+use crate::leader::audits::OpenAudit;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_model::command::Command;
 use ullage_model::fat::audit::AUDITS_LEVEL;
 use ullage_model::fat::chunks;
 use ullage_model::fat::query;
@@ -47,21 +46,8 @@ pub(super) struct AuditScheduler {
 
 impl Task for AuditScheduler {
     fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
-        let audits = &context.leadership.audits;
-        if let Some(finished) = audits.take_finished() {
-            let FinishedAudit {
-                vendor,
-                copy,
-                outcome,
-            } = finished;
-            if outcome == AuditOutcome::Wrong {
-                context.leadership.soft.scrubs.damage_found(vendor, [copy]);
-            }
-            return Ok(TaskAction::Propose(Command::NoteAudit {
-                vendor,
-                copy,
-                outcome,
-            }));
+        if let Some(finished) = context.leadership.audits.take_finished() {
+            return Ok(TaskAction::Propose(context.leadership.conclude_audit(finished)));
         }
         let state = context.metad.stale();
         let rows = state.snapshot();

@@ -1,18 +1,19 @@
 //! Storage audits classify each vendor by its responses. Only vendors that send false proofs or fail
 //! repeatedly are drained.
 
-use crate::fakes::{GIB, Gateway, Node, Vendor, eventually};
+use crate::fakes::{GIB, Gateway, Node, Vendor, device, eventually};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use tempfile::TempDir;
 use ullage_model::digest_tree::{Excerpt, ExcerptBuilder};
+use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::StandingRow;
 use ullage_model::ids::{ChunkId, CopyId, Digest, VendorId};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::units::stored_bytes;
-use ullage_protocol::agent::HeartbeatReply;
+use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::audit::{AuditOrder, AuditReadError, AuditResponse};
 
 /// Plaintext size of each chunk. It spans several leaves of the digest tree.
@@ -322,4 +323,33 @@ async fn records_which_vendors_do_not_support_audits() {
         .await;
     }
     node.stop(data_dir.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audit_is_recorded_before_repair_can_remove_the_copy_that_it_found_damaged() {
+    for (lost, wrong, points) in [(false, 1, 50), (true, 0, 13)] {
+        let data_dir = TempDir::new().unwrap();
+        let behaviours = [AuditBehaviour::NoResponse; 2];
+        let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 60_000, &behaviours).await;
+        let mut orders = Vec::new();
+        eventually("the vendor is challenged", async || {
+            orders = vendors[0].report(&node).await;
+            !orders.is_empty()
+        })
+        .await;
+        let (vendor, copy) = (vendors[0].vendor.id, orders[0].copy);
+        let heartbeat = Heartbeat {
+            damaged: vec![DamagedCopy { copy, lost }],
+            audits: Some(Vec::new()),
+            ..Heartbeat::new(vendor, vec![device(GIB)])
+        };
+        node.metad.heartbeat(heartbeat).await.unwrap();
+        let standing = standings(&node).await.remove(&vendor).unwrap_or_default();
+        assert_eq!(
+            (standing.audits.wrong, standing.points),
+            (wrong, points),
+            "{standing:?}"
+        );
+        node.stop(data_dir.path()).await;
+    }
 }
