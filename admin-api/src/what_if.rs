@@ -12,6 +12,7 @@ use crate::verdicts::{describe_exclusion, describe_rule};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::fat::capacity::full_chunk_rule;
 use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorRow, default_write_quorum};
 use ullage_model::fat::what_if::{LayoutEffects, PredictedMoves, WhatIf, WhatIfResult};
 use ullage_model::ids::VendorId;
@@ -249,6 +250,8 @@ impl Estimate {
         let seconds = rate.map(|rate| simulation.moves.bytes / rate);
         let mut summary = Vec::new();
         let rule_text = describe_rule(class);
+        let eligible = vendors.iter().filter(|it| it.refused.is_none()).count() as u64;
+        let shortage = describe_vendor_shortage(class, eligible);
         if bytes > 0 {
             let subject = format!("{} in class {} ({rule_text})", format_bytes(bytes), class.name);
             let vendor_count = vendors.iter().filter(|it| it.room > 0).count();
@@ -259,6 +262,7 @@ impl Estimate {
             );
             match bytes.saturating_sub(simulation.short_bytes) {
                 fit if fit == bytes => summary.push(format!("{subject} {usage}.")),
+                0 if shortage.is_some() => summary.push(format!("{subject} would not fit in this layout.")),
                 0 => summary.push(format!("{subject} would not fit: no space is available.")),
                 fit => {
                     let all = u128::from(month) * u128::from(bytes) / u128::from(fit);
@@ -272,6 +276,7 @@ impl Estimate {
         } else {
             summary.push(format!("Class {}: {rule_text}.", class.name));
         }
+        summary.extend(shortage);
         let layout = effects.map(|effects| EstimatedLayout::new(class, effects));
         let converts = layout.as_ref().is_some_and(|it| it.conversion.chunks > 0);
         // "No copy would have to be moved" would be misleading next to a conversion.
@@ -304,6 +309,24 @@ impl Estimate {
             },
         }
     }
+}
+
+/// Explains that `eligible` vendors are too few for a full chunk of `class`, if they are.
+fn describe_vendor_shortage(class: &ClassRow, eligible: u64) -> Option<String> {
+    let needed = u64::from(full_chunk_rule(class).copies);
+    let consequence = match class.data_shards {
+        Some(_) => {
+            " Until there are enough, writes would use fewer data shards or fail, and conversion would wait."
+        }
+        None => "",
+    };
+    (eligible < needed).then(|| {
+        format!(
+            "The layout needs {}, but {} eligible.{consequence}",
+            count(needed, "vendor", "vendors"),
+            count(eligible, "is", "are")
+        )
+    })
 }
 
 /// Describes the copies that would be moved, how long that would take, and the copies that could not be

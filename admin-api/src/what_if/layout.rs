@@ -105,7 +105,7 @@ impl EstimatedLayout {
         }
         let zones = match self.zone_losses {
             0 => String::new(),
-            zones => format!(" or {}", count(zones, "zone", "zones")),
+            zones => format!(" or at least {}", count(zones, "zone", "zones")),
         };
         format!(
             "The data survives the loss of {}{zones}. Repair transfers {} per byte lost.",

@@ -214,6 +214,11 @@ async fn reservation_and_what_if_count_shards_instead_of_copies() -> anyhow::Res
         layout["usable_bytes"] == 0,
         "five vendors hold no full stripe: {estimate}"
     );
+    let summary = estimate["summary"].to_string();
+    ensure!(
+        summary.contains("needs 6 vendors, but 5 are eligible") && !summary.contains("no space"),
+        "{summary}"
+    );
 
     let estimate = what_if(&admin, &["--data-shards", "2", "--parity-shards", "1"])?;
     let conversion = &estimate["layout"]["conversion"];

@@ -67,7 +67,11 @@ fn find(rows: &[VendorRow], name: &str) -> Result<VendorId> {
         name: &row.name,
         is_removed: row.state == VendorState::Revoked,
     });
-    names::find(vendors, name).ok_or_else(|| AdminError::not_found(format!("there is no vendor {name}")))
+    names::find(vendors, name).ok_or_else(|| {
+        AdminError::not_found(format!(
+            "there is no vendor named {name}: specify a name or a bare number from the vendor list"
+        ))
+    })
 }
 
 /// Returns the combined send rate of the vendors in bytes per second. Uses the rate of their current moves if
