@@ -1,6 +1,7 @@
 //! Rebuilds of shards between agents on real files, with sources that are missing or serve wrong data.
 
 use crate::support::*;
+use crate::traffic::config_at;
 use bytes::Bytes;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -27,7 +28,7 @@ struct Stripe {
     shards: Vec<Bytes>,
     agents: Vec<RunningAgent>,
     peers: Arc<Peers>,
-    _directory: TempDir,
+    directory: TempDir,
 }
 
 fn vendor_of(shard: u8) -> VendorId {
@@ -38,12 +39,12 @@ fn copy_of(shard: u8) -> CopyId {
     copy(1, u32::from(shard) + 1)
 }
 
-fn shard_token(shard: u8, reader: VendorId) -> AccessToken {
+fn shard_token(shard: u8, reader: VendorId, is_urgent: bool) -> AccessToken {
     let body = AccessTokenBody {
         action: TokenAction::ReadShard {
             copy: copy_of(shard),
             reader,
-            is_urgent: false,
+            is_urgent,
         },
         ..write_token_body(vendor_of(shard), LeaseId(0))
     };
@@ -92,8 +93,19 @@ impl Stripe {
             shards,
             agents,
             peers,
-            _directory: directory,
+            directory,
         }
+    }
+
+    /// Restarts `vendor` as if it had used `percent` of its monthly traffic limit.
+    async fn restart_at(&mut self, percent: u64, vendor: VendorId) {
+        let index = vendor.0 as usize - 1;
+        self.agents.remove(index).stop().await;
+        let config = config_at(percent, &self.directory.path().join(vendor.0.to_string()));
+        let metad = FakeMetad::new(vendor.0);
+        let environment = environment(Arc::clone(&metad), Arc::clone(&self.peers));
+        self.agents
+            .insert(index, start_with(config, environment, metad, &self.peers).await);
     }
 
     fn rebuilder(&self) -> &RunningAgent {
@@ -109,7 +121,7 @@ impl Stripe {
             copy: copy_of(shard),
             plaintext_bytes: length(shard),
             digest: digest(shard),
-            access_token: shard_token(shard, REBUILDER),
+            access_token: shard_token(shard, REBUILDER, false),
         };
         let rebuilt = CopyId {
             lease: REBUILT,
@@ -244,7 +256,7 @@ async fn shard_token_allows_one_reader_to_read_one_copy() {
         source: vendor_of(0),
         reader: REBUILDER,
         copy: copy_of(0),
-        access_token: shard_token(0, REBUILDER),
+        access_token: shard_token(0, REBUILDER, false),
     };
     assert!(source.read_shard(allowed.clone()).await.is_ok());
     for request in [
@@ -279,4 +291,58 @@ async fn shard_token_allows_one_reader_to_read_one_copy() {
         source.read(ordinary).await.err(),
         Some(ChunkRejection::AccessToken(_))
     ));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn source_at_its_monthly_limit_serves_only_urgent_rebuilds() {
+    let mut stripe = Stripe::store(&[]).await;
+    stripe.restart_at(96, vendor_of(0)).await;
+    let result = stripe.rebuild(stripe.order(1)).await;
+    assert_eq!(
+        result.faults,
+        [(0, SourceFault::Unavailable(ChunkRejection::Overloaded))]
+    );
+    stripe.check_rebuilt(1, &result).await;
+
+    let mut urgent = stripe.order(2);
+    urgent.sources[0].access_token = shard_token(0, REBUILDER, true);
+    let result = stripe.rebuild(urgent).await;
+    assert_eq!(result.faults, []);
+    stripe.check_rebuilt(2, &result).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rebuilder_that_has_used_up_its_monthly_limit_reads_no_source() {
+    // Reading the wrong shard would be reported as a fault.
+    let mut stripe = Stripe::store(&[1]).await;
+    stripe.restart_at(100, REBUILDER).await;
+    let RebuildResult { faults, result, .. } = stripe.rebuild(stripe.order(0)).await;
+    assert_eq!(faults, []);
+    assert!(
+        matches!(
+            result,
+            Err(RebuildFailure::NotStored(ChunkRejection::Full { .. }))
+        ),
+        "{result:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn order_is_not_started_while_another_rebuild_uses_all_reads() {
+    let stripe = Stripe::store(&[]).await;
+    *stripe.peers.stalled.lock().unwrap() = Some(vendor_of(1));
+    let mut slow = stripe.order(0);
+    slow.shape.data_shards = 4;
+    slow.sources = vec![slow.sources[0].clone(); 4];
+    let RunningAgent { agent, metad, .. } = stripe.rebuilder();
+    metad.with(|state| state.rebuild = vec![slow, stripe.order(1)]);
+    agent.trigger_heartbeat();
+    metad
+        .until("a rebuild is running", |state| state.rebuilding > 0)
+        .await;
+    metad.exchange(agent).await;
+    assert_eq!(
+        metad.with(|state| (state.rebuilding, state.rebuilt.len())),
+        (1, 0)
+    );
 }

@@ -20,8 +20,8 @@ async fn start(vendor: u64, config: Config, peers: &Arc<Peers>) -> RunningAgent 
     start_with(config, environment(metad.clone(), peers.clone()), metad, peers).await
 }
 
-/// Starts an agent that has used `percent` of its monthly limit.
-async fn start_at(percent: u64, dir: &Path) -> RunningAgent {
+/// Prepares the stopped agent in `dir` as if it had used `percent` of its monthly limit, and returns its settings.
+pub fn config_at(percent: u64, dir: &Path) -> Config {
     let config = Config {
         monthly_traffic: 10_000_000_000,
         ..config(dir, 1)
@@ -29,7 +29,7 @@ async fn start_at(percent: u64, dir: &Path) -> RunningAgent {
     let sent = percent * 100_000_000;
     let usage = format!(r#"{{"year": 2026, "month": 1, "sent_bytes": {sent}, "received_bytes": 0}}"#);
     std::fs::write(config.data.join("traffic"), usage).unwrap();
-    start(1, config, &Arc::default()).await
+    config
 }
 
 async fn send(to: &RunningAgent, header: ChunkHeader) -> Vec<HopReport> {
@@ -64,7 +64,7 @@ async fn rejects_client_writes_then_reads_then_moves_as_the_monthly_limit_is_use
     put_ok(&running.agent, copy(1, 0), BYTES, 1).await;
     running.stop().await;
     for (percent, serves_reads, accepts_moves) in [(85, true, true), (96, false, true), (100, false, false)] {
-        let running = start_at(percent, dir.path()).await;
+        let running = start(1, config_at(percent, dir.path()), &Arc::default()).await;
         let is_stored = async |request_id| {
             let header = ChunkHeader {
                 request_id,

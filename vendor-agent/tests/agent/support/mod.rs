@@ -88,6 +88,8 @@ pub struct MetadState {
     pub sent: Vec<SendResult>,
     /// Orders to rebuild shards. Each is repeated until the agent reports its result.
     pub rebuild: Vec<RebuildOrder>,
+    /// The number of running rebuilds in the last heartbeat.
+    pub rebuilding: usize,
     /// The reported results of rebuild orders.
     pub rebuilt: Vec<RebuildResult>,
     /// Orders to prove that parts of copies are stored.
@@ -130,6 +132,7 @@ impl FakeMetad {
             send: vec![],
             sent: vec![],
             rebuild: vec![],
+            rebuilding: 0,
             rebuilt: vec![],
             audits: vec![],
             heartbeat_responses: 0,
@@ -267,6 +270,10 @@ impl MetadClient for FakeMetad {
                 state.send.retain(|order| order.copy != sent.copy);
                 state.sent.push(sent.clone());
             }
+            state.rebuilding = heartbeat
+                .rebuilds
+                .as_ref()
+                .map_or(0, |report| report.running.len());
             for result in heartbeat.rebuilds.iter().flat_map(|report| &report.finished) {
                 state.rebuild.retain(|order| order.copy() != Some(result.copy));
                 state.rebuilt.push(result.clone());
