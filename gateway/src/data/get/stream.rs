@@ -29,6 +29,7 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument as _;
+use ullage_model::fat::rows::StripeShape;
 use ullage_model::ids::VersionId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{ByteRange, LocatedSpan, SpanLocation};
@@ -265,13 +266,19 @@ impl ObjectStream {
                 self.own_memory().await?;
             }
             // On slow links, waiting for a whole chunk would delay the first byte too much.
-            let stripe = (!is_head || !links.are_slow()).then(|| self.borrow_for_stripe(&span));
+            let stripe = self
+                .degraded_stripe(&span)
+                .filter(|_| !is_head || !links.are_slow());
+            let borrowed = stripe.and_then(|shape| self.borrow_for_stripe(span.bytes, shape));
             let in_shard = self.bytes_left_in_shard(&span);
-            let (memory, reach, stripe_memory) = if let Some((plain, shards)) = stripe.flatten() {
+            let (memory, reach, stripe_memory) = if let Some((plain, shards)) = borrowed {
                 (Arc::new(plain), Reach::Chunk, Some(shards))
             } else if is_head {
                 let (memory, max_bytes) = self.head_memory(remaining, in_shard, links).await?;
                 (memory, Reach::Bytes(max_bytes), None)
+            } else if stripe.is_some() {
+                // Reading ahead shard by shard would fetch the sources again for each missing shard.
+                return Ok(());
             } else {
                 let max_bytes = links.segment_bytes();
                 match self
@@ -302,22 +309,28 @@ impl ObjectStream {
         Ok(())
     }
 
-    /// If the read needs all of the chunk in `span` and some of its shards must be decoded, borrows memory for
-    /// the chunk's plaintext and for its shards.
-    fn borrow_for_stripe(&self, span: &LocatedSpan) -> Option<(Reservation, Reservation)> {
+    /// Returns the shape of the chunk in `span` if the read needs all of it and some of its shards must be decoded.
+    fn degraded_stripe(&self, span: &LocatedSpan) -> Option<StripeShape> {
         let SpanLocation::Chunk { offset: 0, row, .. } = &span.place else {
             return None;
         };
-        let shard_bytes = stripe_memory_bytes(row.shape()?);
         let is_whole =
             self.scheduled == span.offset && span.bytes.min(self.end - self.scheduled) == row.plaintext_bytes;
-        if !is_whole || !shards::is_degraded(&self.engine, &self.registered_read.session, row) {
-            return None;
-        }
+        row.shape()
+            .filter(|_| is_whole && shards::is_degraded(&self.engine, &self.registered_read.session, row))
+    }
+
+    /// Borrows memory for a chunk's plaintext and for its shards.
+    fn borrow_for_stripe(
+        &self,
+        plaintext_bytes: u64,
+        shape: StripeShape,
+    ) -> Option<(Reservation, Reservation)> {
+        let shard_bytes = stripe_memory_bytes(shape);
         let mut plain = self
             .engine
             .read_memory
-            .try_borrow(row.plaintext_bytes + shard_bytes)?;
+            .try_borrow(plaintext_bytes + shard_bytes)?;
         let shards = plain.split(shard_bytes);
         Some((plain, shards))
     }
