@@ -58,7 +58,7 @@ async fn converts_only_from_an_intact_whole_copy() {
 }
 
 /// Starts a new epoch in which the chunk's shards are lost, and their vendors offer them under the ids of a
-/// conversion. The first `liars` offer other bytes with a matching digest.
+/// conversion. The first `liars` offer other bytes with a matching digest, also as every unused parity shard.
 async fn lose_and_offer(coded: &Coded, row: &ChunkRow, liars: usize) {
     let (metad, agents) = (&coded.writer.metad, &coded.writer.agents);
     let above = Epoch::of(row.copies[0].lease.0);
@@ -74,17 +74,21 @@ async fn lose_and_offer(coded: &Coded, row: &ChunkRow, liars: usize) {
         if number < liars {
             bytes = Bytes::from_iter(bytes.iter().map(|byte| !byte));
         }
-        let offered = vec![OfferedCopy {
-            place: metad
-                .read(|rows| query::copy_place(rows, vendor, copy))
-                .unwrap()
-                .unwrap(),
-            copy: converted.copy_id(shard),
-            digest: Digest::of(&bytes),
-            device_class: shard.device_class.clone(),
-            pieces: shard.pieces,
-        }];
-        agents.insert_copy(vendor, converted.copy_id(shard), bytes);
+        let place = metad.read(|rows| query::copy_place(rows, vendor, copy));
+        let (place, mut offered) = (place.unwrap().unwrap(), Vec::new());
+        let unused = (6..16).filter(|_| number < liars);
+        for offered_as in shard.shard().into_iter().chain(unused) {
+            let mut copy = converted.copy_id(shard);
+            copy.chunk.counter = converted.chunk.counter + 1 + u32::from(offered_as);
+            agents.insert_copy(vendor, copy, bytes.clone());
+            offered.push(OfferedCopy {
+                place,
+                copy,
+                digest: Digest::of(&bytes),
+                device_class: shard.device_class.clone(),
+                pieces: shard.pieces,
+            });
+        }
         offers.push(Command::AdoptCopies { vendor, offered });
         let copies = vec![DamagedCopy { copy, lost: true }];
         metad.apply(&Command::ReportDamaged { vendor, copies }).await;

@@ -49,7 +49,9 @@ async fn read_layout(
     layout: &OfferedLayout,
 ) -> Result<Bytes, String> {
     let mut sources = layout.sources.clone();
-    sources.sort_by_cached_key(|_| engine.context.random.number());
+    // Vendors are drawn instead of shards, so that a liar gains nothing by offering many.
+    let (random, mut ranks) = (|| engine.context.random.number(), BTreeMap::new());
+    sources.sort_by_cached_key(|(_, source)| (*ranks.entry(source.vendor).or_insert_with(random), random()));
     let (mut shards, mut failure) = (BTreeMap::new(), String::new());
     for (shard, source) in sources {
         if shards.contains_key(&shard) {
