@@ -133,7 +133,7 @@ pub(super) async fn available_shape(
         return Ok(None);
     };
     let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
-    if online >= rule.copies || (online >= rule.write_quorum && can_be_completed(plan, &rule)) {
+    if online >= rule.copies || (online >= rule.write_quorum && can_be_completed(engine, plan, &rule)) {
         return Ok(Some(wanted));
     }
     let parity = class.parity_shards();
@@ -146,10 +146,22 @@ pub(super) async fn available_shape(
 
 /// Returns whether the vendors that are online, or only recently offline, could hold all shards under `rule`.
 /// Otherwise a stripe that is written without some shards would survive fewer losses indefinitely.
-fn can_be_completed(plan: &Plan, rule: &ClassRow) -> bool {
-    let view = plan.session.view();
+fn can_be_completed(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
+    let (view, now) = (plan.session.view(), plan.session.now().local);
+    let leased = plan.lease_pool.newest(&plan.class.name);
+    // An online vendor that the leader left out of the lease takes no data, for example because it is drained.
+    let may_take_data = |vendor| {
+        leased
+            .as_ref()
+            .is_some_and(|(_, vendors)| vendors.contains(&vendor))
+            || engine
+                .context
+                .paths
+                .seems_offline(vendor, view.state(vendor), now)
+    };
     let suitable = view.vendors.values().map(|info| &info.row).filter(|row| {
         matches!(row.state, VendorState::Healthy | VendorState::Stale)
+            && may_take_data(row.vendor)
             && placement::check_price_and_region(rule, row).is_ok()
             && placement::has_devices_for(rule, row)
     });

@@ -25,12 +25,13 @@ const POSTPONED_PER_SECOND: u64 = 10_000;
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Returns the pause between two passes over the repair queue. It is longer while the queue holds only
-/// postponed chunks, so that the leader does not rescan them continuously, and rebalancing can run.
+/// postponed or lost chunks, so that the leader does not rescan them continuously, and rebalancing can run.
 pub(super) fn pause_between_passes(counts: &ChunkCounts, postponed: u64) -> Duration {
     if counts.last > 0 || counts.misplaced > 0 || counts.degraded > postponed {
         return RESCAN_INTERVAL;
     }
-    Duration::from_secs(counts.degraded / POSTPONED_PER_SECOND).clamp(RESCAN_INTERVAL, PAUSE_MAX)
+    Duration::from_secs((counts.degraded + counts.lost) / POSTPONED_PER_SECOND)
+        .clamp(RESCAN_INTERVAL, PAUSE_MAX)
 }
 
 /// The constraints on moves during one planning step.

@@ -43,6 +43,7 @@ use ullage_model::fat::move_controls::{self, MoveControlsRow};
 use ullage_model::fat::moves::{Need, Obstacle, VendorView, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
+use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
@@ -374,7 +375,9 @@ impl MovePlanner {
             return Ok(PlanOutcome::Enough);
         }
         let is_draining = |view: &VendorView| view.plan.drain.is_some() && view.fill().0 > 0;
-        let lost = inputs.vendors.all.iter().any(is_draining).then_some(Health::Lost);
+        // A lost chunk can still have shards, which a drain must move.
+        let drains_shards = inputs.vendors.all.iter().any(is_draining) && may_have_shards(inputs.rows)?;
+        let lost = drains_shards.then_some(Health::Lost);
         for health in [Health::Last, Health::Degraded, Health::Misplaced]
             .into_iter()
             .chain(lost)
