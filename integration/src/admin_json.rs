@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
+use ullage_admin_api::moves::GetConversion;
 use ullage_admin_api::vendors::Invitation;
 use ullage_admin_api::{EncodedRequest, JsonRequest};
 use ullage_s3_client::signing::sha256_hex;
@@ -204,6 +205,8 @@ pub struct FatCopy {
     pub lease: Id,
     /// Number of pieces that the vendor split the copy into.
     pub pieces: u64,
+    /// The number of the shard, or `None` for a whole copy.
+    pub shard: Option<u8>,
     /// `good`, `bad`, `missing`.
     pub state: String,
 }
@@ -386,6 +389,19 @@ impl Admin {
     /// Runs `status`.
     pub fn status(&self) -> anyhow::Result<Status> {
         self.json(&["status"])
+    }
+
+    /// Waits until every chunk has the layout of its class. A write gets fewer data shards if a vendor responds late.
+    ///
+    /// # Errors
+    /// Fails if chunks still await conversion after `limit`.
+    pub async fn wait_until_converted(&self, limit: Duration) -> anyhow::Result<()> {
+        settle::until(limit, async || {
+            let state = self.call(&GetConversion {}).await?;
+            ensure!(state.chunks_remaining == 0, "{state:?}");
+            Ok(())
+        })
+        .await
     }
 
     /// Waits until every chunk is fully replicated and correctly placed.

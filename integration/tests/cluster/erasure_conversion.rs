@@ -8,7 +8,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, content_md5};
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::{metrics, retry, seed, settle};
 
 const BUCKET: &str = "cellar";
 const KIB: u64 = 1 << 10;
@@ -170,7 +170,8 @@ async fn writes_continue_while_vendors_are_offline_and_are_completed_later() -> 
     run(&admin, "class set STANDARD --data-shards 4 --parity-shards 2").await?;
     let mut objects = Vec::new();
     // Until the gateway notices that a vendor is offline, it may still use a layout whose quorum is met without it.
-    let layouts: [&[(u8, usize)]; 4] = [&[(4, 5)], &[(2, 4)], &[(1, 3), (2, 3)], &[(1, 2)]];
+    // A write also succeeds without a shard that arrives late.
+    let layouts: [&[(u8, usize)]; 4] = [&[(4, 5)], &[(2, 4), (2, 3)], &[(1, 3), (2, 3), (1, 2)], &[(1, 2)]];
     for (vendor, allowed) in layouts.into_iter().enumerate() {
         cluster.agents[vendor].kill()?;
         let key = format!("without-{}", vendor + 1);
@@ -212,6 +213,8 @@ async fn class_changes_convert_stored_data_within_the_limit_and_across_a_gateway
     let took = resumed.elapsed();
     ensure!(took >= Duration::from_secs(2), "8 MiB were converted in {took:?}");
 
+    // The next conversion must still be running when the gateway is killed.
+    run(&admin, "conversion limit 256KiB/s").await?;
     for (class, expected) in [
         ("--data-shards 4 --parity-shards 2", (4, 6)),
         ("--data-shards 3 --parity-shards 1", (3, 4)),
@@ -261,4 +264,38 @@ async fn lifecycle_transition_converts_an_object_to_shards() -> anyhow::Result<(
     wait_for_layout(&admin, "old", &[(3, 4); 2]).await?;
     cluster.s3(1).check(BUCKET, "old", content).await?;
     cluster.settle(0).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_gateway_converts_and_another_takes_over_when_it_dies() -> anyhow::Result<()> {
+    let seed = seed::announce("one_gateway_converts_and_another_takes_over_when_it_dies");
+    let mut cluster = start(3, 2).await?;
+    let content = put(&cluster, seed, "object", 9 * MIB).await?;
+    run(&cluster.admin(0), "conversion limit 64KiB/s").await?;
+    run(
+        &cluster.admin(0),
+        "class set STANDARD --data-shards 2 --parity-shards 1",
+    )
+    .await?;
+    let converter = settle::until(settle::deadline(), async || {
+        let mut active = Vec::new();
+        for (index, gateway) in cluster.gateways.iter().enumerate() {
+            let page = gateway.daemon.metrics().await?;
+            if metrics::sum(&page, "ullage_gateway_converted_bytes_total", "") > Some(0.0) {
+                active.push(index);
+            }
+        }
+        ensure!(
+            active.len() == 1,
+            "these gateways have converted chunks: {active:?}"
+        );
+        Ok(active[0])
+    })
+    .await?;
+    cluster.gateways[converter].kill()?;
+    let admin = cluster.admin(1 - converter);
+    ensure!(remaining(&admin).await? > 0);
+    run(&admin, "conversion limit none").await?;
+    wait_for_layout(&admin, "object", &[(2, 3); 3]).await?;
+    cluster.s3(1 - converter).check(BUCKET, "object", content).await
 }

@@ -42,15 +42,12 @@ async fn start(zones: &[&str], (data, parity): (&str, &str)) -> anyhow::Result<C
     Ok(cluster)
 }
 
-/// Stores an object, and waits until its first chunk has `shards` shards.
+/// Stores an object whose first chunk has `shards` shards. A write gets fewer if a vendor responds late, and is
+/// then repeated.
 async fn put(cluster: &Cluster, key: &str, content: Content, shards: usize) -> anyhow::Result<()> {
-    cluster
-        .s3(0)
-        .put(BUCKET, key, Body::Content(content))
-        .await?
-        .expect(200)?;
-    let admin = cluster.admin(0);
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
     settle::until(TIMEOUT, async || {
+        s3.put(BUCKET, key, Body::Content(content)).await?.expect(200)?;
         let stored = admin.fat_show(BUCKET, key)?.chunks.remove(0).copies.len();
         ensure!(stored == shards, "{key} has {stored} shards");
         Ok(())
@@ -113,8 +110,13 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
 
     cluster.agents[3].kill()?;
     cluster.agents[4].kill()?;
-    wait_for_finding(&admin, "class_unwritable", "5 offline")
-        .await
+    wait_for_finding(&admin, "class_unwritable", "5 offline").await?;
+    let small = Body::Content(content.part(0, 40_000));
+    cluster
+        .s3(0)
+        .put(BUCKET, "other", small)
+        .await?
+        .expect(503)
         .map(drop)
 }
 
@@ -282,4 +284,52 @@ async fn what_if_places_every_shard_of_the_removed_vendors() -> anyhow::Result<(
         "{estimate}"
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_do_not_leave_a_shard_for_a_drained_vendor() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_drained"), "object", MIB);
+    let mut cluster = start(&["a", "a", "b", "b", "c", "c"], ("4", "2")).await?;
+    cluster
+        .admin(0)
+        .run(&["vendor", "drain", &cluster.agents[5].name, "--force"])?;
+    put(&cluster, "object", content, 5).await?;
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    cluster.s3(0).check(BUCKET, "object", content).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_repair_exceeds_the_zone_limit_and_only_until_another_zone_is_available() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_zone_limit"), "object", MIB);
+    let mut cluster = start(&["a", "a", "b", "c"], ("2", "1")).await?;
+    let admin = cluster.admin(0);
+    put(&cluster, "object", content, 3).await?;
+    let mut zone_a = admin.vendors()?;
+    zone_a.retain(|it| cluster.agents[..2].iter().any(|agent| agent.name == it.name));
+    let expect_in_zone_a = async |expected| {
+        let mut shards = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;
+        shards.retain(|shard| shard.state == "good" && zone_a.iter().any(|it| it.vendor == shard.vendor));
+        ensure!(shards.len() == expected, "{shards:?}");
+        Ok(())
+    };
+
+    let last = cluster.agents[3].name.clone();
+    admin.run(&["vendor", "drain", &last, "--force"])?;
+    wait_for_finding(&admin, "repair_blocked", "zone").await?;
+    expect_in_zone_a(1).await?;
+
+    cluster.agents[3].kill()?;
+    admin.run(&["vendor", "remove", &last, "--force"])?;
+    settle::until(TIMEOUT, async || expect_in_zone_a(2).await).await?;
+
+    let new = cluster.add_agent(&AgentPlan {
+        zone: Some("d".to_owned()),
+        ..AgentPlan::default()
+    })?;
+    cluster.agents[new].restart().await?;
+    settle::until(TIMEOUT, async || expect_in_zone_a(1).await).await?;
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    cluster.s3(0).check(BUCKET, "object", content).await
 }

@@ -10,6 +10,7 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::corrupt_all_frames;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::s3::Request;
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{layout, metrics, retry, seed, settle, validate};
 
@@ -17,6 +18,7 @@ const BUCKET: &str = "coded";
 const MIB: u64 = 1 << 20;
 /// One chunk, whose last data shard is shorter than the others.
 const BYTES: u64 = 2 * MIB - 1001;
+const QUICK_HEARTBEATS: &str = "vendors.heartbeat_ms = 300";
 
 fn agent(device_capacity: u64) -> AgentPlan {
     AgentPlan {
@@ -27,12 +29,17 @@ fn agent(device_capacity: u64) -> AgentPlan {
 }
 
 /// Starts `agents`, and makes STANDARD an erasure-coded class.
-async fn start(agents: Vec<AgentPlan>, data_shards: &str, parity_shards: &str) -> anyhow::Result<Cluster> {
+async fn start(
+    agents: Vec<AgentPlan>,
+    data_shards: &str,
+    parity_shards: &str,
+    metad_settings: &str,
+) -> anyhow::Result<Cluster> {
     let cluster = Cluster::start(Plan {
         metads: 1,
         gateways: 1,
         agents,
-        metad_settings: SHORT_VENDOR_TIMEOUTS.to_owned(),
+        metad_settings: metad_settings.to_owned(),
         ..Plan::default()
     })
     .await?;
@@ -52,6 +59,7 @@ async fn store(cluster: &Cluster, seed: u64, count: usize) -> anyhow::Result<Vec
         retry::put(&cluster.s3(0), BUCKET, &key, Body::Content(content)).await?;
         objects.push((key, content));
     }
+    cluster.admin(0).wait_until_converted(settle::deadline()).await?;
     cluster.admin(0).wait_until_replicated(settle::deadline()).await?;
     Ok(objects)
 }
@@ -105,7 +113,7 @@ async fn wait_for_operations(traffic: &Traffic, count: u64) -> anyhow::Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn objects_survive_loss_of_two_vendors_twice() -> anyhow::Result<()> {
     let seed = seed::announce("objects_survive_loss_of_two_vendors_twice");
-    let mut cluster = start(vec![agent(4096 * MIB); 8], "4", "2").await?;
+    let mut cluster = start(vec![agent(4096 * MIB); 8], "4", "2", SHORT_VENDOR_TIMEOUTS).await?;
     let (admin, s3) = (cluster.admin(0), cluster.s3(0));
     let objects = store(&cluster, seed, 6).await?;
     let writers = traffic::Plan {
@@ -155,13 +163,16 @@ async fn objects_survive_loss_of_two_vendors_twice() -> anyhow::Result<()> {
 async fn rebalancing_and_drain_move_shards_without_rebuilding() -> anyhow::Result<()> {
     let seed = seed::announce("rebalancing_and_drain_move_shards_without_rebuilding");
     // 192 MiB of each device is usable, so 24 shards of 1 MiB exceed the gap that triggers rebalancing.
-    let mut cluster = start(vec![agent(320 * MIB); 3], "2", "1").await?;
+    let mut cluster = start(vec![agent(320 * MIB); 3], "2", "1", QUICK_HEARTBEATS).await?;
     let admin = cluster.admin(0);
     let objects = store(&cluster, seed, 24).await?;
     let shards_at = |index| anyhow::Ok(admin.fat_copies(&vendor(&admin, index)?.vendor)?.len());
 
+    // A move to a vendor that is still starting fails, after which the drain would rebuild the shard.
+    admin.run(&["rebalance", "pause"])?;
     let new = cluster.add_agent(&agent(4096 * MIB))?;
     cluster.agents[new].restart().await?;
+    admin.run(&["rebalance", "resume"])?;
     settle::until(settle::deadline(), async || {
         ensure!(shards_at(new)? >= 3, "too few shards have been rebalanced");
         Ok(())
@@ -188,7 +199,7 @@ async fn rebalancing_and_drain_move_shards_without_rebuilding() -> anyhow::Resul
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupted_shards_are_rebuilt_once_repair_is_resumed() -> anyhow::Result<()> {
     let seed = seed::announce("corrupted_shards_are_rebuilt_once_repair_is_resumed");
-    let mut cluster = start(vec![agent(4096 * MIB); 3], "2", "1").await?;
+    let mut cluster = start(vec![agent(4096 * MIB); 3], "2", "1", QUICK_HEARTBEATS).await?;
     let admin = cluster.admin(0);
     let objects = store(&cluster, seed, 3).await?;
     admin.run(&["repair", "pause"])?;
@@ -213,13 +224,22 @@ async fn corrupted_shards_are_rebuilt_once_repair_is_resumed() -> anyhow::Result
         "a shard was rebuilt during the pause"
     );
 
-    admin.run(&["repair", "limit", "512KiB/s"])?;
-    let resumed = Instant::now();
+    admin.run(&["repair", "limit", "256KiB/s"])?;
+    let mut before_first = Instant::now();
     admin.run(&["repair", "resume"])?;
+    settle::until(settle::deadline(), async || {
+        let polled = Instant::now();
+        if total(&cluster, 0, "ullage_agent_rebuild_bytes_total", "").await? < 0.5 {
+            before_first = polled;
+            anyhow::bail!("no rebuild has started");
+        }
+        Ok(())
+    })
+    .await?;
     admin.wait_until_replicated(settle::deadline()).await?;
-    // The limit counts the sources' bytes: the third rebuild starts after 4 MiB, less a second's allowance.
-    let took = resumed.elapsed();
-    ensure!(took >= Duration::from_secs(6), "the rebuilds took only {took:?}");
+    // The limit counts the sources' bytes: the third rebuild is ordered 14 s after the first, and not 6 s.
+    let took = before_first.elapsed();
+    ensure!(took >= Duration::from_secs(9), "the rebuilds took only {took:?}");
     ensure!(rebuilt_shards(&cluster, 0).await? >= 3.0);
     // Each of the three rebuilds reads two shards of about 1 MiB.
     let received = total(
@@ -235,4 +255,62 @@ async fn corrupted_shards_are_rebuilt_once_repair_is_resumed() -> anyhow::Result
     );
     cluster.agents[1].kill()?;
     check(&cluster, &objects).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn range_reads_decode_around_a_frozen_vendor_and_have_a_corrupted_shard_rebuilt() -> anyhow::Result<()>
+{
+    let seed = seed::announce("range_reads_decode_around_a_frozen_vendor");
+    // Only a read can find the damage.
+    let unscrubbed = AgentPlan {
+        settings: "scrub_rate = 0\n".to_owned(),
+        ..agent(4096 * MIB)
+    };
+    let cluster = start(vec![unscrubbed; 4], "2", "2", "vendors.audits_per_day = 0").await?;
+    let (key, content) = store(&cluster, seed, 1).await?.remove(0);
+    let (admin, s3) = (cluster.admin(0), cluster.s3(0));
+    let (copies, vendors) = (
+        admin.fat_show(BUCKET, &key)?.chunks.remove(0).copies,
+        admin.vendors()?,
+    );
+    let holder = |shard| {
+        let copy = copies
+            .iter()
+            .find(|it| it.shard == Some(shard))
+            .context("no such shard")?;
+        let row = vendors.iter().find(|it| it.vendor == copy.vendor);
+        cluster.agent_named(&row.context("no such vendor")?.name)
+    };
+    // The range spans both data shards.
+    let range = format!("bytes={}-{}", MIB - 500, MIB + 499);
+    let headers = [("range", range.as_str())];
+    let read_range = async || {
+        let request = Request::object("GET", BUCKET, &key).headers(&headers);
+        let response = s3.send(&request, Body::Empty).await?.expect(206)?;
+        ensure!(
+            response.body == content.part(MIB - 500, 1000).to_vec(),
+            "wrong bytes"
+        );
+        Ok(())
+    };
+    read_range().await?;
+
+    for segment in layout::segment_files(&cluster.devices(holder(0)?)[0]) {
+        corrupt_all_frames(&segment, &mut seed::generator(seed, 1))?;
+    }
+    cluster.agents[holder(1)?].daemon.pause()?;
+    read_range().await?;
+    cluster.agents[holder(1)?].daemon.resume()?;
+    let page = cluster.gateways[0].daemon.metrics().await?;
+    ensure!(metrics::sum(&page, "ullage_gateway_read_decoded_bytes_total", "") >= Some(1000.0));
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            rebuilt_shards(&cluster, 0).await? > 0.5,
+            "no shard has been rebuilt"
+        );
+        Ok(())
+    })
+    .await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
+    read_range().await
 }
