@@ -105,6 +105,11 @@ pub struct Heartbeat {
     pub line: LinkReport,
     /// Its rebuilds of shards. `None` from agents before format level 7, which cannot rebuild.
     pub rebuilds: Option<RebuildReport>,
+    /// The epoch in which its last complete comparison with the FAT began, or epoch 0 before the first. `None`
+    /// before format level 7.
+    pub compared: Option<Epoch>,
+    /// The agent rejects reads and writes, for example because it is still starting. False before format level 7.
+    pub is_unready: bool,
 }
 
 impl Heartbeat {
@@ -132,6 +137,8 @@ impl Heartbeat {
             traffic: TrafficReport::default(),
             line: LinkReport::default(),
             rebuilds: None,
+            compared: None,
+            is_unready: false,
         }
     }
 }
@@ -252,6 +259,8 @@ pub struct HeartbeatReply {
     pub urgent: Vec<ChunkId>,
     /// Shards to rebuild and store; at most `limits::SENDS_PER_REPLY`.
     pub rebuild: Vec<RebuildOrder>,
+    /// The number of lost chunks, if the vendor has quarantined copies. It offers them again when this rises.
+    pub lost_chunks: u64,
 }
 
 /// [`HeartbeatReply`] at format level 3.

@@ -195,6 +195,8 @@ impl Heartbeats {
         let mut devices = self.storage.devices.reports();
         self.update_space_metrics(&devices);
         let quarantined = self.maintenance.quarantine.quarantined(&mut devices);
+        // This is read first, so that `damaged` has all unreported losses that the comparison found.
+        let compared = self.maintenance.quarantine.compared();
         let damaged = self.storage.damage.damaged();
         let found = self.storage.damage.recovered();
         let sent = self.maintenance.sender.queue.outcomes();
@@ -236,6 +238,8 @@ impl Heartbeats {
                 },
                 traffic: self.data_path.traffic.report(),
                 rebuilds: Some(rebuilds),
+                compared: Some(compared),
+                is_unready: !self.membership.is_ready(),
             },
         )
     }
@@ -307,6 +311,7 @@ impl Heartbeats {
             self.maintenance.orders.trigger_reconciliation();
         }
         self.maintenance.quarantine.end_before(reply.quarantine_ends);
+        self.maintenance.quarantine.set_lost_chunks(reply.lost_chunks);
         Ok(true)
     }
 

@@ -96,8 +96,8 @@ pub(super) enum VendorCommand {
         /// Confirm the deletion.
         #[arg(long, required = true)]
         yes: bool,
-        /// Delete them even while chunks are lost. The last copies of those chunks may be among the deleted
-        /// ones.
+        /// Delete them even while chunks are lost, or vendors have not checked their copies since the restore. The
+        /// last copies of some chunks may be among the deleted ones.
         #[arg(long)]
         force: bool,
     },

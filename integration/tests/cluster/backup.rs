@@ -378,8 +378,8 @@ async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     // A quarter of the objects are inline, half have one chunk, and a quarter have three chunks.
     ensure!(chunks.full == 6 * (1 + 1 + 3), "{chunks:?}");
     // A quarantined copy is not needed if its chunk was re-replicated before the vendor offered the copy.
-    cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"])?;
     settle::until(COMPARISON_TIMEOUT, async || {
+        cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"])?;
         let left = number(&json(&cluster, &["status"])?, "quarantined_copies");
         ensure!(left == 0, "{left} copies are still quarantined");
         Ok(())

@@ -74,6 +74,7 @@ impl Fixture {
             s3.send(&request, Body::Content(content)).await?.expect(200)
         })
         .await?;
+        admin.wait_until_converted(settle::deadline()).await?;
         let fixture = Self {
             cluster,
             admin,
@@ -133,6 +134,20 @@ impl Fixture {
             let events = self.rows(&["fat", "history", OBJECT])?;
             let is_match = |it: &Value| it["event"] == event && it["from"] == vendor;
             ensure!(events.iter().any(is_match), "{events:?}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// Changes the layout of `class`, and waits until `key` has only the `copies` of the new one.
+    async fn convert(&self, class: &str, key: &str, layout: &str, copies: usize) -> anyhow::Result<()> {
+        let command = format!("class update {class} {layout}");
+        self.admin.run(&command.split(' ').collect::<Vec<_>>())?;
+        // The old copies are listed until their vendors have deleted them.
+        settle::until(settle::deadline(), async || {
+            let listed = self.admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
+            let is_done = listed.len() == copies && listed.iter().all(|copy| copy.state == "good");
+            ensure!(is_done, "{listed:?}");
             Ok(())
         })
         .await
@@ -340,16 +355,7 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
         (CLASS, KEY, "--copies 2", 2),
         ("STANDARD", "copied", "--data-shards 3 --parity-shards 2", 5),
     ] {
-        let command = format!("class update {class} {layout}");
-        fixture.admin.run(&command.split(' ').collect::<Vec<_>>())?;
-        // The old copies are listed until their vendors have deleted them.
-        settle::until(settle::deadline(), async || {
-            let listed = fixture.admin.fat_show(BUCKET, key)?.chunks.remove(0).copies;
-            let is_done = listed.len() == copies && listed.iter().all(|copy| copy.state == "good");
-            ensure!(is_done, "{listed:?}");
-            Ok(())
-        })
-        .await?;
+        fixture.convert(class, key, layout, copies).await?;
     }
 
     fixture.restore(backup).await?;
@@ -358,8 +364,8 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
         s3.check(BUCKET, "copied", content).await
     };
     settle::until(settle::deadline(), &check).await?;
-    fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
     settle::until(settle::deadline(), async || {
+        fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
         for vendor in fixture.rows(&["vendor", "list"])? {
             ensure!(vendor["quarantined_bytes"] == 0, "{vendor}");
         }
@@ -368,6 +374,44 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
     .await?;
     fixture.admin.wait_until_replicated(settle::deadline()).await?;
     check().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_of_their_chunk()
+-> anyhow::Result<()> {
+    let mut fixture = Fixture::start("quarantined_shards_are_protected", 5, 0).await?;
+    fixture.convert(CLASS, KEY, "--copies 2", 2).await?;
+    let (holders, backup) = (fixture.holders()?, fixture.backup()?);
+    fixture
+        .convert(CLASS, KEY, "--data-shards 3 --parity-shards 2", 5)
+        .await?;
+    let former = fixture.cluster.agent_named(&holders[0])?;
+    fixture.cluster.agents.remove(former).kill()?;
+    fixture.restore(backup).await?;
+
+    let only_quarantine = settle::until(settle::deadline(), async || {
+        let mut vendors = fixture.rows(&["vendor", "list"])?;
+        vendors.retain(|it| it["quarantined_bytes"] != 0 && it["name"] != holders[1].as_str());
+        ensure!(vendors.len() == 3, "{vendors:?}");
+        Ok(vendors[0]["vendor"].to_string())
+    })
+    .await?;
+    for (command, reason) in [
+        (["vendor", "delete-quarantined", "--yes"], "not known yet"),
+        (["vendor", "remove", &only_quarantine], "has quarantined copies"),
+    ] {
+        let rejection = fixture.admin.run(&command).err();
+        let rejection = rejection.with_context(|| format!("{command:?} was accepted"))?;
+        ensure!(format!("{rejection:#}").contains(reason), "{rejection:#}");
+    }
+
+    fixture.admin.run(&["vendor", "remove", &holders[0], "--force"])?;
+    let s3 = fixture.cluster.s3(0);
+    settle::until(settle::deadline(), async || {
+        fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
+        s3.check(BUCKET, KEY, fixture.content).await
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

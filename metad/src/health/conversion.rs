@@ -38,12 +38,20 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "conversion is failing, which leaves {waiting} in the previous layout: {}",
                 state.failure
             ),
-            "Bring vendors back, add vendors or free space, or choose fewer shards with `ullage admin class set`. \
-             Until then these chunks keep their previous protection.",
+            "Bring vendors back, add vendors or free space, or choose fewer shards with `ullage admin class set`.",
         )
     } else {
         return Ok(());
     };
-    findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
+    let meanwhile = match query::chunk_counts(inputs.rows)?.lost {
+        0 => "Until then these chunks keep their previous protection.",
+        _ => "Until then, lost chunks that await recovery after a restore stay unreadable.",
+    };
+    findings.push(Finding::new(
+        code,
+        Subject::Cluster,
+        cause,
+        format!("{next_step} {meanwhile}"),
+    ));
     Ok(())
 }

@@ -36,7 +36,7 @@ pub struct Neighbour {
     /// The region and zone, if copies are spread over zones. Vendors in the same zone may then be offline
     /// together.
     pub zone: Option<(String, String)>,
-    /// The vendor has sent no recent heartbeat.
+    /// The vendor has sent no recent heartbeat, or does not serve reads yet.
     pub is_unresponsive: bool,
 }
 

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::DeviceState;
-use ullage_model::ids::{CopyId, LeaseId, SessionId, VendorId};
+use ullage_model::ids::{CopyId, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::{TrafficReport, TrafficState};
@@ -40,6 +40,10 @@ pub struct LastVendorReport {
     pub scrub: ScrubState,
     /// The quarantined copies from earlier epochs.
     pub quarantined: QuarantineUsage,
+    /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
+    pub compared: Option<Epoch>,
+    /// The vendor rejects reads and writes.
+    pub is_unready: bool,
     /// The file systems that hold the vendor's devices.
     pub disks: DiskReport,
     /// The vendor's urgent scrubs.
@@ -135,6 +139,13 @@ impl SoftState {
             offload_request: heartbeat.offload.clone(),
             scrub: heartbeat.scrub,
             quarantined: heartbeat.quarantined,
+            // The losses in this heartbeat are not committed yet, and more may follow.
+            compared: if heartbeat.damaged.is_empty() {
+                heartbeat.compared
+            } else {
+                Some(Epoch::default())
+            },
+            is_unready: heartbeat.is_unready,
             disks: heartbeat.disks.clone(),
             scrubs: heartbeat.scrubs.clone(),
             traffic: heartbeat.traffic,

@@ -187,10 +187,13 @@ impl Metad {
                 heartbeat.directory,
             )
             .await?;
+        if heartbeat.quarantined.copies > 0 {
+            reply.lost_chunks = query::chunk_counts(&**self.stale()).map_err(unavailable)?.lost;
+        }
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
             reply.interval_ms = reply.interval_ms.min(SHUTDOWN_POLL_MS);
-        } else {
+        } else if !heartbeat.is_unready {
             leadership
                 .soft
                 .shutdowns
@@ -450,6 +453,7 @@ impl Metad {
             urgent: leadership.moves.urgent(vendor),
             send,
             rebuild,
+            lost_chunks: 0,
             leave: None,
             quarantine_ends: query::quarantine_ends(&rows).map_err(unavailable)?,
             founded: query::incarnation(&rows).map_err(unavailable)?.founded,

@@ -288,7 +288,10 @@ impl Metad {
         if !command.requires_operator() {
             return Err(invalid("this is not an operator command"));
         }
-        self.leading().await?;
+        let leadership = self.leading().await?;
+        if matches!(command, Command::EndQuarantine { forced: false }) {
+            self.check_losses_are_known(&leadership)?;
+        }
         Ok(self.propose(&command).await?)
     }
 

@@ -1,13 +1,19 @@
 //! Handles vendors' offers of quarantined copies for under-replicated chunks. See `ullage_model::fat::adopt`.
+//! Also keeps the quarantine from ending before it is known whether any chunk needs those copies.
 
 use super::unavailable;
+use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
+use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::epoch::BACKUP_LEVEL;
-use ullage_model::fat::query;
+use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::{chunks, query};
+use ullage_model::ids::VendorId;
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, COPIES_PER_BATCH};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
+use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 
@@ -29,6 +35,7 @@ impl Metad {
         }
         let leadership = self.leading().await?;
         self.admitted_vendor(vendor)?;
+        let offers = without_noted(&**self.stale(), vendor, offers).map_err(unavailable)?;
         for offered in offers.chunks(CHUNKS_PER_SCAN_STEP) {
             let offered = offered.to_vec();
             tracing::info!(%vendor, copies = offered.len(), "vendor offered quarantined copies of under-replicated chunks");
@@ -56,4 +63,57 @@ impl Metad {
             next,
         })
     }
+
+    /// Fails while the restored FAT may count copies that no longer exist. Their chunks do not look lost, but may
+    /// depend on quarantined copies.
+    pub(super) fn check_losses_are_known(&self, leadership: &Leadership) -> Result<(), MetadError> {
+        match unchecked_vendor(&self.stale().snapshot(), leadership).map_err(unavailable)? {
+            None => Ok(()),
+            Some(name) => Err(MetadError::Refused(Rejection::Invalid(format!(
+                "it is not known yet whether chunks are lost, because the copies of vendor {name} have not been \
+                 checked since the restore. Wait a few minutes if it is online, or remove it if it no longer \
+                 exists. `--force` deletes the quarantined copies anyway"
+            )))),
+        }
+    }
+}
+
+/// Returns the name of a vendor whose copies still count although it has not confirmed them since the restore.
+fn unchecked_vendor(rows: &impl Read, leadership: &Leadership) -> Result<Option<String>, StoreError> {
+    let epoch = query::incarnation(rows)?.epoch;
+    if query::quarantine_ends(rows)? >= epoch {
+        return Ok(None);
+    }
+    for (row, spaces) in query::vendors(rows)? {
+        let plan = query::vendor_plan(rows, row.vendor)?;
+        let is_checked = if plan.declared_lost || row.state == VendorState::Revoked {
+            plan.scan.is_none()
+        } else {
+            let report = leadership.soft.last_heartbeat(row.vendor);
+            report.is_some_and(|report| report.compared.is_none_or(|compared| compared == epoch))
+        };
+        if !is_checked && spaces.iter().any(|(_, space)| space.used > 0) {
+            return Ok(Some(row.name));
+        }
+    }
+    Ok(None)
+}
+
+/// Drops the offers that their chunks' rows already list. A vendor repeats them until the chunk is recovered.
+fn without_noted(
+    rows: &dyn Read,
+    vendor: VendorId,
+    offers: Vec<OfferedCopy>,
+) -> Result<Vec<OfferedCopy>, StoreError> {
+    let mut new = Vec::new();
+    for offer in offers {
+        let noted = chunks::get(rows, offer.place)?.map_or_else(Vec::new, |chunk| chunk.salvage);
+        if !noted
+            .iter()
+            .any(|it| (it.vendor, it.copy) == (vendor, offer.copy))
+        {
+            new.push(offer);
+        }
+    }
+    Ok(new)
 }

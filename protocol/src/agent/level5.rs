@@ -64,7 +64,7 @@ extends!(Heartbeat5 {
     leaving, quarantined, incarnation, audits
 } by Heartbeat {
     disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default(),
-    line: LinkReport::default(), rebuilds: None
+    line: LinkReport::default(), rebuilds: None, compared: None, is_unready: false
 });
 follows!(Heartbeat after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {
@@ -72,6 +72,6 @@ extends!(HeartbeatReply5 {
     leave, quarantine_ends, founded, audits, receipts
 } by HeartbeatReply {
     findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),
-    urgent: Vec::new(), rebuild: Vec::new()
+    urgent: Vec::new(), rebuild: Vec::new(), lost_chunks: 0
 });
 follows!(HeartbeatReply after HeartbeatReply5, level 7);

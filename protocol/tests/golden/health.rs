@@ -98,6 +98,8 @@ fn heartbeat() {
         scrubs: scrubs(),
         traffic: TRAFFIC,
         rebuilds: Some(super::rebuilds::report()),
+        compared: Some(Epoch(2)),
+        is_unready: true,
         line: LinkReport {
             allowance_ms: 7000,
             sending: vec![SendProgress {
@@ -146,6 +148,7 @@ fn heartbeat_reply() {
         },
         urgent: vec![CopyId::default().chunk],
         rebuild: vec![super::rebuilds::order()],
+        lost_chunks: 3,
         ..old.clone().into()
     };
     check("health", &old);

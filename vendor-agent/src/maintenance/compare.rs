@@ -117,6 +117,7 @@ impl Comparer {
     /// If the local FAT cannot be listed, or the metadata service does not respond.
     pub(crate) async fn compare_once(&self) -> Result<Option<ComparisonSummary>, AgentError> {
         let (mut summary, mut findings) = (ComparisonSummary::default(), QuarantineFindings::default());
+        findings.totals.epoch = self.membership.incarnation().epoch;
         // A stack of ranges still to be compared, each with an exclusive start and an inclusive end.
         let mut ranges = vec![(None, LAST)];
         while let Some((after, until)) = ranges.pop() {

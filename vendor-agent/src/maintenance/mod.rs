@@ -37,7 +37,7 @@ use rebuilding::Rebuilder;
 use scrub::Scrubber;
 use sending::{SendQueue, Sender};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU16;
+use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::time::Duration;
 use tokio::sync::Notify;
 use urgent_scrub::UrgentScrubber;
@@ -80,6 +80,7 @@ impl Maintenance {
         let quarantine = Arc::new(Quarantine {
             totals: Shared::default(),
             ends: AtomicU16::new(0),
+            lost_chunks: AtomicU64::new(0),
             recount_requested: Notify::new(),
             membership: Arc::clone(membership),
             metad: Arc::clone(&environment.metad),

@@ -18,7 +18,7 @@ use ullage_protocol::repair::{OfferReply, OfferRequest};
 
 /// The number of quarantined copies that are matched in one pass over the under-replicated chunks. Each takes
 /// 24 bytes.
-pub(crate) const OFFER_BATCH: usize = 65_536;
+pub(crate) const OFFER_BATCH: usize = 1 << 20;
 
 /// Offers quarantined copies to the metadata service.
 pub(crate) struct Offers {

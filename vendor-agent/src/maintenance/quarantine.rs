@@ -10,8 +10,8 @@ use crate::metrics::Metrics;
 use crate::sync::{Shared, lock};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU16;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicU64};
 use tokio::sync::Notify;
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::DeviceReport;
@@ -21,6 +21,8 @@ use ullage_protocol::repair::QuarantineUsage;
 /// The quarantined copies and their bytes per device, as last counted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct QuarantineTotals {
+    /// The epoch in which the count began.
+    pub(crate) epoch: Epoch,
     pub(crate) copies: u64,
     pub(crate) bytes: BTreeMap<DeviceId, u64>,
 }
@@ -39,6 +41,8 @@ pub(crate) struct Quarantine {
     pub(super) totals: Shared<QuarantineTotals>,
     /// Copies from epochs before this one may be deleted.
     pub(super) ends: AtomicU16,
+    /// The number of lost chunks in the last heartbeat response.
+    pub(super) lost_chunks: AtomicU64,
     /// Notified to start a comparison of the local FAT with the FAT.
     pub(super) recount_requested: Notify,
     pub(super) membership: Arc<Membership>,
@@ -58,6 +62,18 @@ impl Quarantine {
         if self.ends.fetch_max(ends.0, Relaxed) < ends.0 {
             self.recount();
         }
+    }
+
+    /// Offers the quarantined copies again if more chunks are lost than before.
+    pub(crate) fn set_lost_chunks(&self, lost: u64) {
+        if self.lost_chunks.swap(lost, Relaxed) < lost {
+            self.recount();
+        }
+    }
+
+    /// Returns the epoch in which the last complete comparison began.
+    pub(crate) fn compared(&self) -> Epoch {
+        lock(&self.totals).epoch
     }
 
     /// Returns the metadata service's verdicts on copies under closed leases, in the same order.

@@ -73,6 +73,18 @@ async fn unknown_copies_are_quarantined_and_orders_from_before_the_restore_are_i
             last.is_some_and(|it| it.quarantined.copies == 1 && it.quarantined.bytes >= 100_000)
         })
         .await;
+    // The doubling delay between periodic comparisons would exceed the timeout.
+    for lost_chunks in 1..=4 {
+        metad.with(|state| (state.lost_chunks, state.offered) = (lost_chunks, vec![]));
+        metad.exchange(&running.agent).await;
+        metad
+            .until("the copy is offered again", |state| !state.offered.is_empty())
+            .await;
+    }
+    assert_eq!(
+        metad.with(|state| state.heartbeats.last().unwrap().compared),
+        Some(Epoch(1))
+    );
     metad
         .until("the deleted copy is reported as lost", |state| {
             state.damaged.contains(&deleted)

@@ -18,7 +18,7 @@ use ullage_model::units::frames;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt};
 use ullage_protocol::rebuild::{RebuildFailure, RebuildOrder, RebuildReport, RebuildResult, SourceFault};
-use ullage_protocol::repair::{SendOrder, SendResult};
+use ullage_protocol::repair::{SendOrder, SendResult, ShutdownApproval};
 
 const BYTES: u64 = 1 << 20;
 
@@ -251,4 +251,34 @@ async fn drain_moves_the_remaining_shard_of_a_lost_chunk() {
     let stripe = StoredStripe::without(&[0, 1]).await;
     assert_eq!(stripe.chunk().health, Health::Lost);
     assert_eq!(stripe.drain().await.digest, Digest::of(&[2]));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shutdown_waits_until_the_vendor_of_another_shard_serves_reads() {
+    let stripe = StoredStripe::without(&[]).await;
+    let heartbeat = |index: usize| Heartbeat::new(stripe.vendors[index].id, vec![device(GIB)]);
+    let wait = ShutdownApproval::NotYet("v0 is offline".to_owned());
+    for (is_unready, expected) in [(true, wait), (false, ShutdownApproval::Now)] {
+        eventually("the shutdown gets the expected response", async || {
+            let metad = &stripe.node.metad;
+            for index in 2..stripe.vendors.len() {
+                metad.heartbeat(heartbeat(index)).await.unwrap();
+            }
+            metad
+                .heartbeat(Heartbeat {
+                    is_unready,
+                    ..heartbeat(0)
+                })
+                .await
+                .unwrap();
+            let reply = metad
+                .heartbeat(Heartbeat {
+                    leaving: true,
+                    ..heartbeat(1)
+                })
+                .await;
+            reply.unwrap().leave.as_ref() == Some(&expected)
+        })
+        .await;
+    }
 }

@@ -88,6 +88,7 @@ pub struct MetadState {
     pub sent: Vec<SendResult>,
     /// Orders to rebuild shards. Each is repeated until the agent reports its result.
     pub rebuild: Vec<RebuildOrder>,
+    pub lost_chunks: u64,
     /// The number of running rebuilds in the last heartbeat.
     pub rebuilding: usize,
     /// The reported results of rebuild orders.
@@ -132,6 +133,7 @@ impl FakeMetad {
             send: vec![],
             sent: vec![],
             rebuild: vec![],
+            lost_chunks: 0,
             rebuilding: 0,
             rebuilt: vec![],
             audits: vec![],
@@ -306,6 +308,7 @@ impl MetadClient for FakeMetad {
                 gateways: Default::default(),
                 urgent: Vec::new(),
                 rebuild: state.rebuild.clone(),
+                lost_chunks: state.lost_chunks,
             })
         });
         Box::pin(async move { reply })

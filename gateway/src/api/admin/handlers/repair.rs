@@ -124,8 +124,8 @@ async fn change_plan(
     status.ok_or_else(|| AdminError::not_found(format!("there is no vendor {}", vendor.0)))
 }
 
-/// Rejects the removal of a vendor that is online and holds copies, or that holds the only readable copy of
-/// any chunk.
+/// Rejects the removal of a vendor that is online and holds copies, that has quarantined copies, or that
+/// holds the only readable copy of any chunk.
 async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
     let vendors = call.store.vendors().await?;
     let Some((row, spaces)) = vendors.into_iter().find(|(row, _)| row.vendor == vendor) else {
@@ -137,6 +137,18 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
             "{} was recently seen online and still stores {} of copies: drain it first, or force its removal",
             row.name,
             format_bytes(used)
+        )));
+    }
+    let reports = call.store.repair_status().await?.vendors;
+    if row.state != VendorState::Revoked
+        && reports
+            .iter()
+            .any(|it| it.vendor == vendor && it.quarantined.copies > 0)
+    {
+        return Err(AdminError::conflict(format!(
+            "{} has quarantined copies, which restored objects may need: complete the restore and run \
+             `ullage admin vendor delete-quarantined` first, or force its removal",
+            row.name
         )));
     }
     let (mut sole, mut after) = call.store.sole_copies(vendor, None).await?;
