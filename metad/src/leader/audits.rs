@@ -147,18 +147,27 @@ impl Audits {
     /// Ends the open audit of `vendor` if it reports the challenged copy in `damaged`. The caller must commit
     /// the outcome before that report. Otherwise repair may remove the copy first, and the audit of a removed
     /// copy does not count.
-    pub(crate) fn end_if_reported(&self, vendor: VendorId, damaged: &[DamagedCopy]) -> Option<FinishedAudit> {
+    pub(crate) fn end_if_reported(
+        &self,
+        vendor: VendorId,
+        damaged: &[DamagedCopy],
+        responses: &[AuditResponse],
+    ) -> Option<FinishedAudit> {
         let mut inner = self.lock();
         let slot = inner.vendors.get_mut(&vendor)?;
-        let challenged = slot.as_ref()?.order.copy;
-        let outcome = if damaged.iter().find(|it| it.copy == challenged)?.lost {
-            // The challenge stays outstanding, so the report gets the smaller penalty for a lost device.
-            AuditOutcome::Inconclusive
-        } else {
-            tracing::warn!(%vendor, copy = %challenged, reason = %AuditReadError::Damaged, "vendor failed a storage audit");
-            AuditOutcome::Wrong
+        let open = (*slot)?;
+        let is_lost = damaged.iter().find(|it| it.copy == open.order.copy)?.lost;
+        let outcome = match responses.iter().find(|it| it.nonce == open.order.nonce) {
+            Some(response) => evaluate(&open, response),
+            // The challenge stays outstanding, so the report gets the smaller penalty for a lost copy.
+            None if is_lost => AuditOutcome::Inconclusive,
+            None => AuditOutcome::Wrong,
         };
-        slot.take()?.finish(vendor, outcome)
+        if outcome == AuditOutcome::Wrong {
+            tracing::warn!(%vendor, copy = %open.order.copy, reason = %AuditReadError::Damaged, "vendor failed a storage audit");
+        }
+        *slot = None;
+        open.finish(vendor, outcome)
     }
 
     /// Removes and returns the oldest outcome. An outcome is never retried, because a proposal that seemed to

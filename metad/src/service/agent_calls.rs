@@ -147,7 +147,11 @@ impl Metad {
         for outcome in heartbeat.outcomes {
             all_accepted &= self.process_outcome(&leadership, &row, outcome).await?;
         }
-        if let Some(audit) = leadership.audits.end_if_reported(vendor, &heartbeat.damaged) {
+        let responses = heartbeat.audits.as_deref().unwrap_or_default();
+        if let Some(audit) = leadership
+            .audits
+            .end_if_reported(vendor, &heartbeat.damaged, responses)
+        {
             all_accepted &= self
                 .propose_from_report(vendor, leadership.conclude_audit(audit))
                 .await?;

@@ -327,7 +327,8 @@ async fn records_which_vendors_do_not_support_audits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn audit_is_recorded_before_repair_can_remove_the_copy_that_it_found_damaged() {
-    for (lost, wrong, points) in [(false, 1, 50), (true, 0, 13)] {
+    for (lost, responds, wrong, points) in [(false, false, 1, 50), (true, true, 1, 50), (true, false, 0, 13)]
+    {
         let data_dir = TempDir::new().unwrap();
         let behaviours = [AuditBehaviour::NoResponse; 2];
         let (node, mut vendors, _gateway) = start_audited_cluster(data_dir.path(), 60_000, &behaviours).await;
@@ -338,9 +339,10 @@ async fn audit_is_recorded_before_repair_can_remove_the_copy_that_it_found_damag
         })
         .await;
         let (vendor, copy) = (vendors[0].vendor.id, orders[0].copy);
+        let response = AuditBehaviour::CopyMissing.respond(&orders[0], &mut None);
         let heartbeat = Heartbeat {
             damaged: vec![DamagedCopy { copy, lost }],
-            audits: Some(Vec::new()),
+            audits: Some(Vec::from_iter(response.filter(|_| responds))),
             ..Heartbeat::new(vendor, vec![device(GIB)])
         };
         node.metad.heartbeat(heartbeat).await.unwrap();
