@@ -190,6 +190,8 @@ pub struct RepairStatusReply {
     pub traffic: Vec<(VendorId, TrafficReport)>,
     /// The vendors that have their own timeout for being declared lost.
     pub lost_after: Vec<(VendorId, LostAfter)>,
+    /// The vendors that have quarantined copies, or have not counted them since a restore.
+    pub quarantine_holders: Vec<VendorId>,
 }
 
 /// [`RepairStatusReply`] at format level 4.
@@ -206,7 +208,7 @@ pub struct RepairStatusReply2 {
 
 extends!(RepairStatusReply2 { chunks, scanning, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
     health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
-    lost_after: Vec::new()
+    lost_after: Vec::new(), quarantine_holders: Vec::new()
 });
 
 /// [`RepairStatusReply`] at format level 3.

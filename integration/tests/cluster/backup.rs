@@ -248,7 +248,13 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         Ok(())
     })
     .await?;
-    let rejection = cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"]);
+    let rejection = settle::until(COMPARISON_TIMEOUT, async || {
+        match cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"]) {
+            Err(error) if format!("{error:#}").contains("not known yet") => Err(error),
+            outcome => Ok(outcome),
+        }
+    })
+    .await?;
     let rejection = format!(
         "{:#}",
         rejection.err().context(

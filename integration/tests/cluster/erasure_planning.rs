@@ -112,12 +112,8 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
     cluster.agents[4].kill()?;
     wait_for_finding(&admin, "class_unwritable", "5 offline").await?;
     let small = Body::Content(content.part(0, 40_000));
-    cluster
-        .s3(0)
-        .put(BUCKET, "other", small)
-        .await?
-        .expect(503)
-        .map(drop)
+    let request = Request::object("PUT", BUCKET, "other");
+    cluster.s3(0).send(&request, small).await?.expect(503).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]

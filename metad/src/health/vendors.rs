@@ -22,11 +22,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         audits(row, &query::standing(inputs.rows, row.vendor)?, findings);
         // A vendor that leaves at its owner's request is removed without the operator.
         let awaits_operator = plan.drain.is_some() && departure::get(inputs.rows, row.vendor)?.is_none();
-        let report = inputs.leadership.soft.last_heartbeat(row.vendor);
         if awaits_operator
-            && report
-                .as_ref()
-                .is_none_or(|report| report.quarantined.copies == 0)
+            && !inputs.leadership.may_hold_quarantined(inputs.rows, row)?
             && spaces
                 .iter()
                 .all(|(_, space)| space.used == 0 && space.leased == 0)
@@ -44,6 +41,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         } else if plan.declared_lost || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
             let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
+            let report = inputs.leadership.soft.last_heartbeat(row.vendor);
             let finding = offline(row, &plan, (own, timeouts), now);
             if finding.is(Code::VendorOffline) && inputs.is_recent(report.as_ref()) {
                 findings.push(reconnecting(row));

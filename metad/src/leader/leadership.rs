@@ -9,8 +9,10 @@ use super::soft_state::SoftState;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::choice::VendorLoad;
-use ullage_model::fat::rows::AuditOutcome;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{AuditOutcome, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
+use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
 
 /// A term in which this node is the leader.
@@ -45,6 +47,30 @@ impl Leadership {
             copy,
             outcome,
         }
+    }
+
+    /// Whether the vendor has quarantined copies, or has yet to count them. After a restore, such a copy may be the
+    /// last one of its chunk. A dead vendor is not waited for.
+    pub(crate) fn may_hold_quarantined(&self, rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
+        let report = self.soft.last_heartbeat(row.vendor);
+        let has_some = report.is_some_and(|report| report.quarantined.copies > 0);
+        Ok(match row.state {
+            VendorState::Revoked => false,
+            VendorState::Dead => has_some,
+            _ => has_some || self.awaits_comparison(rows, row)?,
+        })
+    }
+
+    /// Whether a quarantine is in effect, and the vendor has not compared its copies with the restored FAT. A
+    /// vendor that does not report comparisons only has to be online.
+    pub(crate) fn awaits_comparison(&self, rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
+        let epoch = query::incarnation(rows)?.epoch;
+        let report = self.soft.last_heartbeat(row.vendor);
+        let has_compared = report.is_some_and(|report| match report.compared {
+            Some(compared) => compared == epoch,
+            None => row.state == VendorState::Healthy,
+        });
+        Ok(!has_compared && query::quarantine_ends(rows)? < epoch)
     }
 
     /// Returns the load that the vendor last reported.

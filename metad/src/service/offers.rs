@@ -71,8 +71,8 @@ impl Metad {
             None => Ok(()),
             Some(name) => Err(MetadError::Refused(Rejection::Invalid(format!(
                 "it is not known yet whether chunks are lost, because the copies of vendor {name} have not been \
-                 checked since the restore. Wait a few minutes if it is online, or remove it if it no longer \
-                 exists. `--force` deletes the quarantined copies anyway"
+                 checked since the restore. Wait a few minutes if it and all its devices are online. Otherwise \
+                 bring them back, or drain or remove the vendor. `--force` deletes the quarantined copies anyway"
             )))),
         }
     }
@@ -80,8 +80,7 @@ impl Metad {
 
 /// Returns the name of a vendor whose copies still count although it has not confirmed them since the restore.
 fn unchecked_vendor(rows: &impl Read, leadership: &Leadership) -> Result<Option<String>, StoreError> {
-    let epoch = query::incarnation(rows)?.epoch;
-    if query::quarantine_ends(rows)? >= epoch {
+    if query::quarantine_ends(rows)? >= query::incarnation(rows)?.epoch {
         return Ok(None);
     }
     for (row, spaces) in query::vendors(rows)? {
@@ -89,8 +88,7 @@ fn unchecked_vendor(rows: &impl Read, leadership: &Leadership) -> Result<Option<
         let is_checked = if plan.declared_lost || row.state == VendorState::Revoked {
             plan.scan.is_none()
         } else {
-            let report = leadership.soft.last_heartbeat(row.vendor);
-            report.is_some_and(|report| report.compared.is_none_or(|compared| compared == epoch))
+            !leadership.awaits_comparison(rows, &row)?
         };
         if !is_checked && spaces.iter().any(|(_, space)| space.used > 0) {
             return Ok(Some(row.name));

@@ -57,8 +57,11 @@ impl Metad {
         };
         let read = || -> Result<RepairStatusReply, StoreError> {
             let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
-            let mut vendors = Vec::new();
+            let (mut vendors, mut quarantine_holders) = (Vec::new(), Vec::new());
             for row in query::vendor_rows(&rows)? {
+                if leadership.may_hold_quarantined(&rows, &row)? {
+                    quarantine_holders.push(row.vendor);
+                }
                 vendors.push((row.vendor, query::vendor_plan(&rows, row.vendor)?));
             }
             let counts = query::chunk_counts(&rows)?;
@@ -79,6 +82,7 @@ impl Metad {
                     .soft
                     .traffic(|report| *report != TrafficReport::default()),
                 lost_after: own_timeouts(&rows, self.config().vendor_timeouts())?,
+                quarantine_holders,
             })
         };
         let reply = read().map_err(unavailable)?;

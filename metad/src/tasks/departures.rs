@@ -6,7 +6,6 @@ use crate::error::Error;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::{self, DepartureChange};
-use ullage_model::fat::rows::VendorState;
 
 /// A departure can wait for weeks, and evaluating it reads all vendors and classes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -26,13 +25,8 @@ impl Task for Departures {
         let rows = state.snapshot();
         for row in departure::pending(&rows)? {
             let vendor = row.vendor;
-            // After a restore, a quarantined copy may be the last one of its chunk. Only heartbeats report
-            // them.
-            let may_keep_quarantined = match context.leadership.soft.last_heartbeat(vendor) {
-                Some(report) => report.quarantined.copies > 0,
-                None => row.state != VendorState::Dead,
-            };
-            if !may_keep_quarantined && departure::can_advance(&rows, &row)? {
+            if !context.leadership.may_hold_quarantined(&rows, &row)? && departure::can_advance(&rows, &row)?
+            {
                 let change = DepartureChange::Advance;
                 return Ok(TaskAction::Propose(Command::ChangeDeparture { vendor, change }));
             }

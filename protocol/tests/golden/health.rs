@@ -187,6 +187,7 @@ fn leader_status() {
         },
         scrubs: vec![(VENDOR, scrubs())],
         traffic: vec![(VENDOR, TRAFFIC)],
+        quarantine_holders: vec![VENDOR],
         lost_after: vec![(
             VENDOR,
             LostAfter {

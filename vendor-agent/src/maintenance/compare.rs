@@ -97,6 +97,8 @@ impl Comparer {
                         _ => {
                             let pause = (started.elapsed() * 10).clamp(reoffer_delay, COMPARE_INTERVAL);
                             reoffer_delay = COMPARE_INTERVAL.min(2 * reoffer_delay);
+                            // While other vendors report losses, recounts are requested continuously.
+                            sleep(pause.min(started.elapsed() * 3)).await;
                             pause
                         }
                     }

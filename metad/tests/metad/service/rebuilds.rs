@@ -12,7 +12,7 @@ use ullage_model::fat::rows::{
     ChunkLocation, CopyKind, CopyState, ErasureCode, Health, StandingRow, StoredChunk, Stripe, StripeShape,
 };
 use ullage_model::fat::{chunks, query};
-use ullage_model::ids::{DeviceId, Digest};
+use ullage_model::ids::{CopyId, DeviceId, Digest, Epoch};
 use ullage_model::reply::Reply;
 use ullage_model::units::frames;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
@@ -280,5 +280,31 @@ async fn shutdown_waits_until_the_vendor_of_another_shard_serves_reads() {
             reply.unwrap().leave.as_ref() == Some(&expected)
         })
         .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn quarantine_ends_only_after_the_vendors_of_all_shards_have_reported_their_losses() {
+    let stripe = StoredStripe::without(&[]).await;
+    let metad = &stripe.node.metad;
+    let raise = Command::RaiseEpoch { above: Epoch(0) };
+    assert_eq!(metad.propose(&raise).await.unwrap(), Reply::Done);
+    let loss = DamagedCopy {
+        copy: CopyId::default(),
+        lost: true,
+    };
+    for (epoch, damaged, is_known) in [(0, vec![], false), (1, vec![loss], false), (1, vec![], true)] {
+        for vendor in &stripe.vendors {
+            let heartbeat = Heartbeat {
+                compared: Some(Epoch(epoch)),
+                damaged: damaged.clone(),
+                ..Heartbeat::new(vendor.id, vec![device(GIB)])
+            };
+            metad.heartbeat(heartbeat).await.unwrap();
+        }
+        let holders = metad.repair_status().await.unwrap().quarantine_holders;
+        assert_eq!(holders.is_empty(), is_known, "{holders:?}");
+        let reply = metad.operate(Command::EndQuarantine { forced: false }).await;
+        assert_eq!(matches!(reply, Ok(Reply::Done)), is_known, "{reply:?}");
     }
 }

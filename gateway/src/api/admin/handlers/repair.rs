@@ -139,15 +139,11 @@ async fn check_safe_to_remove(call: &Call, vendor: VendorId) -> Result<()> {
             format_bytes(used)
         )));
     }
-    let reports = call.store.repair_status().await?.vendors;
-    if row.state != VendorState::Revoked
-        && reports
-            .iter()
-            .any(|it| it.vendor == vendor && it.quarantined.copies > 0)
-    {
+    let holders = call.store.repair_status().await?.quarantine_holders;
+    if holders.contains(&vendor) {
         return Err(AdminError::conflict(format!(
-            "{} has quarantined copies, which restored objects may need: complete the restore and run \
-             `ullage admin vendor delete-quarantined` first, or force its removal",
+            "{} has quarantined copies, or has not counted them yet, and restored objects may need them: \
+             complete the restore and run `ullage admin vendor delete-quarantined` first, or force its removal",
             row.name
         )));
     }
