@@ -113,10 +113,7 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
     wait_for_finding(&admin, "class_unwritable", "5 offline").await?;
     let small = Body::Content(content.part(0, 40_000));
     let request = Request::object("PUT", BUCKET, "other");
-    // The status depends on whether the gateway still has a lease on the offline vendors.
-    let status = cluster.s3(0).send(&request, small).await?.status();
-    ensure!(matches!(status, 503 | 507), "the write returned {status}");
-    Ok(())
+    cluster.s3(0).send(&request, small).await?.expect(503).map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread")]
