@@ -194,9 +194,9 @@ impl Heartbeats {
     fn heartbeat(&self, vendor: VendorId) -> (ReportedItems, Heartbeat) {
         let mut devices = self.storage.devices.reports();
         self.update_space_metrics(&devices);
-        let quarantined = self.maintenance.quarantine.quarantined(&mut devices);
-        // This is read first, so that `damaged` has all unreported losses that the comparison found.
+        // This is read first, so that `quarantined` and `damaged` include all that the comparison found.
         let compared = self.maintenance.quarantine.compared();
+        let quarantined = self.maintenance.quarantine.quarantined(&mut devices);
         let damaged = self.storage.damage.damaged();
         let found = self.storage.damage.recovered();
         let sent = self.maintenance.sender.queue.outcomes();
