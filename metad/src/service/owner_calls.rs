@@ -87,14 +87,13 @@ impl Metad {
         row: &VendorRow,
         used: u64,
     ) -> Result<Option<DepartureObstacle>, StoreError> {
-        let seen = leadership.soft.vendor(row.vendor);
         let is_stalled = || {
             let moves = leadership.moves.lock();
             !moves.waiting.is_empty() && moves.tally.drain_rate(self.clock().now()) == 0
         };
         Ok(if row.state == VendorState::Revoked {
             None
-        } else if seen.is_some_and(|seen| seen.quarantined.copies > 0) {
+        } else if leadership.may_hold_quarantined(rows, row)? {
             Some(DepartureObstacle::QuarantinedCopies)
         } else if query::vendor_plan(rows, row.vendor)?.drain.is_none() {
             Some(DepartureObstacle::NoReplacement)
