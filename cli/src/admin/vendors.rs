@@ -79,7 +79,8 @@ pub(super) enum VendorCommand {
     Remove {
         /// The vendor's name or number.
         vendor: String,
-        /// Remove the vendor even if it is online and stores copies.
+        /// Remove the vendor even if it is online and stores copies, has the only readable copy of a chunk, or
+        /// may have quarantined copies.
         #[arg(long)]
         force: bool,
     },
