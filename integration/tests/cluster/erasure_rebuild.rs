@@ -237,7 +237,8 @@ async fn corrupted_shards_are_rebuilt_once_repair_is_resumed() -> anyhow::Result
     })
     .await?;
     admin.wait_until_replicated(settle::deadline()).await?;
-    // The limit counts the sources' bytes: the third rebuild is ordered 14 s after the first, and not 6 s.
+    // The limit counts the sources' bytes, so the third rebuild is ordered 14 s after the first. Counting only
+    // the rebuilt bytes would give 6 s.
     let took = before_first.elapsed();
     ensure!(took >= Duration::from_secs(9), "the rebuilds took only {took:?}");
     ensure!(rebuilt_shards(&cluster, 0).await? >= 3.0);
