@@ -80,4 +80,9 @@ impl Randomness for SystemRandomness {
             "cannot get random bytes from the operating system"
         );
     }
+
+    /// Every request needs a number, and this cryptographic generator has a much lower cost per call.
+    fn number(&self) -> u64 {
+        rand::random()
+    }
 }

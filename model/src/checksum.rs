@@ -16,9 +16,7 @@ pub enum Etag {
 impl fmt::Display for Etag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Md5(md5) | Self::Multipart(md5, _)) = self;
-        for byte in md5 {
-            write!(f, "{byte:02x}")?;
-        }
+        write!(f, "{:032x}", u128::from_be_bytes(*md5))?;
         match self {
             Self::Md5(_) => Ok(()),
             Self::Multipart(_, parts) => write!(f, "-{parts}"),

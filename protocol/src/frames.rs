@@ -9,7 +9,8 @@
 //! last frame or 0 for any other. A frame therefore decrypts only at its own position in its own blob, and a
 //! blob that is truncated at a frame boundary is detected.
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+pub use crate::aes_gcm::KEY_BYTES;
+use crate::aes_gcm::{Key, Library, Nonce};
 use std::fmt;
 use ullage_model::ids::BlobId;
 use ullage_model::limits::{FRAME_BYTES, FRAME_TAG_BYTES};
@@ -64,7 +65,7 @@ pub fn frame_position(index: u32, frame_in_chunk: u64, chunk_bytes: u64, blob_by
 /// A blob's data key, ready to encrypt and decrypt its frames.
 pub struct BlobKey {
     blob: BlobId,
-    key: LessSafeKey,
+    key: Key,
 }
 
 impl fmt::Debug for BlobKey {
@@ -78,7 +79,7 @@ impl BlobKey {
     pub fn new(blob: BlobId, key: &[u8; KEY_BYTES]) -> Self {
         Self {
             blob,
-            key: gcm_key(key),
+            key: Key::new(Library::fastest(), key),
         }
     }
 
@@ -99,34 +100,34 @@ impl BlobKey {
         if frame.len() > FRAME {
             return Err(invalid_length);
         }
-        let aad = Aad::from(self.associated_data(position));
-        let tag = self
-            .key
-            .seal_in_place_separate_tag(nonce(position.index), aad, frame)
-            .map_err(|_| invalid_length)?;
-        tag.as_ref().try_into().map_err(|_| invalid_length)
+        self.key
+            .seal(nonce(position.index), &self.associated_data(position), frame)
+            .ok_or(invalid_length)
     }
 
-    /// Decrypts `stored`, a frame with its tag, into `plain`, which must have the frame's length without the
-    /// tag.
+    /// Decrypts `stored`, a frame with its tag, and appends the plaintext to `plain`.
     ///
     /// # Errors
-    /// Fails if the data is not that frame of this blob. `plain` then contains no plaintext.
-    pub fn open(&self, position: FramePosition, stored: &[u8], plain: &mut [u8]) -> Result<(), CryptError> {
+    /// Fails if the data is not that frame of this blob. `plain` is then unchanged.
+    pub fn open(
+        &self,
+        position: FramePosition,
+        stored: &[u8],
+        plain: &mut Vec<u8>,
+    ) -> Result<(), CryptError> {
         let damaged = CryptError::Damaged {
             blob: self.blob,
             frame: position.index,
         };
-        if stored.len() != plain.len() + TAG {
-            return Err(damaged);
-        }
-        let (ciphertext, tag) = stored.split_at(plain.len());
-        let aad = Aad::from(self.associated_data(position));
-        let opened = self
+        let (ciphertext, tag) = stored.split_last_chunk::<TAG>().ok_or(damaged)?;
+        let start = plain.len();
+        plain.extend_from_slice(ciphertext);
+        let associated = self.associated_data(position);
+        if !self
             .key
-            .open_separate_gather(nonce(position.index), aad, ciphertext, tag, plain);
-        if opened.is_err() {
-            plain.fill(0);
+            .open(nonce(position.index), &associated, &mut plain[start..], tag)
+        {
+            plain.truncate(start);
             return Err(damaged);
         }
         Ok(())
@@ -142,21 +143,9 @@ impl BlobKey {
 }
 
 fn nonce(frame: u64) -> Nonce {
-    let mut bytes = [0; NONCE_LEN];
+    let mut bytes = Nonce::default();
     bytes[4..].copy_from_slice(&frame.to_be_bytes());
-    Nonce::assume_unique_for_key(bytes)
-}
-
-/// The size of a KEK and of a data key.
-pub const KEY_BYTES: usize = 32;
-/// Creates an AES-256-GCM key.
-#[must_use]
-pub fn gcm_key(key: &[u8; KEY_BYTES]) -> LessSafeKey {
-    match UnboundKey::new(&AES_256_GCM, key) {
-        Ok(key) => LessSafeKey::new(key),
-        // The type guarantees the length, which is the only thing that is checked.
-        Err(_) => panic!("AES-256 rejected a key of {KEY_BYTES} bytes"),
-    }
+    bytes
 }
 
 #[cfg(test)]
@@ -183,9 +172,14 @@ mod tests {
         let tag = key(1).seal(sealed_as, &mut stored).unwrap();
         stored.extend_from_slice(&tag);
         change(&mut stored);
-        let mut plain = vec![0; stored.len().saturating_sub(TAG)];
+        let mut plain = b"earlier, ".to_vec();
         let opened = by.open(opened_as, &stored, &mut plain).is_ok();
-        assert!(!opened || plain == b"some plaintext");
+        let expected = if opened {
+            "earlier, some plaintext"
+        } else {
+            "earlier, "
+        };
+        assert_eq!(plain, expected.as_bytes());
         opened
     }
 

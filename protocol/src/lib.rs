@@ -6,6 +6,7 @@
 //! The messages here carry them, and `ullage_transport` carries the messages.
 
 pub mod address_check;
+pub mod aes_gcm;
 pub mod agent;
 pub mod audit;
 pub mod chunk;

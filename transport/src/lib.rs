@@ -28,3 +28,5 @@ pub mod server;
 mod tls;
 mod unbuffered;
 pub mod vendor_names;
+
+pub use tls::install_default_tls_provider;

@@ -3,9 +3,9 @@
 
 use crate::network::BoxStream;
 use crate::secret_file;
+use crate::tls::provider_with_ciphers_of;
 use futures::future::BoxFuture;
 use rustls::ServerConfig;
-use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fmt::{self, Display};
@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
 use ullage_model::text;
+use ullage_protocol::aes_gcm::Library;
 use zeroize::Zeroizing;
 
 /// The maximum number of bytes read from a certificate file. Real chains are a few KiB.
@@ -217,18 +218,19 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
         pem::Error::NoItemsFound => key_error(&"the file contains no private key in PEM format"),
         error => key_error(&describe_pem_error(&error)),
     })?;
-    let mut config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| chain_error(&error))?
-        .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => key_error(&format!(
-                "this is not the key of the first certificate in {}",
-                files.certificate.display()
-            )),
-            error => key_error(&error),
-        })?;
+    let mut config =
+        ServerConfig::builder_with_provider(Arc::new(provider_with_ciphers_of(Library::fastest())))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| chain_error(&error))?
+            .with_no_client_auth()
+            .with_single_cert(chain, key)
+            .map_err(|error| match error {
+                rustls::Error::InconsistentKeys(_) => key_error(&format!(
+                    "this is not the key of the first certificate in {}",
+                    files.certificate.display()
+                )),
+                error => key_error(&error),
+            })?;
     config.alpn_protocols = vec![HTTP_1.to_vec()];
     Ok(ActiveCertificate {
         config: Arc::new(config),

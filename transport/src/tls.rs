@@ -7,21 +7,19 @@ use crate::credentials::{Chain, TlsKey, WallClock};
 use crate::identity::{Identity, of_certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
-use rustls::crypto::aws_lc_rs::cipher_suite::{
-    TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
-};
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls13_signature};
+use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
 use rustls::time_provider::TimeProvider;
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore, ServerConfig,
-    SignatureScheme,
+    CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore,
+    ServerConfig, SignatureScheme,
 };
 use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use ullage_protocol::aes_gcm::Library;
 
 /// The limit on encrypted bytes buffered per connection. It fits the largest HTTP/2 frame, so that the frame
 /// is written with one system call. The rustls default is 64 KiB.
@@ -30,17 +28,40 @@ pub(crate) const ENCRYPTED_BUFFER_BYTES: usize = 272 * 1024;
 /// The ALPN identifier of HTTP/2.
 const H2: &[u8] = b"h2";
 
-/// Returns the aws-lc provider. AES-128 is preferred because it is the fastest, and chunks are already
+/// Returns the provider for connections between services. AES-128 is preferred because it is the fastest, and chunks are already
 /// encrypted.
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(CryptoProvider {
-        cipher_suites: vec![
-            TLS13_AES_128_GCM_SHA256,
-            TLS13_AES_256_GCM_SHA384,
-            TLS13_CHACHA20_POLY1305_SHA256,
-        ],
-        ..aws_lc_rs::default_provider()
-    })
+    let mut provider = provider_with_ciphers_of(Library::fastest());
+    provider
+        .cipher_suites
+        .sort_by_key(|it| it.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
+    Arc::new(provider)
+}
+
+/// Key exchange, signatures and randomness always come from AWS-LC, because ring has no post-quantum key exchange.
+pub(crate) fn provider_with_ciphers_of(library: Library) -> CryptoProvider {
+    let mut provider = aws_lc_rs::default_provider();
+    if library == Library::Ring {
+        // A TLS 1.2 suite also limits the signature schemes, of which ring has fewer.
+        for suite in provider
+            .cipher_suites
+            .iter_mut()
+            .filter(|it| it.tls13().is_some())
+        {
+            let same = ring::ALL_CIPHER_SUITES
+                .iter()
+                .find(|it| it.suite() == suite.suite());
+            *suite = same.copied().unwrap_or(*suite);
+        }
+    }
+    provider
+}
+
+/// Must be called before a library builds a TLS configuration without naming a provider. rustls has two providers in this binary,
+/// and panics instead of choosing one.
+pub fn install_default_tls_provider() {
+    // An error means that it is already installed.
+    let _ = aws_lc_rs::default_provider().install_default();
 }
 
 /// Describes a failed handshake for operators.
@@ -329,6 +350,18 @@ mod tests {
             peer_identity(stream.get_ref().1.peer_certificates()).map_err(|error| error.to_string())
         };
         tokio::join!(connecting, accepting).1
+    }
+
+    #[test]
+    fn both_libraries_offer_the_same_suites_and_key_exchanges() {
+        let [aws_lc, ring] = [super::Library::AwsLc, super::Library::Ring].map(|library| {
+            let provider = super::provider_with_ciphers_of(library);
+            let suites: Vec<_> = provider.cipher_suites.iter().map(|it| it.suite()).collect();
+            let groups: Vec<_> = provider.kx_groups.iter().map(|it| it.name()).collect();
+            (suites, groups)
+        });
+        assert_eq!(aws_lc, ring);
+        assert!(ring.1.contains(&rustls::NamedGroup::X25519MLKEM768));
     }
 
     #[tokio::test]

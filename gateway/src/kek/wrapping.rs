@@ -9,7 +9,8 @@ use crate::environment::Randomness;
 use aws_lc_rs::aead::{Aad, LessSafeKey, NONCE_LEN, Nonce};
 use bytes::Bytes;
 use std::fmt;
-use ullage_protocol::frames::{KEY_BYTES, TAG, gcm_key};
+use ullage_protocol::aes_gcm::gcm_key;
+use ullage_protocol::frames::{KEY_BYTES, TAG};
 use zeroize::Zeroizing;
 
 const SALT_BYTES: usize = 24;

@@ -68,6 +68,8 @@ pub enum Level {
 pub struct Head<'a> {
     method: &'a Method,
     headers: &'a HeaderMap,
+    /// The [`length_bit`] of every header name. Most lookups are for absent headers, and this avoids parsing and hashing their names.
+    name_lengths: u64,
     host: &'a str,
     raw_path: &'a str,
     query: Vec<(Cow<'a, str>, Cow<'a, str>)>,
@@ -109,6 +111,10 @@ impl<'a> Head<'a> {
         Ok(Self {
             method: &parts.method,
             headers: &parts.headers,
+            name_lengths: parts
+                .headers
+                .keys()
+                .fold(0, |bits, name| bits | length_bit(name.as_str())),
             host,
             raw_path,
             query: parse_query(raw_query)?,
@@ -227,6 +233,9 @@ impl<'a> Head<'a> {
     /// InvalidArgument if the header is repeated or is not UTF-8.
     pub fn header(&self, name: impl AsHeader) -> Result<Option<&'a str>> {
         let name = name.as_header();
+        if self.name_lengths & length_bit(name) == 0 {
+            return Ok(None);
+        }
         let mut values = self.headers.get_all(name).iter();
         let Some(value) = values.next() else {
             return Ok(None);
@@ -246,6 +255,9 @@ impl<'a> Head<'a> {
     /// InvalidArgument if it is not UTF-8.
     pub fn list_header(&self, name: impl AsHeader) -> Result<Option<Cow<'a, str>>> {
         let name = name.as_header();
+        if self.name_lengths & length_bit(name) == 0 {
+            return Ok(None);
+        }
         let mut joined: Option<Cow<'a, str>> = None;
         for value in self.headers.get_all(name) {
             let text = std::str::from_utf8(value.as_bytes())
@@ -287,6 +299,11 @@ impl AsHeader for &'static str {
     fn as_header(&self) -> &'static str {
         self
     }
+}
+
+#[inline]
+fn length_bit(name: &str) -> u64 {
+    1 << (name.len() % 64)
 }
 
 fn check_header_limits(headers: &HeaderMap) -> Result<()> {

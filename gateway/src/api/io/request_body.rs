@@ -1,6 +1,7 @@
 //! Request bodies. They are read on demand, decoded and verified by the protocol layer, and discarded if they
 //! are not needed. Streamed bodies are buffered only one read at a time.
 
+use super::background_md5::BackgroundMd5;
 use super::response_body::ResponseBody;
 use crate::api::limits::{
     ANONYMOUS_MEMORY, DOCUMENT_IDLE_TIMEOUT, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
@@ -97,6 +98,11 @@ impl RequestBody {
             started: false,
             broken: false,
         }
+    }
+
+    /// Whether the request has no body.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.empty
     }
 
     /// Returns the next bytes from the connection, or `None` at the end. This sends `100 Continue` if the
@@ -244,6 +250,7 @@ pub(crate) struct DecodedBody<'a, S> {
     /// The slices from one read, in reverse order.
     decoded: Vec<Bytes>,
     ended: bool,
+    md5: BackgroundMd5,
     digests: Option<BodyDigests>,
 }
 
@@ -254,6 +261,7 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
             decoder: Some(BodyDecoder::new(plan, wanted)),
             decoded: Vec::new(),
             ended: false,
+            md5: BackgroundMd5::default(),
             digests: None,
         }
     }
@@ -275,6 +283,9 @@ impl<'a, S: ByteSource> DecodedBody<'a, S> {
                 (Some(data), Some(decoder)) => {
                     decoder.push(data, &mut self.decoded)?;
                     self.decoded.reverse();
+                    if let Some(backlog) = decoder.md5_backlog() {
+                        self.md5.submit(backlog).await?;
+                    }
                 }
                 (None, Some(decoder)) => {
                     decoder.check_length()?;

@@ -165,12 +165,7 @@ impl<'a> FrameDecryptor<'a> {
             self.span.chunk_bytes,
             self.span.blob_bytes,
         );
-        let start = plain.len();
-        plain.resize(start + stored.len() - TAG, 0);
-        if let Err(error) = self.key.open(name, stored, &mut plain[start..]) {
-            plain.truncate(start);
-            return Err(error.into());
-        }
+        self.key.open(name, stored, plain)?;
         self.opened += 1;
         Ok(())
     }

@@ -99,6 +99,7 @@ impl Nats {
             .ignore_discovered_servers()
             .tls_server_name(host)
             .tls_optional();
+        ullage_transport::install_default_tls_provider();
         let client = Box::pin(options.connect(servers))
             .await
             .map_err(Failure::temporary)?;

@@ -1,7 +1,7 @@
 //! Computes the digests that a body needs, in a single pass.
 
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
-use crate::md5::{Md5Digest, Md5Hasher};
+use crate::md5::{Backlog, Md5Digest, Md5Hasher};
 use crate::sha256::Sha256Hasher;
 use bytes::Bytes;
 
@@ -38,6 +38,10 @@ impl Digests {
             checksum: checksum.filter(|_| shared.is_none()).map(ChecksumHasher::new),
             shared,
         }
+    }
+
+    pub(super) fn md5_backlog(&self) -> Option<Backlog> {
+        self.md5.as_ref()?.backlog()
     }
 
     pub(super) fn update(&mut self, bytes: &Bytes) {

@@ -15,7 +15,7 @@ use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumType};
 use crate::error::{ErrorCode, Result, S3Error};
 use crate::head::Head;
 use crate::limits;
-use crate::md5::Md5Digest;
+use crate::md5::{Backlog, Md5Digest};
 use crate::sigv4::{Authenticated, ChunkSigner, Payload};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -102,6 +102,15 @@ pub struct BodyPlan {
 }
 
 impl BodyPlan {
+    /// Whether an empty body is valid without any further check.
+    #[inline]
+    pub fn accepts_empty_unchecked(&self) -> bool {
+        self.body_use == BodyUse::None
+            && matches!(self.payload, Payload::Unsigned)
+            && self.bytes_max() == 0
+            && !self.has_integrity_check()
+    }
+
     /// Parses and validates the headers that describe the body.
     ///
     /// # Errors
@@ -278,6 +287,11 @@ impl BodyDecoder {
             out.truncate(before);
         }
         pushed
+    }
+
+    /// Returns the input that is due to be hashed with MD5, which the caller may leave to another thread.
+    pub fn md5_backlog(&self) -> Option<Backlog> {
+        self.digests.md5_backlog()
     }
 
     fn push_inner(&mut self, data: Bytes, out: &mut Vec<Bytes>, before: usize) -> Result<()> {

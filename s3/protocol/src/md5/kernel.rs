@@ -1,21 +1,16 @@
 //! The MD5 compression function (RFC 1321, section 3.4), for one message or for several in parallel. Each
 //! step depends on the previous one, so only independent messages can keep a processor busy. The parallel
 //! version is written as loops over `L` SIMD lanes, which the compiler auto-vectorizes.
+//!
+//! The calls of `black_box` only guide the optimiser. With a visible constant, it adds `T` last, which lengthens the chain of
+//! dependent instructions by a quarter. With visible message words, it does not vectorize eight lanes.
+
+use std::hint::black_box;
 
 pub(super) const BLOCK_BYTES: usize = 64;
-/// The number of messages hashed in parallel. Sixteen 32-bit words fill one AVX-512 vector or two AVX2
+/// The maximum number of messages hashed in parallel. Sixteen 32-bit words fill one AVX-512 vector or two AVX2
 /// vectors.
 pub(super) const SIMD_WIDTH: usize = 16;
-
-/// Returns the number of messages below which hashing them sequentially is just as fast. In measurements, a
-/// pass over all lanes took as long as 2.5 single messages with AVX-512, and 5 with AVX2.
-pub(super) fn min_batch_size() -> usize {
-    #[cfg(target_arch = "x86_64")]
-    if std::arch::is_x86_feature_detected!("avx512bw") && std::arch::is_x86_feature_detected!("avx512vl") {
-        return 3;
-    }
-    6
-}
 
 /// A, B, C and D before the first block (RFC 1321, section 3.3).
 pub(super) const INITIAL_STATE: [u32; 4] = [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476];
@@ -112,7 +107,8 @@ macro_rules! mix {
     ($step:expr, $b:expr, $c:expr, $d:expr) => {
         match const { $step / 16 } {
             0 => $d ^ ($b & ($c ^ $d)),
-            1 => $c ^ ($d & ($b ^ $c)),
+            // The two terms have no bit in common. As a sum, the first need not wait for `b`.
+            1 => ($c & !$d).wrapping_add($b & $d),
             2 => $b ^ $c ^ $d,
             _ => $c ^ ($b | !$d),
         }
@@ -149,6 +145,8 @@ fn vector_from_fn<const L: usize>(value: impl Fn(usize) -> u32) -> Words<L> {
 #[inline(always)]
 fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
     let blocks = messages.iter().map(|bytes| bytes.len() / BLOCK_BYTES).min();
+    // Up to four lanes are computed in general-purpose registers.
+    let table = if L <= 4 { black_box(&T) } else { &T };
     for block in 0..blocks.unwrap_or(0) {
         let mut m = [[0; L]; 16];
         for (index, bytes) in messages.iter().enumerate() {
@@ -157,6 +155,7 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
                 m[word][index] = u32::from_le_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]);
             }
         }
+        let m = black_box(&m);
         let [mut a, mut b, mut c, mut d] = *states;
         macro_rules! step {
             ($a:ident $b:ident $c:ident $d:ident $step:expr) => {{
@@ -166,7 +165,7 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
                     $a[l]
                         .wrapping_add(mixed[l])
                         .wrapping_add(m[l])
-                        .wrapping_add(const { T[$step] })
+                        .wrapping_add(table[$step])
                 });
                 $a = vector_from_fn(|l| {
                     sum[l]
@@ -185,6 +184,7 @@ fn compress<const L: usize>(states: &mut [Words<L>; 4], messages: &[&[u8]; L]) {
 /// Compresses whole blocks of a single message. This does not reuse the SIMD code, because in unoptimized
 /// test builds its loops cost many times more than the steps themselves.
 pub(super) fn compress_scalar(state: &mut [u32; 4], bytes: &[u8]) {
+    let table = black_box(&T);
     for block in bytes.as_chunks::<BLOCK_BYTES>().0 {
         let words = block.as_chunks::<4>().0;
         let [mut a, mut b, mut c, mut d] = *state;
@@ -193,7 +193,7 @@ pub(super) fn compress_scalar(state: &mut [u32; 4], bytes: &[u8]) {
                 $a = $a
                     .wrapping_add(mix!($step, $b, $c, $d))
                     .wrapping_add(u32::from_le_bytes(words[const { word($step) }]))
-                    .wrapping_add(const { T[$step] })
+                    .wrapping_add(table[$step])
                     .rotate_left(const { rotation($step) })
                     .wrapping_add($b)
             };
@@ -207,6 +207,6 @@ pub(super) fn compress_scalar(state: &mut [u32; 4], bytes: &[u8]) {
 
 /// Compresses as many whole blocks of each message as the shortest one contains.
 #[multiversion::multiversion(targets("x86_64+avx512f+avx512bw+avx512vl", "x86_64+avx2"))]
-pub(super) fn compress_simd(states: &mut [[u32; SIMD_WIDTH]; 4], messages: &[&[u8]; SIMD_WIDTH]) {
-    compress::<SIMD_WIDTH>(states, messages);
+pub(super) fn compress_simd<const L: usize>(states: &mut [[u32; L]; 4], messages: &[&[u8]; L]) {
+    compress::<L>(states, messages);
 }

@@ -4,19 +4,15 @@
 //! messages have no such dependency, so the bodies of concurrent uploads are hashed in parallel SIMD lanes
 //! (`kernel.rs`).
 //!
-//! Each hasher queues incoming bytes. Once enough have accumulated, it runs a batch that hashes its own queue
-//! together with bytes queued by other hashers. Data arrives on a connection in bursts, so the longer a
-//! hasher queues, the more of the others have data to contribute. A batch runs on whichever calling thread
-//! reaches the threshold; there is no dedicated thread or task.
-//!
-//! Small bodies are hashed immediately. When there are too few concurrent messages for SIMD to pay off, each
-//! hasher processes only its own queue.
+//! Each hasher queues incoming bytes. Once enough have accumulated, it offers them to its caller as a [`Backlog`], which any thread
+//! can hash, alone or together with the bytes that other hashers have queued. If the caller ignores the backlog, the hasher
+//! processes it itself a little later, so its memory is always bounded. Small bodies are hashed immediately.
 
 mod kernel;
 mod stream;
 
 use bytes::Bytes;
-use kernel::{SIMD_WIDTH, min_batch_size};
+use kernel::SIMD_WIDTH;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::mem;
@@ -27,11 +23,12 @@ pub type Md5Digest = [u8; 16];
 
 /// Bodies up to this size are hashed immediately, without queueing.
 const UNBATCHED_BYTES_MAX: u64 = 4 * 1024;
-/// The number of queued bytes at which a hasher processes its own queue if there are too few other messages
-/// for a batch.
-const SOLO_FLUSH_BYTES: usize = 128 * 1024;
-/// The number of queued bytes at which a hasher runs a batch. The queue can exceed this by one network read.
-const BATCH_BYTES: usize = 512 * 1024;
+/// The number of queued bytes that form a backlog. Hashing them takes long enough to be worth waking another thread.
+const BACKLOG_BYTES: usize = 1024 * 1024;
+/// The number of queued slices that form a backlog.
+const BACKLOG_SLICES: usize = 48;
+/// The number of queued bytes at which a hasher processes its own queue.
+const QUEUED_BYTES_MAX: usize = 2 * BACKLOG_BYTES;
 /// Maximum number of queued slices, because even a tiny slice can keep a whole read buffer alive. Connections
 /// that fill their read buffers stay below this limit, and slower ones keep up without batching.
 const QUEUED_SLICES_MAX: usize = 64;
@@ -46,14 +43,10 @@ static BATCHER: Md5Batcher = Md5Batcher {
         all: Vec::new(),
         len_after_prune: 0,
     }),
-    batch_lock: Mutex::new(()),
 };
 
 struct Md5Batcher {
     messages: Mutex<Messages>,
-    /// Held by the thread that runs a batch. Two concurrent batches would split the messages and leave SIMD
-    /// lanes empty.
-    batch_lock: Mutex<()>,
 }
 
 /// Registered messages, oldest first. Some may already have been dropped.
@@ -130,33 +123,11 @@ impl Md5Batcher {
         messages.all.push(Arc::downgrade(message));
     }
 
-    /// Returns whether there are enough live messages for batching to pay off.
-    fn can_batch(&self) -> bool {
-        let alive = |message: &&Weak<Message>| message.strong_count() > 0;
-        let messages = lock(&self.messages);
-        messages
-            .all
-            .iter()
-            .filter(alive)
-            .nth(min_batch_size() - 1)
-            .is_some()
-    }
-
-    /// Hashes the queued bytes of `own`, unless batching is possible and fewer than `BATCH_BYTES` are queued.
-    fn hash(&self, own: &Message, queued: usize) {
-        if !self.can_batch() {
-            // There are too few messages to fill the SIMD lanes, so waiting gains nothing.
-            own.flush();
-        } else if queued >= BATCH_BYTES {
-            self.run_batch(own);
-        }
-    }
-
     /// Hashes all queued bytes of `own`, and in the same SIMD passes as many of the other messages' queued
     /// bytes as is worthwhile.
     fn run_batch(&self, own: &Message) {
-        // The batch in progress may be hashing these bytes, so check the queue after taking the lock.
-        let _batch_guard = lock(&self.batch_lock);
+        // Another batch may be hashing these bytes, so check the queue after taking the lock.
+        let own_stream = lock(&own.stream);
         if own.queued_bytes() == 0 {
             return;
         }
@@ -171,8 +142,8 @@ impl Md5Batcher {
             .collect();
         others.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
         others.truncate(SIMD_WIDTH - 1);
-        let mut streams = vec![(own, lock(&own.stream))];
-        // A locked stream is being finished by its owner, so skip it.
+        let mut streams = vec![(own, own_stream)];
+        // A locked stream is being hashed by another thread, so skip it.
         streams.extend(
             others
                 .iter()
@@ -190,8 +161,29 @@ impl Md5Batcher {
     }
 }
 
-/// A streaming MD5 hasher that batches its work with other hashers. It retains up to 512 KiB of input plus
-/// one network read, in a limited number of slices.
+/// The queued input of one hasher.
+#[derive(Debug)]
+pub struct Backlog(Arc<Message>);
+
+impl Backlog {
+    /// Whether enough input is queued to hash it. Another hasher's batch may have taken it.
+    pub fn is_due(&self) -> bool {
+        let inbox = lock(&self.0.inbox);
+        inbox.bytes >= BACKLOG_BYTES || inbox.pieces.len() >= BACKLOG_SLICES
+    }
+
+    /// Hashes only this input, which finishes soonest.
+    pub fn hash_alone(self) {
+        self.0.flush();
+    }
+
+    /// Hashes this input together with that of other hashers, which takes the least processor time in total.
+    pub fn hash_in_batch(self) {
+        BATCHER.run_batch(&self.0);
+    }
+}
+
+/// A streaming MD5 hasher that batches its work with other hashers. It queues up to 2 MiB of input, in a limited number of slices.
 #[derive(Debug, Default)]
 pub struct Md5Hasher {
     unbatched: Stream,
@@ -222,18 +214,21 @@ impl Md5Hasher {
             inbox.bytes += bytes.len();
             (inbox.pieces.len(), inbox.bytes)
         };
-        if pieces >= QUEUED_SLICES_MAX && queued < BATCH_BYTES {
-            message.flush();
-        } else if queued >= SOLO_FLUSH_BYTES {
-            BATCHER.hash(message, queued);
+        if pieces >= QUEUED_SLICES_MAX || queued >= QUEUED_BYTES_MAX {
+            BATCHER.run_batch(message);
         }
+    }
+
+    /// Returns the queued input if it is due to be hashed.
+    pub fn backlog(&self) -> Option<Backlog> {
+        self.shared.clone().map(Backlog).filter(Backlog::is_due)
     }
 
     pub fn finish(self) -> Md5Digest {
         let Some(message) = self.shared else {
             return self.unbatched.finish();
         };
-        if message.queued_bytes() >= BATCH_JOIN_BYTES_MIN && BATCHER.can_batch() {
+        if message.queued_bytes() >= BATCH_JOIN_BYTES_MIN {
             BATCHER.run_batch(&message);
         }
         message.flush();

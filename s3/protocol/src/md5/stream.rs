@@ -1,7 +1,7 @@
 //! The hash state of a single message, and its queued input.
 
 use super::Md5Digest;
-use super::kernel::{self, BLOCK_BYTES, INITIAL_STATE, SIMD_WIDTH, min_batch_size};
+use super::kernel::{self, BLOCK_BYTES, INITIAL_STATE, SIMD_WIDTH};
 use bytes::Bytes;
 use std::collections::VecDeque;
 
@@ -130,31 +130,39 @@ pub(super) fn hash_batch(inputs: &mut [QueuedInput<'_>]) {
         let first_has_blocks = inputs.first().is_some_and(|first| first.blocks() > 0);
         let mut active: Vec<&mut QueuedInput<'_>> =
             inputs.iter_mut().filter(|input| input.blocks() > 0).collect();
-        if !first_has_blocks || active.len() < min_batch_size() {
-            break;
-        }
-        let blocks = active.iter().map(|input| input.blocks()).min().unwrap_or(0);
-        let bytes = blocks * BLOCK_BYTES;
-        let mut states = [[0; SIMD_WIDTH]; 4];
-        {
-            // Unused SIMD lanes hash the first message's bytes again.
-            let mut messages: [&[u8]; SIMD_WIDTH] = [&active[0].bytes[0][..bytes]; SIMD_WIDTH];
-            for (index, input) in active.iter().enumerate() {
-                messages[index] = &input.bytes[0][..bytes];
-                for (words, word) in states.iter_mut().zip(input.stream.state) {
-                    words[index] = word;
-                }
-            }
-            kernel::compress_simd(&mut states, &messages);
-        }
-        for (index, input) in active.iter_mut().enumerate() {
-            input.stream.state = states.map(|words| words[index]);
-            input.advance(bytes);
+        // With AVX2, a pass over 2, 4, 8 or 16 lanes takes as long as 1.2, 1.6, 2 or 4 single messages.
+        match active.len() {
+            _ if !first_has_blocks => break,
+            0 | 1 => break,
+            2 => hash_in_lanes::<2>(&mut active),
+            3 | 4 => hash_in_lanes::<4>(&mut active),
+            5..=8 => hash_in_lanes::<8>(&mut active),
+            9..=12 => hash_in_lanes::<8>(&mut active[..8]),
+            _ => hash_in_lanes::<SIMD_WIDTH>(&mut active),
         }
     }
     if let Some(first) = inputs.first_mut() {
         for bytes in std::mem::take(&mut first.bytes) {
             first.stream.update(&bytes);
         }
+    }
+}
+
+/// Hashes as many blocks of each of up to `L` inputs as all their first slices contain.
+fn hash_in_lanes<const L: usize>(inputs: &mut [&mut QueuedInput<'_>]) {
+    let bytes = inputs.iter().map(|input| input.blocks()).min().unwrap_or(0) * BLOCK_BYTES;
+    let mut states = [[0; L]; 4];
+    // Unused lanes hash the first message's bytes again.
+    let mut messages: [&[u8]; L] = [&inputs[0].bytes[0][..bytes]; L];
+    for (index, input) in inputs.iter().enumerate() {
+        messages[index] = &input.bytes[0][..bytes];
+        for (words, word) in states.iter_mut().zip(input.stream.state) {
+            words[index] = word;
+        }
+    }
+    kernel::compress_simd(&mut states, &messages);
+    for (index, input) in inputs.iter_mut().enumerate() {
+        input.stream.state = states.map(|words| words[index]);
+        input.advance(bytes);
     }
 }

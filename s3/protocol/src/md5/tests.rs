@@ -78,27 +78,27 @@ fn limits_number_of_queued_slices() {
 }
 
 #[test]
-fn few_messages_are_hashed_without_taking_batch_lock() {
-    let shared = Md5Batcher {
-        messages: Mutex::new(Messages {
-            all: Vec::new(),
-            len_after_prune: 0,
-        }),
-        batch_lock: Mutex::new(()),
-    };
-    let _batch_in_progress = lock(&shared.batch_lock);
-    for seed in 0..2 {
-        let message = Arc::new(Message::default());
-        shared.join(&message);
-        let piece = body(seed, 700_000);
-        *lock(&message.inbox) = Inbox {
-            bytes: piece.len(),
-            pieces: [piece].into(),
-        };
-        shared.hash(&message, message.queued_bytes());
-        let digest = mem::take(&mut *lock(&message.stream)).finish();
-        assert_eq!(digest, expected(&body(seed, 700_000)));
-    }
+fn backlog_can_be_hashed_by_another_thread_while_input_arrives() {
+    let bytes = body(5, 8 << 20);
+    let mut hasher = Md5Hasher::new();
+    let mut backlogs = 0;
+    std::thread::scope(|scope| {
+        for start in (0..bytes.len()).step_by(1_100_003) {
+            hasher.update(&bytes.slice(start..bytes.len().min(start + 1_100_003)));
+            if let Some(backlog) = hasher.backlog() {
+                backlogs += 1;
+                scope.spawn(move || {
+                    if start % 2 == 0 {
+                        backlog.hash_alone()
+                    } else {
+                        backlog.hash_in_batch()
+                    }
+                });
+            }
+        }
+        assert_eq!(hasher.finish(), expected(&bytes));
+    });
+    assert!(backlogs > 0);
 }
 
 #[test]
@@ -108,7 +108,6 @@ fn batch_includes_other_queues_and_leaves_their_remainder() {
             all: Vec::new(),
             len_after_prune: 0,
         }),
-        batch_lock: Mutex::new(()),
     };
     let lengths = [
         64_000,
@@ -133,7 +132,6 @@ fn batch_includes_other_queues_and_leaves_their_remainder() {
             message
         })
         .collect();
-    assert!(shared.can_batch());
     shared.run_batch(&messages[0]);
     let queued: Vec<usize> = messages.iter().map(|message| message.queued_bytes()).collect();
     assert_eq!(queued, [0, 0, 0, 0, 0, 0, 136_000, BATCH_JOIN_BYTES_MIN - 1]);

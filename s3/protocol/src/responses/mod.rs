@@ -71,7 +71,8 @@ impl Reply {
     pub fn empty(status: StatusCode) -> Self {
         Self {
             status,
-            headers: HeaderMap::new(),
+            // Enough for the usual headers of an object.
+            headers: HeaderMap::with_capacity(12),
             body: Bytes::new(),
         }
     }

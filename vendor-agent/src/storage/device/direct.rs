@@ -5,16 +5,18 @@
 //! could hide the direct write. The kernel drops pages that were only read.
 
 use bytes::Bytes;
+use memmap2::{Advice, MmapMut};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use ullage_model::limits::BLOCK_BYTES;
 
 /// The size of one direct write. It is large enough to keep a disk busy without any other queued I/O.
 const STAGING_BYTES: usize = 4 * 1024 * 1024;
+/// The size of a transparent huge page on systems with pages of 4 KiB. It is a multiple of every block size.
+const HUGE_PAGE_BYTES: usize = 2 * 1024 * 1024;
 
 /// Opens `path` for direct writes. Returns `None` if the file system does not support them.
 pub(super) fn open(path: &Path) -> io::Result<Option<File>> {
@@ -33,9 +35,12 @@ pub(super) fn is_unsupported(error: &io::Error) -> bool {
 }
 
 /// A block-aligned buffer that is allocated by the first write and then reused.
+///
+/// It uses huge pages where the kernel provides them. A write is then two contiguous ranges of physical memory instead of a
+/// thousand, and a virtual disk, whose host handles each range separately, takes it almost twice as fast.
 #[derive(Default)]
 pub(super) struct StagingBuffer {
-    bytes: Vec<u8>,
+    memory: Option<MmapMut>,
     start: usize,
 }
 
@@ -44,32 +49,37 @@ impl StagingBuffer {
     #[cfg(test)]
     pub(super) fn misaligned() -> Self {
         let mut staging = Self::default();
-        staging.aligned();
-        staging.start = (staging.start + 1) % 4096;
+        staging.aligned().expect("memory");
+        staging.start += 1;
         staging
     }
 
     /// Returns whether any direct write was attempted.
     #[cfg(test)]
     pub(super) fn was_used(&self) -> bool {
-        !self.bytes.is_empty()
+        self.memory.is_some()
     }
 
-    fn aligned(&mut self) -> &mut [u8] {
-        let block = usize::try_from(BLOCK_BYTES).unwrap_or(4096);
-        if self.bytes.is_empty() {
-            self.bytes = vec![0; STAGING_BYTES + block];
-            // The extra block guarantees that the buffer contains an aligned start, so the limit never
-            // applies.
-            self.start = self.bytes.as_ptr().align_offset(block).min(block);
-        }
-        &mut self.bytes[self.start..self.start + STAGING_BYTES]
+    fn aligned(&mut self) -> io::Result<&mut [u8]> {
+        let memory = match &mut self.memory {
+            Some(memory) => memory,
+            unallocated => {
+                // The bytes outside the aligned range are never touched, so they use no memory.
+                let memory = MmapMut::map_anon(STAGING_BYTES + HUGE_PAGE_BYTES)?;
+                self.start = memory.as_ptr().align_offset(HUGE_PAGE_BYTES);
+                if let Err(error) = memory.advise(Advice::HugePage) {
+                    tracing::debug!(%error, "direct writes cannot use huge pages");
+                }
+                unallocated.insert(memory)
+            }
+        };
+        Ok(&mut memory[self.start..self.start + STAGING_BYTES])
     }
 
     /// Writes `parts` to `file` at offset `at`. Both the offset and the total length must be multiples of the
     /// block size.
     pub(super) fn write(&mut self, file: &File, mut at: u64, parts: &[Bytes]) -> io::Result<()> {
-        let staging = self.aligned();
+        let staging = self.aligned()?;
         let mut filled = 0;
         for part in parts {
             let mut rest: &[u8] = part;

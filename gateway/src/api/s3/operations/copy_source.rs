@@ -27,7 +27,7 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::checksum::{ChecksumAlgorithm, ChecksumHasher};
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{etag, row_algorithm, row_checksum, time};
-use ullage_s3_protocol::md5::Md5Hasher;
+use ullage_s3_protocol::md5::ScalarMd5;
 use ullage_s3_protocol::requests::copy::CopySource;
 use ullage_s3_protocol::versioning::version_name;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
@@ -209,7 +209,7 @@ impl<'a> Source<'a> {
         }
         Ok(CopiedBytes {
             bytes: object.read(first, bytes),
-            md5: Some(Md5Hasher::new()),
+            md5: Some(ScalarMd5::default()),
             checksum: Some(ChecksumHasher::new(algorithm)),
             finished_digests: None,
         })
@@ -224,7 +224,8 @@ pub(super) fn is_full_object(checksum: &stored::Checksum, algorithm: ChecksumAlg
 /// A stream of verified source data that computes its digests as it is read.
 pub(super) struct CopiedBytes {
     bytes: ObjectStream,
-    md5: Option<Md5Hasher>,
+    /// A batching hasher would keep the buffers, but while memory is scarce the stream waits until each has been dropped.
+    md5: Option<ScalarMd5>,
     checksum: Option<ChecksumHasher>,
     finished_digests: Option<(Etag, stored::Checksum)>,
 }

@@ -87,7 +87,8 @@ pub(crate) type ResponseFuture<'a> = BoxFuture<'a, Result<OperationResponse>>;
 pub(super) fn respond<'a, T: Into<OperationResponse>>(
     work: impl Future<Output = Result<T>> + Send + 'a,
 ) -> ResponseFuture<'a> {
-    Box::pin(async move { work.await.map(Into::into) })
+    // An async block would reserve space for `work` twice.
+    Box::pin(futures::TryFutureExt::ok_into(work))
 }
 
 /// Like [`respond`], but first verifies that the request has no body.
@@ -100,6 +101,9 @@ pub(super) fn respond_without_body<'a, T: Into<OperationResponse>>(
 
 /// Not generic, so that it is compiled once instead of once per operation.
 fn after_empty_body<'a>(body: Body<'a>, work: ResponseFuture<'a>) -> ResponseFuture<'a> {
+    if body.wire.is_empty() && body.plan.accepts_empty_unchecked() {
+        return work;
+    }
     Box::pin(async move {
         body.none().await?;
         work.await

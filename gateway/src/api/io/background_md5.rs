@@ -1,0 +1,55 @@
+//! Computes the MD5 of large bodies on other threads, while their requests receive and encrypt the next bytes.
+//!
+//! At most half of the cores hash at a time. While some of these slots are free, each body is hashed alone, which is fastest for its
+//! client. Otherwise bodies wait with full queues, and the next free slot hashes them together in SIMD lanes.
+
+use std::sync::LazyLock;
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+use ullage_s3_protocol::md5::Backlog;
+use ullage_s3_protocol::{ErrorCode, Result};
+
+static SLOTS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    Semaphore::new(cores.div_ceil(2))
+});
+
+/// The hashing of one body, which has at most one job at a time.
+#[derive(Debug, Default)]
+pub(super) struct BackgroundMd5 {
+    job: Option<JoinHandle<()>>,
+}
+
+impl BackgroundMd5 {
+    /// Waits until `backlog` is being hashed.
+    ///
+    /// # Errors
+    /// InternalError if the previous job failed, because the digest would then be wrong.
+    pub(super) async fn submit(&mut self, backlog: Backlog) -> Result<()> {
+        if let Some(job) = self.job.take() {
+            job.await.map_err(|_| ErrorCode::InternalError)?;
+        }
+        // Let the other uploads on this thread fill their queues, so that they can join the batch.
+        tokio::task::yield_now().await;
+        // The caller may stop polling while it commits chunks. A slot that it was given meanwhile would block all other uploads.
+        self.job = tokio::spawn(start(backlog))
+            .await
+            .map_err(|_| ErrorCode::InternalError)?;
+        Ok(())
+    }
+}
+
+/// Waits for a slot and starts a job, unless another body's batch has taken the backlog.
+async fn start(backlog: Backlog) -> Option<JoinHandle<()>> {
+    // The semaphore is never closed.
+    let slot = SLOTS.acquire().await.ok().filter(|_| backlog.is_due())?;
+    let is_last_slot = SLOTS.available_permits() == 0;
+    Some(tokio::task::spawn_blocking(move || {
+        if is_last_slot {
+            backlog.hash_in_batch();
+        } else {
+            backlog.hash_alone();
+        }
+        drop(slot);
+    }))
+}
