@@ -28,7 +28,7 @@ packaging/licenses.py >"$work/LICENSES-OF-LIBRARIES"
 
 units=docs/examples/cluster/systemd
 services=(metad gateway vendor-agent)
-backup_units=(ullage-backup.service ullage-backup.timer)
+other_units=(ullage-node.service ullage-backup.service ullage-backup.timer)
 
 for shell in bash zsh fish; do
     "$binary" completion "$shell" >"$work/completion.$shell"
@@ -44,7 +44,8 @@ install_files() {
         install -D -m 644 "$units/ullage-$service.service" "$root/$prefix/lib/systemd/system/ullage-$service.service"
         install -D -m 644 "packaging/settings/$service.toml" "$root/$etc/$service.toml"
     done
-    for unit in "${backup_units[@]}"; do
+    install -D -m 644 packaging/settings/node.toml "$root/$etc/node.toml"
+    for unit in "${other_units[@]}"; do
         install -D -m 644 "packaging/units/$unit" "$root/$prefix/lib/systemd/system/$unit"
     done
     install -D -m 644 "$work/completion.bash" "$root/$prefix/share/bash-completion/completions/ullage.bash"
@@ -88,7 +89,8 @@ Recommends: ca-certificates
 Installed-Size: $(du --summarize --apparent-size --block-size=1024 --exclude=DEBIAN "$root" | cut -f1)
 Description: S3-compatible object store that pools unused disk space
  Runs metadata nodes, vendor agents and S3 gateways as separate services, or all
- in one process with "ullage standalone". Installing it starts no services.
+ in one process with "ullage node" or "ullage standalone".
+ Installing it starts no services.
 CONTROL
 find "$root" -exec touch --no-dereference --date="@$SOURCE_DATE_EPOCH" {} +
 dpkg-deb --root-owner-group -Zzstd -z9 --build "$root" "$out/ullage_${version}_$architecture.deb" >/dev/null

@@ -3,6 +3,7 @@
 
 mod api_server;
 mod kubernetes;
+pub mod node;
 
 use crate::BadConfiguration;
 use anyhow::Context;
@@ -19,6 +20,13 @@ use ullage_transport::fsync;
 pub struct Options {
     /// The file to create. An existing file is never overwritten.
     file: Option<PathBuf>,
+    /// Write all secrets of a new cluster to the file, for `ullage node --secret-file`.
+    #[arg(long, requires = "file", conflicts_with = "kubernetes")]
+    node: bool,
+    /// With --node: keep the key-encryption key and the root keys of the standalone store in this directory, so that it can become
+    /// a cluster [default: none].
+    #[arg(long, value_name = "DIR", requires = "node")]
+    from_standalone: Option<PathBuf>,
     #[command(flatten)]
     kubernetes: kubernetes::Options,
 }
@@ -28,6 +36,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     let Some(file) = &options.file else {
         return kubernetes::run(&options.kubernetes);
     };
+    if options.node {
+        return node::run(file, options.from_standalone.as_deref());
+    }
     write_secret(file)?;
     println!(
         "wrote a new secret to {}; keep a copy in a safe place",

@@ -7,10 +7,13 @@ mod output;
 
 mod admin;
 mod completion;
+mod data_directory;
+mod direct_agents;
 mod escape;
 mod keygen;
 mod logging;
 mod mistakes;
+mod node;
 mod process_metrics;
 mod progress;
 mod service;
@@ -45,6 +48,9 @@ enum Command {
     /// Run a complete store in one process: metadata service, vendors and S3 gateway.
     #[command(after_help = VALUE_FORMATS_HELP)]
     Standalone(standalone::Options),
+    /// Run one machine of a cluster in one process: S3 gateway, vendor agent and, optionally, metadata node.
+    #[command(after_help = VALUE_FORMATS_HELP)]
+    Node(node::Options),
     /// Run a metadata node, which stores a replica of the FAT (File Allocation Table).
     #[command(after_help = VALUE_FORMATS_HELP)]
     Metad(service::metad::Options),
@@ -57,7 +63,7 @@ enum Command {
     /// Offer a disk to another operator's cluster: join with a token, show the status, or leave.
     #[command(subcommand)]
     Vendor(vendor::Command),
-    /// Generate a secret (key-encryption key, cluster secret or join key) and write it to a new file with
+    /// Generate a secret (key-encryption key, cluster secret, join key, or all secrets of `ullage node`) and write it to a new file with
     /// mode 0600, or create Kubernetes Secrets.
     Keygen(keygen::Options),
     /// Inspect and configure a running store. Without a subcommand, show its status and suggest next steps.
@@ -89,6 +95,7 @@ pub fn run() -> ExitCode {
     logging::start();
     let result = match arguments.command {
         Command::Standalone(options) => standalone::run(&options),
+        Command::Node(options) => node::run(options),
         Command::Metad(options) => service::metad::run(&options),
         Command::Gateway(options) => service::gateway::run(&options),
         Command::VendorAgent(options) => service::vendor_agent::run(options),

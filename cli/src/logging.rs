@@ -20,7 +20,7 @@ static ERRORS: OnceLock<IntCounter> = OnceLock::new();
 
 /// Counts every ERROR line in `errors` from now on. Only the first call in a process has an effect.
 pub fn count_errors(errors: IntCounter) {
-    // A process runs one service, which calls this once.
+    // A node's services share one log, and its errors are counted once.
     let _ = ERRORS.set(errors);
 }
 

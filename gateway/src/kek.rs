@@ -117,7 +117,7 @@ impl Kek {
     /// Fails if the file cannot be read, is readable by users other than its owner, or does not consist of
     /// lines of 64 hexadecimal digits.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        let text = secret_file::read(path).map_err(Error::Kek)?;
+        let text = secret_file::read_named(path, "kek").map_err(Error::Kek)?;
         Self::from_lines(&text).map_err(|reason| Error::Kek(format!("{}: {reason}", path.display())))
     }
 

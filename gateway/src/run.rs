@@ -2,6 +2,7 @@
 //! dependency order, and stopped in reverse.
 
 use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
+use crate::cluster::agent_client::AgentClient;
 use crate::cluster::instance::Instance;
 use crate::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
 use crate::config::{GatewayConfig, Secret};
@@ -40,6 +41,8 @@ pub struct Environment {
     pub registry: Registry,
     /// Root keys that the process may replace while the gateway runs. `None` uses those of the settings.
     pub root_keys: Option<CurrentRootKeys>,
+    /// The vendor agents in this process, if there are any.
+    pub local_agents: Option<Arc<dyn AgentClient>>,
 }
 
 impl Environment {
@@ -52,6 +55,7 @@ impl Environment {
             random: Arc::new(SystemRandomness),
             registry: Registry::new(),
             root_keys: None,
+            local_agents: None,
         }
     }
 }
@@ -251,7 +255,8 @@ pub fn connect(
             Arc::clone(&environment.network),
             Arc::clone(&environment.clock),
             Arc::clone(&environment.random),
-        ),
+        )
+        .with_local(environment.local_agents.clone()),
         vendor_port: Mutex::default(),
         credentials,
         ca,

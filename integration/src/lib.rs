@@ -36,6 +36,7 @@ pub mod http1;
 pub mod latencies;
 pub mod layout;
 pub mod metrics;
+pub mod nodes;
 pub mod process;
 pub mod retry;
 pub mod s3;

@@ -52,7 +52,8 @@ impl ClusterSecret {
     /// # Errors
     /// If the file cannot be read, is readable by other users, or has the wrong format.
     pub fn read(path: &Path) -> Result<Self, TrustError> {
-        let bytes = secret_file::read_key(path).map_err(|reason| unusable("the cluster secret", reason))?;
+        let bytes = secret_file::read_key(path, "cluster_secret")
+            .map_err(|reason| unusable("the cluster secret", reason))?;
         Ok(Self(bytes))
     }
 }

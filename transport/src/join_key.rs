@@ -52,7 +52,8 @@ impl JoinKey {
     /// # Errors
     /// If the file cannot be read, is readable by other users, or has the wrong format.
     pub fn read(path: &Path) -> Result<Self, TrustError> {
-        let bytes = secret_file::read_key(path).map_err(|reason| unusable("the join key", reason))?;
+        let bytes =
+            secret_file::read_key(path, "join_key").map_err(|reason| unusable("the join key", reason))?;
         Ok(Self(bytes))
     }
 

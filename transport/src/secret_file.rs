@@ -1,4 +1,7 @@
 //! Reads files that contain secrets, provided that other users have no access to them.
+//!
+//! A file holds either one secret, or several as lines of `NAME = VALUE`. Every setting that names the file of one of the
+//! [`NAMES`] accepts both forms, so one file can serve a whole node.
 
 use std::fmt::Display;
 use std::fs::File;
@@ -10,6 +13,15 @@ use zeroize::Zeroizing;
 
 /// The maximum number of bytes read. Keys and tokens are much shorter.
 const BYTES_MAX: u64 = 64 * 1024;
+/// The entries that a combined file may hold. `origin` is not a secret: it records that the keys came from a standalone store.
+pub const NAMES: [&str; 6] = [
+    "cluster_secret",
+    "kek",
+    "join_key",
+    "root_access_key",
+    "root_secret_key",
+    "origin",
+];
 
 /// Reads the text in `path`, in any of the encodings that editors commonly use. The file must be accessible
 /// only to its owner. A file owned by root may also be group-readable, because service managers pass secrets
@@ -35,12 +47,63 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     Ok(Zeroizing::new(text.into_owned()))
 }
 
-/// Reads the 32-byte key that `ullage keygen` wrote to `path`, under the rules of [`read`].
+/// Reads the secret `name`: its values in a combined file, or else the whole text.
 ///
 /// # Errors
-/// As for [`read`], and if the file contains anything else, such as a shorter key.
-pub fn read_key(path: &Path) -> Result<Zeroizing<[u8; 32]>, String> {
+/// As for [`read`], and if a combined file has an invalid line or lacks `name`.
+pub fn read_named(path: &Path, name: &str) -> Result<Zeroizing<String>, String> {
     let text = read(path)?;
+    if !is_combined(&text) || !NAMES.contains(&name) {
+        return Ok(text);
+    }
+    values(&text, name).map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+/// Whether `text` has named secrets.
+#[must_use]
+pub fn is_combined(text: &str) -> bool {
+    text.lines().any(|line| entry(line).is_some())
+}
+
+fn entry(line: &str) -> Option<(&str, &str)> {
+    let (name, value) = line.split_once('=')?;
+    let (name, value) = (text::trimmed(name), text::trimmed(value));
+    let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    NAMES.contains(&name).then_some((name, unquoted.unwrap_or(value)))
+}
+
+/// Returns the values of `name`. All other lines become empty, so that later errors have the file's line numbers.
+fn values(text: &str, name: &str) -> Result<Zeroizing<String>, String> {
+    let mut values = Zeroizing::new(String::with_capacity(text.len() + 1));
+    for (number, line) in (1_u64..).zip(text.lines().map(text::trimmed)) {
+        match entry(line) {
+            // There are two KEKs during a rotation.
+            Some((found, _)) if found == name && name != "kek" && !values.trim().is_empty() => {
+                return Err(format!("line {number} sets {name} a second time"));
+            }
+            Some((found, value)) if found == name => values.push_str(value),
+            None if !line.is_empty() && !line.starts_with('#') => {
+                return Err(format!(
+                    "line {number} is not NAME = VALUE with one of the names {}",
+                    NAMES.join(", ")
+                ));
+            }
+            _ => {}
+        }
+        values.push('\n');
+    }
+    if values.trim().is_empty() {
+        return Err(format!("the file has no line `{name} = VALUE`"));
+    }
+    Ok(values)
+}
+
+/// Reads the 32-byte key `name` that `ullage keygen` wrote to `path`.
+///
+/// # Errors
+/// As for [`read_named`], and if the value is anything else, such as a shorter key.
+pub fn read_key(path: &Path, name: &str) -> Result<Zeroizing<[u8; 32]>, String> {
+    let text = read_named(path, name)?;
     let mut bytes = Zeroizing::new([0; 32]);
     hex::decode_to_slice(text.trim(), bytes.as_mut_slice()).map_err(|_| {
         let reason = "expected 64 hexadecimal digits, as written by `ullage keygen`";
@@ -61,6 +124,23 @@ mod tests {
     use super::{is_private, read};
     use std::fs::Permissions;
     use std::os::unix::fs::PermissionsExt as _;
+
+    #[test]
+    fn finds_named_secrets_and_never_quotes_an_invalid_line() {
+        use super::{is_combined, values};
+        let text = "# kek = old\r\n\r\n kek=one \r\nroot_secret_key = \"a=b#\"\r\nkek = two";
+        assert_eq!(values(text, "kek").expect("keys").as_str(), "\n\none\n\ntwo\n");
+        assert_eq!(values(text, "root_secret_key").expect("a key").trim(), "a=b#");
+        assert!(is_combined(text) && !is_combined("c2VjcmV0==\n"));
+        for (text, expected) in [
+            ("kek = hush", "no line `join_key"),
+            ("join_key = a\nhush", "line 2 is not"),
+            ("join_key = a\njoin_key = hush", "line 2 sets join_key"),
+        ] {
+            let error = values(text, "join_key").expect_err(text);
+            assert!(error.contains(expected) && !error.contains("hush"), "{error}");
+        }
+    }
 
     #[test]
     fn reads_secret_in_utf8_or_utf16_with_bom() {

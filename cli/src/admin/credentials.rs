@@ -51,6 +51,20 @@ impl Credentials {
         })
     }
 
+    /// Reads the root keys from the secret file of a node.
+    pub fn from_secret_file(file: &Path) -> anyhow::Result<Self> {
+        let key = |name| {
+            let value = ullage_transport::secret_file::read_named(file, name);
+            let value =
+                value.map_err(|error| BadConfiguration(format!("cannot read the root keys: {error}")))?;
+            anyhow::Ok(value.trim().to_owned())
+        };
+        Ok(Self {
+            access_key: key("root_access_key")?,
+            secret_key: key("root_secret_key")?,
+        })
+    }
+
     /// Returns the pair from `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, if both are set.
     pub(super) fn from_aws_env() -> Option<Self> {
         Some(Self {
@@ -76,8 +90,13 @@ impl Credentials {
             return Ok(keys);
         }
         if let Some(data) = data {
+            if !data.join("store.toml").exists()
+                && let Some(file) = super::StandaloneEndpoint::read(data).and_then(|saved| saved.secret_file)
+            {
+                return Self::from_secret_file(&file);
+            }
             return Self::read(&data.join(CREDENTIALS_FILE)).context(
-                "--data must be the data directory of a standalone store, and you need permission to read it",
+                "--data must be the data directory of a standalone store or a node, and you need permission to read it",
             );
         }
         if let (Some(access_key), Some(secret_key)) = (

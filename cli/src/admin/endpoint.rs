@@ -7,7 +7,7 @@ use crate::{BadConfiguration, escape, text_file, toml_file};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The name of the file that contains a [`StandaloneEndpoint`] in a standalone store's data directory.
 pub const ENDPOINT_FILE: &str = "endpoint.toml";
@@ -16,17 +16,19 @@ const DEFAULT_REGION: &str = "us-east-1";
 /// The gateway's default admin port.
 const DEFAULT_PORT: &str = "9001";
 
-/// The address and region with which a standalone store was last started.
+/// The address and region with which a standalone store or a node was last started.
 #[derive(Debug, Deserialize, Serialize)]
 pub struct StandaloneEndpoint {
     /// The address that the admin listener was bound to.
     pub admin_listen: String,
     pub region: String,
+    /// The file with the root keys of a node, which keeps no copy of them.
+    pub secret_file: Option<PathBuf>,
 }
 
 impl StandaloneEndpoint {
     /// Returns `None` if the file is invalid or missing. Stores from earlier releases do not write it.
-    fn read(data: &Path) -> Option<Self> {
+    pub(super) fn read(data: &Path) -> Option<Self> {
         let file = data.join(ENDPOINT_FILE);
         let cause = match text_file::read(&file).map(|text| toml::from_str::<Self>(&text)) {
             Ok(Ok(saved)) => return Some(saved),
@@ -53,7 +55,8 @@ pub(super) fn check_data_directory(data: &Path) -> Result<(), BadConfiguration> 
     if !is_missing(CREDENTIALS_FILE) || !is_missing(ENDPOINT_FILE) {
         return Ok(());
     }
-    let mut remedy = "pass the directory that was given to `ullage standalone --data`".to_owned();
+    let mut remedy =
+        "pass the directory that was given to `ullage standalone --data` or `ullage node --data`".to_owned();
     let problem = if data.exists() {
         format!("this is not the data directory of a standalone store: it has no file `{CREDENTIALS_FILE}`")
     } else {
@@ -64,7 +67,7 @@ pub(super) fn check_data_directory(data: &Path) -> Result<(), BadConfiguration> 
         "the directory does not exist".to_owned()
     };
     Err(BadConfiguration(format!(
-        "--data {}: {problem}\nWhat to do: {remedy}. For a cluster, omit --data, and use --endpoint and access keys",
+        "--data {}: {problem}\nWhat to do: {remedy}. For a separate gateway, omit --data, and use --endpoint and access keys",
         data.display()
     )))
 }

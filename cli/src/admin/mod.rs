@@ -74,7 +74,7 @@ pub struct Options {
     /// from --data, then port 9001 on this machine].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, env = "ULLAGE_ADMIN_ENDPOINT")]
     endpoint: Option<String>,
-    /// Data directory of a standalone store. The credentials, address and region are read from it [default:
+    /// Data directory of a standalone store or a node. The credentials, address and region are read from it [default:
     /// none].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
     data: Option<PathBuf>,

@@ -5,8 +5,12 @@ use super::root_keys::RootKeyFiles;
 use super::{Common, signals};
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context as _;
+use prometheus::Registry;
 use std::path::PathBuf;
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
 use toml::Value;
+use ullage_gateway::cluster::agent_client::AgentClient;
 use ullage_gateway::config::GatewayConfig;
 use ullage_gateway::error::Error;
 use ullage_settings::Flags;
@@ -76,23 +80,34 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.common.handle_check_config() {
         return Ok(());
     }
+    let registry = process_metrics::registry("gateway")?;
+    signals::serve(|stop| serve(config, key_files, None, registry, stop))
+}
+
+/// Runs a gateway until `stop` is cancelled.
+pub async fn serve(
+    config: GatewayConfig,
+    key_files: RootKeyFiles,
+    local_agents: Option<Arc<dyn AgentClient>>,
+    registry: Registry,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
     let root_keys = ullage_gateway::root_keys(&config)?;
     key_files
         .watch(root_keys.clone())
         .context("cannot start the thread that reloads the root keys")?;
-    signals::serve(|stop| async move {
-        let environment = ullage_gateway::Environment {
-            registry: process_metrics::registry("gateway")?,
-            root_keys: Some(root_keys),
-            ..ullage_gateway::Environment::real()
-        };
-        ullage_gateway::run(config, environment, stop)
-            .await
-            .map_err(|error| match error {
-                Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
-                other => anyhow::Error::from(other).context("the gateway failed"),
-            })
-    })
+    let environment = ullage_gateway::Environment {
+        registry,
+        root_keys: Some(root_keys),
+        local_agents,
+        ..ullage_gateway::Environment::real()
+    };
+    ullage_gateway::run(config, environment, stop)
+        .await
+        .map_err(|error| match error {
+            Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
+            other => anyhow::Error::from(other).context("the gateway failed"),
+        })
 }
 
 #[cfg(test)]

@@ -140,7 +140,7 @@ pub fn secret(name: &str, direct: Option<&str>, file: Option<&Path>) -> anyhow::
         ))),
         (Some(text), None) => text.to_owned(),
         (None, Some(file)) => {
-            let text = secret_file::read(file);
+            let text = secret_file::read_named(file, &name.trim_start_matches("ULLAGE_").to_lowercase());
             let text = text.map_err(|error| BadConfiguration(format!("{name}_file: {error}")))?;
             text.to_string()
         }

@@ -7,6 +7,7 @@ use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::sync::Arc;
 use std::time::SystemTime;
+use tokio_util::sync::CancellationToken;
 use ullage_metad::Error;
 use ullage_metad::clock::SystemClock;
 use ullage_metad::config::MetadFile;
@@ -50,22 +51,25 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.recover_alone {
         return recover::run(&settings, options.accept_loss);
     }
-    signals::serve(|stop| async move {
-        let environment = Environment {
-            network: Arc::new(TokioNetwork),
-            clock: Arc::new(SystemClock::default()),
-            wall: Arc::new(SystemTime::now),
-            random: Box::new(OsRng.unwrap_err()),
-            raft_seed: None,
-            budget: None,
-            data: None,
-            registry: process_metrics::registry("metad")?,
-        };
-        let result = server::run(&settings, environment, stop).await;
-        result.map_err(|error| match error {
-            Error::Setting { .. } => BadConfiguration(error.to_string()).into(),
-            other => anyhow::Error::from(other).context("the metadata node failed"),
-        })
+    signals::serve(|stop| serve(settings, stop))
+}
+
+/// Runs a metadata node until `stop` is cancelled.
+pub async fn serve(settings: MetadFile, stop: CancellationToken) -> anyhow::Result<()> {
+    let environment = Environment {
+        network: Arc::new(TokioNetwork),
+        clock: Arc::new(SystemClock::default()),
+        wall: Arc::new(SystemTime::now),
+        random: Box::new(OsRng.unwrap_err()),
+        raft_seed: None,
+        budget: None,
+        data: None,
+        registry: process_metrics::registry("metad")?,
+    };
+    let result = server::run(&settings, environment, stop).await;
+    result.map_err(|error| match error {
+        Error::Setting { .. } => BadConfiguration(error.to_string()).into(),
+        other => anyhow::Error::from(other).context("the metadata node failed"),
     })
 }
 

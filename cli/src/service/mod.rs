@@ -6,7 +6,7 @@ pub mod gateway;
 pub mod layers;
 pub mod metad;
 mod recover;
-mod root_keys;
+pub mod root_keys;
 mod show;
 pub mod signals;
 pub mod vendor_agent;
@@ -21,7 +21,7 @@ pub struct Common {
     /// TOML file with settings. The keys are the flag names with `_` instead of `-`. Environment variables
     /// override the file, and flags override both. Unknown settings are rejected [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
-    config: Option<PathBuf>,
+    pub config: Option<PathBuf>,
     /// Validate the settings and exit without starting the service.
     #[arg(long)]
     check_config: bool,
@@ -30,7 +30,7 @@ pub struct Common {
 impl Common {
     /// Returns whether `--check-config` was given, and if so reports success. Call this only after the
     /// settings have been validated.
-    fn handle_check_config(&self) -> bool {
+    pub fn handle_check_config(&self) -> bool {
         if self.check_config {
             match &self.config {
                 Some(file) => println!("{}: settings are valid", file.display()),

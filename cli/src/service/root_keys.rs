@@ -14,14 +14,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The files that the root keys were read from. A key that was given directly has no file, and never changes.
 #[derive(Clone, Debug)]
-pub(super) struct RootKeyFiles {
+pub struct RootKeyFiles {
     access_key: Option<PathBuf>,
     secret_key: Option<PathBuf>,
 }
 
 impl RootKeyFiles {
     /// Ignores pipes such as `/dev/stdin`, which can be read only once.
-    pub(super) fn new(access_key: Option<&Path>, secret_key: Option<&Path>) -> Self {
+    pub fn new(access_key: Option<&Path>, secret_key: Option<&Path>) -> Self {
         let regular = |path: Option<&Path>| path.filter(|path| path.is_file()).map(Path::to_owned);
         Self {
             access_key: regular(access_key),
@@ -30,7 +30,7 @@ impl RootKeyFiles {
     }
 
     /// Keeps `current` equal to the files, on a thread that runs until the process exits.
-    pub(super) fn watch(self, current: CurrentRootKeys) -> std::io::Result<()> {
+    pub fn watch(self, current: CurrentRootKeys) -> std::io::Result<()> {
         if self.access_key.is_none() && self.secret_key.is_none() {
             return Ok(());
         }

@@ -54,19 +54,28 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         return super::show::show(config);
     }
     signals::serve(|stop| async move {
-        let random: Randomness = Arc::new(random_bytes);
-        let registry = process_metrics::registry("agent")?;
-        let mut environment = RunEnvironment::real(Arc::new(TokioNetwork), random, registry);
-        environment.new_devices = Some(reload_devices_on_sighup(options)?);
+        let mut environment = environment()?;
+        environment.new_devices = Some(reload_devices_on_sighup(move || Ok(options.settings()?.device))?);
         ullage_vendor_agent::run(config, environment, stop)
             .await
-            .map_err(|error| match error {
-                AgentError::Config { .. } | AgentError::Trust(_) | AgentError::Listen { .. } => {
-                    BadConfiguration(error.to_string()).into()
-                }
-                other => anyhow::Error::from(other).context("the vendor agent failed"),
-            })
+            .map_err(explain)
     })
+}
+
+pub fn environment() -> anyhow::Result<RunEnvironment> {
+    let random: Randomness = Arc::new(random_bytes);
+    let registry = process_metrics::registry("agent")?;
+    Ok(RunEnvironment::real(Arc::new(TokioNetwork), random, registry))
+}
+
+/// Separates invalid settings from other failures, because their exit codes differ.
+pub fn explain(error: AgentError) -> anyhow::Error {
+    match error {
+        AgentError::Config { .. } | AgentError::Trust(_) | AgentError::Listen { .. } => {
+            BadConfiguration(error.to_string()).into()
+        }
+        other => anyhow::Error::from(other).context("the vendor agent failed"),
+    }
 }
 
 /// Returns random bytes from the operating system.
@@ -77,14 +86,16 @@ pub fn random_bytes() -> [u8; 32] {
 }
 
 /// Reloads the settings on each SIGHUP, and sends the new device list to the returned channel.
-fn reload_devices_on_sighup(options: Options) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
+pub fn reload_devices_on_sighup(
+    load: impl Fn() -> anyhow::Result<Vec<DeviceConfig>> + Send + 'static,
+) -> anyhow::Result<mpsc::Receiver<Vec<DeviceConfig>>> {
     let mut sighup = signal(SignalKind::hangup()).context("cannot listen for SIGHUP")?;
     let (sender, receiver) = mpsc::channel(1);
     tokio::spawn(async move {
-        while sighup.recv().await.is_some() {
-            match options.settings() {
-                Ok(config) => {
-                    if sender.send(config.device).await.is_err() {
+        while tokio::select! { signal = sighup.recv() => signal.is_some(), () = sender.closed() => false } {
+            match load() {
+                Ok(devices) => {
+                    if sender.send(devices).await.is_err() {
                         return;
                     }
                 }

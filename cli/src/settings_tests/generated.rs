@@ -2,6 +2,7 @@
 //! a file is stale, and rewrite it if `ULLAGE_WRITE_GOLDEN` is set.
 
 use crate::Arguments;
+use crate::node::settings as node;
 use crate::standalone::settings::{Settings, StoreSettings};
 use anyhow::{Context as _, ensure};
 use clap::CommandFactory as _;
@@ -37,6 +38,8 @@ fn settings_reference_is_up_to_date() -> anyhow::Result<()> {
         ("metad", table(&MetadFile::settings())),
         ("gateway", table(&GatewayConfig::settings())),
         ("vendor-agent", table(&AgentConfig::settings())),
+        ("node", table(&node::NodeSettings::settings())),
+        ("shared with node", shared_with_node()),
         ("standalone", table(&StoreSettings::settings())),
         ("shared with standalone", shared_with_standalone()),
     ] {
@@ -98,6 +101,20 @@ fn row(setting: &Setting, flag_and_variable: &str) -> String {
     });
     let alias = alias.unwrap_or_default();
     format!("| `{key}` | {flag_and_variable} | {default} | {description}{alias} |\n")
+}
+
+fn shared_with_node() -> String {
+    let services = ["gateway", "vendor-agent", "metad"]
+        .into_iter()
+        .zip(node::Settings::shared());
+    let line = |(service, settings): (&str, Vec<Setting>)| {
+        let keys: Vec<String> = settings
+            .iter()
+            .map(|setting| format!("`{}`", setting.key))
+            .collect();
+        format!("- [{service}](#{service}): {}.\n", keys.join(", "))
+    };
+    services.map(line).collect()
 }
 
 fn shared_with_standalone() -> String {

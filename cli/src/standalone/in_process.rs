@@ -1,24 +1,20 @@
-//! In-process implementations of the client traits that a cluster implements over the network.
+//! In-process implementations of the metadata clients, which a cluster implements over the network.
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
-use std::fmt;
 use std::path::PathBuf;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
-use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
-use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
+use std::sync::{Arc, OnceLock};
 use ullage_gateway::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_metad::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{CopyId, DeviceId, SessionId, VendorId};
+use ullage_model::ids::SessionId;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
-use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, HopReport, ReadRequest};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
@@ -26,11 +22,9 @@ use ullage_protocol::metad::{
     ProvisionalFat, QueryReply, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ReserveRequest,
     ResolveRequest, StatusReply, SubmitReply, SubmitRequest,
 };
-use ullage_protocol::proof::{ProveReply, ProveRequest};
-use ullage_protocol::rebuild::ShardReadRequest;
 use ullage_protocol::repair::{OfferReply, OfferRequest, RepairStatusReply};
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
-use ullage_vendor_agent::{self as agent, Agent, ChunkParts, HopReports, PeerSender};
+use ullage_vendor_agent as agent;
 
 /// The metadata service, called directly.
 #[derive(Clone, Debug)]
@@ -193,138 +187,5 @@ impl agent::MetadClient for VendorLink {
             .evaluate_copies(request)
             .map(|result| result.map_err(to_agent_error))
             .boxed()
-    }
-}
-
-/// The agents of this process, called directly. The list is set once all agents are open; until then, no
-/// vendor is reachable.
-#[derive(Clone, Default)]
-pub struct DirectAgents(Arc<RwLock<Arc<[Arc<Agent>]>>>);
-
-impl fmt::Debug for DirectAgents {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("DirectAgents").field(&self.all().len()).finish()
-    }
-}
-
-impl DirectAgents {
-    /// Replaces the agents and returns the previous ones.
-    pub fn set(&self, agents: Vec<Arc<Agent>>) -> Arc<[Arc<Agent>]> {
-        let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut *all, agents.into())
-    }
-
-    pub fn all(&self) -> Arc<[Arc<Agent>]> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    fn agent(&self, vendor: VendorId) -> Result<Arc<Agent>, ChunkRejection> {
-        let all = self.all();
-        let found = all.iter().find(|agent| agent.vendor() == Some(vendor));
-        found
-            .cloned()
-            .ok_or_else(|| ChunkRejection::Link(format!("{vendor} is not in this process")))
-    }
-}
-
-impl LocalFats for DirectAgents {
-    fn copies(
-        &self,
-        vendor: VendorId,
-        after: Option<CopyId>,
-        limit: usize,
-    ) -> BoxFuture<'_, Result<LocalCopies, LocalFatError>> {
-        let agent = self.agent(vendor).map_err(|_| LocalFatError::Unreachable(vendor));
-        async move {
-            let listed = agent?.list_copies(after, limit).await;
-            let listed = listed.map_err(|error| LocalFatError::Failed(error.to_string()))?;
-            let next = listed
-                .last()
-                .filter(|_| listed.len() == limit)
-                .map(|last| last.copy);
-            let copies = listed
-                .into_iter()
-                .filter(|copy| !copy.erased)
-                .map(|copy| LocalCopy {
-                    copy: copy.copy,
-                    plaintext_bytes: copy.plaintext_bytes,
-                    devices: copy.pieces.iter().map(|piece| piece.device).collect(),
-                    complete: copy.complete,
-                });
-            Ok(LocalCopies {
-                copies: copies.collect(),
-                next,
-            })
-        }
-        .boxed()
-    }
-
-    fn device_paths(&self, vendor: VendorId) -> BoxFuture<'_, Vec<(DeviceId, String)>> {
-        let paths = self
-            .agent(vendor)
-            .map(|agent| agent.device_paths())
-            .unwrap_or_default();
-        let paths = paths
-            .into_iter()
-            .map(|(device, path)| (device, path.display().to_string()));
-        std::future::ready(paths.collect()).boxed()
-    }
-}
-
-impl AgentClient for DirectAgents {
-    fn put_chunk(
-        &self,
-        to: VendorId,
-        header: ChunkHeader,
-        parts: ChunkStream,
-    ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
-        let agent = self.agent(to);
-        async move { Ok(agent?.put_chunk(header, parts).await) }.boxed()
-    }
-
-    fn read(
-        &self,
-        to: VendorId,
-        request: ReadRequest,
-    ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
-        let agent = self.agent(to);
-        async move { agent?.read(request).await }.boxed()
-    }
-
-    fn prove(
-        &self,
-        to: VendorId,
-        request: ProveRequest,
-    ) -> BoxFuture<'static, Result<ProveReply, ChunkRejection>> {
-        let agent = self.agent(to);
-        async move { agent?.prove(request).await }.boxed()
-    }
-}
-
-impl PeerSender for DirectAgents {
-    fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredStream, ChunkRejection>> {
-        async move { self.agent(request.source)?.read_shard(request).await }.boxed()
-    }
-
-    fn put_chunk(
-        &self,
-        vendor: VendorId,
-        header: ChunkHeader,
-        parts: ChunkParts,
-    ) -> BoxFuture<'_, HopReports> {
-        async move {
-            match self.agent(vendor) {
-                Ok(agent) => agent.put_chunk(header, parts).await,
-                Err(refusal) => {
-                    let failed = HopReport::Failed {
-                        vendor,
-                        from: None,
-                        refusal,
-                    };
-                    Box::pin(futures::stream::iter([failed])) as HopReports
-                }
-            }
-        }
-        .boxed()
     }
 }

@@ -12,14 +12,14 @@
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, StoreSettings, VENDORS};
 use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, StandaloneEndpoint};
-use crate::keygen::{write_private, write_secret};
+use crate::data_directory::{create_directories, lock, reject_foreign_files, remove, replace};
+use crate::keygen::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File, TryLockError};
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use ullage_model::{parse_error, text};
-use ullage_transport::fsync;
 
 /// The percentage of the file system's free space that a store created without `--device-capacity` leaves for
 /// other uses, including the metadata service.
@@ -56,6 +56,12 @@ impl Layout {
         // A store that is already running also holds its ports, but the directory is the cause to report.
         if settings.data.join("lock").exists() {
             lock(&settings.data)?;
+        }
+        if settings.data.join("gateway").is_dir() && !settings.data.join("store.toml").exists() {
+            anyhow::bail!(BadConfiguration(format!(
+                "--data {}: the directory belongs to a node of a cluster; start it with `ullage node`",
+                settings.data.display()
+            )));
         }
         reject_foreign_files(&settings.data)
     }
@@ -167,64 +173,6 @@ fn secret(name: &str) -> anyhow::Result<Option<String>> {
     Ok(Some(secret))
 }
 
-/// Fails if the directory contains unrelated files, so that the store does not take it over.
-fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
-    let entries = match fs::read_dir(root) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
-        Err(error) => return Err(error).with_context(|| format!("cannot read {}", root.display())),
-    };
-    if root.join("store.toml").exists() {
-        return Ok(());
-    }
-    let known = [
-        "lock",
-        "kek",
-        "kek.new",
-        "credentials",
-        "credentials.new",
-        "store.new",
-        ENDPOINT_FILE,
-        "endpoint.new",
-        "lost+found",
-    ];
-    for entry in entries {
-        let name = entry
-            .with_context(|| format!("cannot read {}", root.display()))?
-            .file_name();
-        if !known.iter().any(|known| name == *known) {
-            anyhow::bail!(BadConfiguration(format!(
-                "--data {}: the directory contains {}, which does not belong to Ullage; specify an empty or new directory",
-                root.display(),
-                name.display()
-            )));
-        }
-    }
-    Ok(())
-}
-
-fn lock(root: &Path) -> anyhow::Result<File> {
-    let path = root.join("lock");
-    let file = File::options()
-        .create(true)
-        .write(true)
-        .truncate(false)
-        .open(&path);
-    let file = file.with_context(|| format!("cannot open {}", path.display()))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(TryLockError::WouldBlock) => {
-            anyhow::bail!(BadConfiguration(format!(
-                "--data {}: the directory is in use by another process",
-                root.display()
-            )))
-        }
-        Err(TryLockError::Error(error)) => {
-            Err(error).with_context(|| format!("cannot lock {}", path.display()))
-        }
-    }
-}
-
 fn reopen(file: &Path, text: &str, settings: &StoreSettings) -> anyhow::Result<StoreTopology> {
     let topology: StoreTopology = toml::from_str(text).map_err(|error| {
         BadConfiguration(format!(
@@ -298,37 +246,4 @@ fn credentials(root: &Path, given: Option<Credentials>) -> anyhow::Result<Creden
     let generated = Credentials::generate()?;
     replace(&file, &generated.to_text())?;
     Ok(generated)
-}
-
-/// Atomically and durably replaces a file that only its owner can read.
-fn replace(path: &Path, text: &str) -> anyhow::Result<()> {
-    let temporary = path.with_extension("new");
-    remove(&temporary)?;
-    write_private(&temporary, text.as_bytes())?;
-    fs::rename(&temporary, path).with_context(|| format!("cannot replace {}", path.display()))?;
-    sync_parent(path)
-}
-
-/// Durably creates a directory and its missing parents.
-fn create_directories(path: &Path) -> anyhow::Result<()> {
-    if path.as_os_str().is_empty() || path.is_dir() {
-        return Ok(());
-    }
-    create_directories(path.parent().unwrap_or(Path::new("")))?;
-    fs::create_dir(path).with_context(|| format!("cannot create {}", path.display()))?;
-    sync_parent(path)
-}
-
-fn sync_parent(path: &Path) -> anyhow::Result<()> {
-    fsync::parent_of(path).with_context(|| format!("cannot sync the directory of {}", path.display()))
-}
-
-/// Removes a temporary file that an interrupted start may have left behind.
-fn remove(path: &Path) -> anyhow::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(error).with_context(|| format!("cannot remove {}", path.display()))
-        }
-        _ => Ok(()),
-    }
 }

@@ -11,6 +11,7 @@ use crate::admin::{Credentials, local_gateway_url};
 use crate::escape;
 use anyhow::Context;
 use layout::Layout;
+pub use layout::StoreTopology;
 use services::Services;
 pub use settings::Options;
 use settings::Settings;

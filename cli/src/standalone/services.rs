@@ -1,10 +1,11 @@
 //! The services of a standalone store. They start in dependency order and stop in reverse order.
 
-use super::in_process::{DirectAgents, DirectMetad, VendorLink};
+use super::in_process::{DirectMetad, VendorLink};
 use super::layout::Layout;
 use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
 use crate::admin::StandaloneEndpoint;
+use crate::direct_agents::DirectAgents;
 use crate::{BadConfiguration, process_metrics};
 use anyhow::{Context, bail};
 use prometheus::Registry;
@@ -66,6 +67,7 @@ impl Services {
         layout.record_endpoint(&StandaloneEndpoint {
             admin_listen: addresses.1.to_string(),
             region: settings.gateway.region.clone(),
+            secret_file: None,
         })?;
         let root = RootKeys {
             access_key: layout.credentials.access_key.clone(),

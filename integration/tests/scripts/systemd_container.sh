@@ -28,6 +28,22 @@ wait_for /mnt/disk-2/ullage
 [ "$(systemctl show --value -p NRestarts ullage-vendor-agent)" = 0 ]
 systemctl start ullage-backup.service
 [ -n "$(ls /var/lib/ullage-backup/)" ]
+# "Run a node of a cluster", in place of the separate services.
+systemctl stop ullage-gateway
+systemctl stop ullage-vendor-agent
+systemctl stop ullage-metad
+unset ULLAGE_ROOT_ACCESS_KEY ULLAGE_ROOT_SECRET_KEY_FILE
+ullage keygen --node /node.secret
+install --owner=ullage --mode=600 /node.secret /etc/ullage/
+printf 'address = "127.0.0.1"\npeers = ["127.0.0.1"]\n' >>/etc/ullage/node.toml
+systemctl enable --now ullage-node
+wait_for /var/lib/ullage-node/device
+until ullage admin --data /var/lib/ullage-node vendor list; do sleep 0.1; done
+ln -sf node.secret /etc/ullage/root-secret-key
+sed -n 's/^root_access_key = /ULLAGE_ROOT_ACCESS_KEY=/p' /node.secret >/etc/ullage/backup.env
+rm -r /var/lib/ullage-backup/*
+systemctl start ullage-backup.service
+[ -n "$(ls /var/lib/ullage-backup/)" ]
 touch /passed
 CHECKS
 } >"$root/readme.sh"

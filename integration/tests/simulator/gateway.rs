@@ -97,6 +97,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         random: Arc::new(SeededRandomness::new(random.next_u64())),
         registry: Registry::new(),
         root_keys: None,
+        local_agents: None,
     };
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);

@@ -1,6 +1,9 @@
 //! The network client for vendor agents. Their addresses come from the latest session renewal, and each agent
 //! must authenticate as the expected vendor. An outbound-only vendor is called over the connections that it
 //! has opened to the vendor port.
+//!
+//! Chunks of a vendor in the same process are read and written by direct calls. Probes and all other calls still use its
+//! advertised address.
 
 use super::vendor_port::PortState;
 use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
@@ -36,6 +39,7 @@ pub struct NetworkAgents {
     pub(super) port: Arc<PortState>,
     addresses: Arc<RwLock<BTreeMap<VendorId, String>>>,
     prober: Arc<probing::PathProber>,
+    local: Option<Arc<dyn AgentClient>>,
 }
 
 impl NetworkAgents {
@@ -52,7 +56,18 @@ impl NetworkAgents {
             client,
             port: Arc::default(),
             addresses: Arc::default(),
+            local: None,
         }
+    }
+
+    /// Uses `local` for the chunks of the vendors that it reports as local.
+    #[must_use]
+    pub fn with_local(self, local: Option<Arc<dyn AgentClient>>) -> Self {
+        Self { local, ..self }
+    }
+
+    fn local(&self, vendor: VendorId) -> Option<&dyn AgentClient> {
+        self.local.as_deref().filter(|local| local.is_local(vendor))
     }
 
     fn target(&self, vendor: VendorId, channel: u8) -> Option<Target> {
@@ -106,6 +121,9 @@ impl AgentClient for NetworkAgents {
         header: ChunkHeader,
         parts: ChunkStream,
     ) -> BoxFuture<'static, Result<ReportStream, ChunkRejection>> {
+        if let Some(local) = self.local(to) {
+            return local.put_chunk(to, header, parts);
+        }
         let target = self.known_target(to, CHANNEL_WRITES);
         let client = self.client.clone();
         async move {
@@ -123,6 +141,9 @@ impl AgentClient for NetworkAgents {
         to: VendorId,
         request: ReadRequest,
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
+        if let Some(local) = self.local(to) {
+            return local.read(to, request);
+        }
         let target = self.known_target(to, CHANNEL_READS);
         let client = self.client.clone();
         async move {
@@ -155,6 +176,14 @@ impl AgentClient for NetworkAgents {
             })
         }
         .boxed()
+    }
+
+    fn is_local(&self, vendor: VendorId) -> bool {
+        self.local(vendor).is_some()
+    }
+
+    fn has_address(&self, vendor: VendorId) -> bool {
+        self.target(vendor, CHANNEL_CALLS).is_some()
     }
 
     fn update_vendors(&self, vendors: &[VendorInfo]) {

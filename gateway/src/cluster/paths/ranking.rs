@@ -76,6 +76,18 @@ pub struct Ranking {
     pub avoided: Vec<(VendorId, u16, AvoidReason)>,
 }
 
+impl Ranking {
+    /// Lowers the scores of the vendors in the gateway's own process to the best score of the others. Their paths are always the
+    /// shortest, and they would fill first if placement rewarded that.
+    pub fn remove_local_advantage(&mut self, is_local: impl Fn(VendorId) -> bool) {
+        if let Some(&(_, best_remote)) = self.chosen.iter().find(|(vendor, _)| !is_local(*vendor)) {
+            for (_, score) in &mut self.chosen {
+                *score = best_remote.min(*score);
+            }
+        }
+    }
+}
+
 /// The path to a vendor, as shown to operators.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct PathView {

@@ -204,3 +204,15 @@ fn sends_directly_when_chain_is_much_slower() {
         "chains are tried again after the cooldown"
     );
 }
+
+#[test]
+fn local_vendor_loses_its_advantage_but_not_its_disadvantage() {
+    for (local, expected) in [(1, [700, 700, 400]), (3, [1000, 700, 400])] {
+        let mut ranking = super::Ranking {
+            chosen: vec![(VendorId(1), 1000), (VendorId(2), 700), (VendorId(3), 400)],
+            avoided: Vec::new(),
+        };
+        ranking.remove_local_advantage(|vendor| vendor == VendorId(local));
+        assert!(ranking.chosen.iter().map(|it| it.1).eq(expected), "{ranking:?}");
+    }
+}

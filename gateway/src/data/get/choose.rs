@@ -82,7 +82,7 @@ fn is_fast(rate: Option<u64>) -> bool {
 /// is damaged or about to be deleted only after that.
 ///
 /// Among equally good paths, every gateway prefers the same one for the same bytes, so that they are read
-/// from disk once and cached by one vendor.
+/// from disk once and cached by one vendor. A healthy vendor in the gateway's own process comes before all others.
 pub(super) fn candidates<'a>(
     engine: &Engine,
     session: &Session,
@@ -114,6 +114,7 @@ pub(super) fn candidates<'a>(
         .partition_point(|&(_, score)| score + SCORE_TOLERANCE >= best);
     ranking.chosen[..equally_good].sort_by_cached_key(|&(vendor, _)| rendezvous_hash(segment, vendor));
     let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
+    vendors.sort_by_key(|vendor| !context.agents.is_local(*vendor));
     for (vendor, _, reason) in &ranking.avoided {
         if matches!(reason, AvoidReason::Outlier | AvoidReason::TooSlow) {
             vendors.push(*vendor);

@@ -34,16 +34,17 @@ enum Role {
 }
 
 /// Groups `placements` into routes, keeping their order: at most one chain, and a separate route for each
-/// other copy.
+/// other copy. A vendor in the gateway's own process comes first, so that its copy crosses no socket.
 pub(super) async fn routes(
     context: &GatewayContext,
     view: &ClusterView,
-    placements: Vec<Placement>,
+    mut placements: Vec<Placement>,
     plaintext_bytes: u64,
 ) -> Vec<Vec<Placement>> {
     if plaintext_bytes <= FAN_OUT_BYTES || placements.len() < 2 {
         return direct(placements);
     }
+    placements.sort_by_key(|it| !context.agents.is_local(it.vendor));
     let roles = placements.iter().map(|it| role(context, view, it.vendor));
     let roles = futures::future::join_all(roles).await;
     group(placements.into_iter().zip(roles), |from, to| {

@@ -237,7 +237,8 @@ fn try_place(
         .iter()
         .map(|&(vendor, _)| (vendor, view.state(vendor)))
         .collect();
-    let ranking = engine.context.paths.rank(&states, Direction::Write, now.local);
+    let mut ranking = engine.context.paths.rank(&states, Direction::Write, now.local);
+    ranking.remove_local_advantage(|vendor| engine.context.agents.is_local(vendor));
     let random = |_: VendorId| engine.context.random.number();
     let readiness = LoadWeights::of(&engine.context.flows, &ranking, space);
     let mut order = order(&ranking, &with_space, &readiness, random);

@@ -109,7 +109,7 @@ impl Ingest {
         let ingest = Arc::clone(self);
         let pending = async move {
             match ingest.begin_chunk(header).await {
-                Ok(pending) => pending.receive(parts, false),
+                Ok(pending) => pending.receive(parts, true),
                 Err(refusal) => {
                     let vendor = ingest.membership.vendor().unwrap_or_default();
                     let failed = HopReport::Failed {

@@ -1,0 +1,48 @@
+//! `ullage keygen --node`: writes all secrets of a cluster to one file.
+
+use super::{generate_secret, write_private};
+use crate::BadConfiguration;
+use crate::admin::{CREDENTIALS_FILE, Credentials};
+use std::path::Path;
+use ullage_gateway::kek::Kek;
+use ullage_transport::secret_file;
+
+pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> {
+    let (keks, root) = match standalone {
+        Some(store) => (
+            read_keks(&store.join("kek"))?,
+            Credentials::read(&store.join(CREDENTIALS_FILE))?,
+        ),
+        None => (vec![generate_secret()?], Credentials::generate()?),
+    };
+    let origin = if standalone.is_some() {
+        "origin = standalone\n"
+    } else {
+        ""
+    };
+    let text = format!(
+        "# The secrets of an Ullage cluster. Every node needs this file. Without it, all stored data is lost.\n\
+         cluster_secret = {}\nkek = {}\njoin_key = {}\nroot_access_key = {}\nroot_secret_key = {}\n{origin}",
+        generate_secret()?,
+        keks.join("\nkek = "),
+        generate_secret()?,
+        root.access_key,
+        root.secret_key,
+    );
+    write_private(file, text.as_bytes())?;
+    println!(
+        "wrote the cluster's secrets to {}; copy the file to every node, and keep a copy in a safe place",
+        file.display()
+    );
+    Ok(())
+}
+
+/// Returns the key-encryption keys in `file`, in lower-case hexadecimal.
+pub fn read_keks(file: &Path) -> Result<Vec<String>, BadConfiguration> {
+    Kek::read(file).map_err(|error| BadConfiguration(error.to_string()))?;
+    let text = secret_file::read_named(file, "kek").map_err(BadConfiguration)?;
+    let keys = text
+        .split(|it: char| !it.is_ascii_hexdigit())
+        .filter(|key| !key.is_empty());
+    Ok(keys.map(str::to_ascii_lowercase).collect())
+}

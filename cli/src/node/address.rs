@@ -1,0 +1,115 @@
+//! The address of a node. Its services listen at fixed offsets from one port, so a single setting places all of them.
+
+use crate::BadConfiguration;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use ullage_model::address;
+
+/// With this port, every service has the default ports of its own command.
+const DEFAULT_PORT: u16 = 9310;
+/// Leaves space for every offset.
+const PORT_MAX: u16 = 65_000;
+
+pub(super) const METAD: u16 = 0;
+pub(super) const METAD_HEALTH: u16 = 1;
+pub(super) const VENDOR: u16 = 10;
+pub(super) const VENDOR_HEALTH: u16 = 11;
+/// Vendor N of a former standalone store listens at this offset plus N.
+pub(super) const STANDALONE_VENDORS: u16 = 90;
+
+#[derive(Clone, Debug)]
+pub(super) struct NodeAddress {
+    /// A name or an IP address, without brackets.
+    host: String,
+    port: u16,
+}
+
+impl NodeAddress {
+    /// Parses `HOST` or `HOST:PORT`. `flag` is used in the error.
+    pub(super) fn parse(flag: &str, text: &str) -> Result<Self, BadConfiguration> {
+        let invalid = |reason: &str| BadConfiguration(format!("{flag} {text}: {reason}"));
+        let text = address::parse_tls(text.trim()).map_err(|reason| invalid(&reason))?;
+        let (host, port) = match text.rsplit_once(':') {
+            Some((host, port)) if !text.ends_with(']') && text.parse::<Ipv6Addr>().is_err() => {
+                (host, port.parse().ok())
+            }
+            _ => (text, Some(DEFAULT_PORT)),
+        };
+        let port = port.filter(|port| (1..=PORT_MAX).contains(port));
+        let port = port.ok_or_else(|| invalid(&format!("the port must be between 1 and {PORT_MAX}")))?;
+        let host = host.trim_matches(['[', ']']);
+        let is_valid = match host.parse::<IpAddr>() {
+            Ok(ip) => !ip.is_unspecified(),
+            Err(_) => {
+                !host.is_empty()
+                    && host
+                        .chars()
+                        .all(|it| it.is_ascii_alphanumeric() || "-._".contains(it))
+            }
+        };
+        if !is_valid {
+            return Err(invalid(
+                "expected the host name or IP address at which other nodes reach the machine",
+            ));
+        }
+        Ok(Self {
+            host: host.to_ascii_lowercase(),
+            port,
+        })
+    }
+
+    /// Returns HOST:PORT of the service at `offset`.
+    pub(super) fn of(&self, offset: u16) -> String {
+        let (host, port) = (&self.host, self.port + offset);
+        if host.contains(':') {
+            format!("[{host}]:{port}")
+        } else {
+            format!("{host}:{port}")
+        }
+    }
+
+    /// Returns the same ports on the address to listen on. A host name may resolve to loopback on its own machine, so it is not used.
+    pub(super) fn bound_to(&self, bind: Option<IpAddr>) -> Self {
+        let for_name = if self.host == "localhost" {
+            Ipv4Addr::LOCALHOST
+        } else {
+            Ipv4Addr::UNSPECIFIED
+        };
+        let ip = bind.or(self.host.parse().ok()).unwrap_or(for_name.into());
+        Self {
+            host: ip.to_string(),
+            port: self.port,
+        }
+    }
+
+    /// Returns a vendor name that is unique if the address is.
+    pub(super) fn name(&self) -> String {
+        match self.port {
+            DEFAULT_PORT => self.host.clone(),
+            port => format!("{}-{port}", self.host),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{NodeAddress, VENDOR};
+
+    #[test]
+    fn derives_advertised_and_listen_addresses() {
+        for (text, advertised, listen) in [
+            ("10.0.0.1", "10.0.0.1:9320", "10.0.0.1:9320"),
+            (" https://Store-1:8000", "store-1:8010", "0.0.0.0:8010"),
+            ("localhost", "localhost:9320", "127.0.0.1:9320"),
+            ("fd00::1", "[fd00::1]:9320", "[fd00::1]:9320"),
+            ("[fd00::1]", "[fd00::1]:9320", "[fd00::1]:9320"),
+            ("[::1]:8000", "[::1]:8010", "[::1]:8010"),
+        ] {
+            let address = NodeAddress::parse("--address", text).expect(text);
+            assert_eq!(address.of(VENDOR), advertised);
+            assert_eq!(address.bound_to(None).of(VENDOR), listen);
+        }
+        for text in ["", ":9310", "0.0.0.0", "a b", "a:0", "a:65535", "a:b", "http://a"] {
+            assert!(NodeAddress::parse("--address", text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The data directory of a node, and the conversion of a standalone store's directory into one.
+//!
+//! ```text
+//! DIR/lock             held while the node runs
+//! DIR/endpoint.toml    admin address, region and secret file of the last start, for `ullage admin --data`
+//! DIR/gateway/         the gateway's id
+//! DIR/metad/           the metadata node, if the node is one of the peers
+//! DIR/vendor/          the vendor's key and index
+//! DIR/device/          the default device
+//! DIR/standalone.toml  only in a former standalone store: its store.toml
+//! DIR/vendors/vN/      only in a former standalone store: its vendors
+//! ```
+//!
+//! A standalone store is already a Raft group with one member, and its vendors are registered by their keys, so no data is
+//! converted. Renaming `store.toml` is the only step. It stops every release of `ullage standalone` from opening the directory.
+
+use super::address::{METAD, STANDALONE_VENDORS};
+use super::settings::NodeConfig;
+use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
+use crate::data_directory::{create_directories, lock, reject_foreign_files, replace, sync_parent};
+use crate::keygen::node::read_keks;
+use crate::standalone::StoreTopology;
+use crate::{BadConfiguration, text_file};
+use anyhow::{Context as _, bail};
+use std::fs::File;
+use ullage_model::address::is_same;
+use ullage_transport::secret_file;
+use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
+
+const STORE_FILE: &str = "store.toml";
+const CONVERTED_STORE_FILE: &str = "standalone.toml";
+
+/// Checks that the directory suits the settings, without writing anything.
+pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
+    let (root, shown) = (&config.data, config.data.display());
+    if !root.join("gateway").is_dir() {
+        reject_foreign_files(root)?;
+    }
+    if root.join(STORE_FILE).exists() {
+        let keks = read_keks(&config.secret_file)?;
+        if !read_keks(&root.join("kek"))?.iter().all(|kek| keks.contains(kek)) {
+            bail!(BadConfiguration(format!(
+                "--data {shown} is a standalone store, and {} lacks its key-encryption key\nWhat to do: to turn the store into a \
+                 cluster, create the secret file with `ullage keygen --node FILE --from-standalone {shown}`",
+                config.secret_file.display()
+            )));
+        }
+    }
+    if config.metad.is_none() && root.join("metad").exists() {
+        bail!(BadConfiguration(format!(
+            "--data {shown} contains metadata, but --peers does not list this node's address {}\nWhat to do: add the address to \
+             --peers. Only if the node was removed with `ullage admin metad remove`, move {shown}/metad away instead",
+            config.address.of(METAD)
+        )));
+    }
+    Ok(())
+}
+
+/// The secrets of a standalone store belong to a Raft group that exists already. If that store's directory is mistyped or not mounted,
+/// all peers are empty, and would bootstrap a second cluster with the same keys. Only the first peer bootstraps, so no node puts
+/// itself first, unless it restores a backup.
+pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadConfiguration> {
+    let is_converted =
+        secret_file::read_named(&config.secret_file, "origin").is_ok_and(|it| it.trim() == "standalone");
+    let Some(metad) = config
+        .metad
+        .as_mut()
+        .filter(|it| is_converted && it.restore_from.is_none())
+    else {
+        return Ok(());
+    };
+    if metad.peers.len() == 1 && !metad.data.exists() {
+        return Err(BadConfiguration(format!(
+            "--data {}: the secret file was created from a standalone store, but this is not that store's directory",
+            config.data.display()
+        )));
+    }
+    metad
+        .peers
+        .sort_by_key(|peer| is_same(peer, &config.address.of(METAD)));
+    Ok(())
+}
+
+/// Creates or converts the directory, and returns its lock. Call [`check`] first.
+pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
+    let root = &config.data;
+    create_directories(root)?;
+    let lock = lock(root)?;
+    create_directories(&root.join("gateway"))?;
+    let store_file = root.join(STORE_FILE);
+    if store_file.exists() {
+        std::fs::rename(&store_file, root.join(CONVERTED_STORE_FILE))
+            .with_context(|| format!("cannot rename {}", store_file.display()))?;
+        sync_parent(&store_file)?;
+        tracing::info!("converted the standalone store into a node of a cluster");
+    }
+    let endpoint = StandaloneEndpoint {
+        admin_listen: config.gateway.admin_listen.to_string(),
+        region: config.gateway.region.clone(),
+        secret_file: Some(std::path::absolute(&config.secret_file).context("cannot resolve --secret-file")?),
+    };
+    let text = toml::to_string(&endpoint).context("cannot serialize the admin address as TOML")?;
+    replace(&root.join(ENDPOINT_FILE), &text)?;
+    Ok(lock)
+}
+
+/// Returns the vendors of a former standalone store whose directories still exist. They share the node's zone, because they fail
+/// together with it.
+pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<AgentConfig>> {
+    let file = config.data.join(CONVERTED_STORE_FILE);
+    if !file.exists() {
+        return Ok(Vec::new());
+    }
+    let unreadable = || format!("cannot read {}", file.display());
+    let text = text_file::read(&file).with_context(unreadable)?;
+    let topology: StoreTopology = toml::from_str(&text).with_context(unreadable)?;
+    let vendor = |number: u8| {
+        let data = config.data.join(format!("vendors/v{number}"));
+        let device = |device| DeviceConfig {
+            path: data.join(format!("d{device}")),
+            capacity: topology.device_capacity,
+            ..config.agent.device.first().cloned().unwrap_or_default()
+        };
+        let offset = STANDALONE_VENDORS + u16::from(number);
+        AgentConfig {
+            name: format!("v{number}"),
+            listen: config.bound.of(offset),
+            advertise: config.address.of(offset),
+            // These vendors run only until they are drained, so their metrics get no fixed port.
+            admin_listen: "127.0.0.1:0".to_owned(),
+            device: (1..=topology.devices_per_vendor).map(device).collect(),
+            data,
+            ..config.agent.clone()
+        }
+    };
+    let vendors = (1..=u8::try_from(topology.vendors).with_context(unreadable)?).map(vendor);
+    Ok(vendors.filter(|vendor| vendor.data.exists()).collect())
+}

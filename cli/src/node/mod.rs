@@ -1,0 +1,230 @@
+//! `ullage node`: runs a gateway, a vendor agent and, optionally, a metadata node in one process.
+//!
+//! The services keep their own ports, certificates and metrics, so the rest of a cluster cannot distinguish them from separate
+//! processes. Only the chunks that the gateway exchanges with its own vendor bypass the network.
+//!
+//! All services start at once, because each waits for the others anyway. They stop one after the other: requests in progress need the
+//! vendor, and the vendor needs the metadata service to approve its shutdown. If one fails, the others are stopped too, so that a
+//! service manager restarts the whole node.
+
+mod address;
+mod layout;
+pub mod settings;
+
+use crate::admin::{Credentials, local_gateway_url};
+use crate::direct_agents::DirectAgents;
+use crate::keygen::node::read_keks;
+use crate::service::layers::{invalid_settings, load, overrides_from};
+use crate::service::root_keys::RootKeyFiles;
+use crate::service::{Common, gateway, metad, signals, vendor_agent};
+use crate::{BadConfiguration, escape, process_metrics};
+use anyhow::{Context as _, bail};
+use settings::{NodeConfig, Settings};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::runtime::{Handle, Runtime};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+use ullage_settings::Flags;
+use ullage_transport::secret_file;
+use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
+
+const ENROL_RETRY_DELAY: Duration = Duration::from_secs(10);
+
+/// Options of `ullage node`.
+#[derive(Debug, clap::Args)]
+pub struct Options {
+    #[command(flatten)]
+    common: Common,
+    #[command(flatten)]
+    flags: Flags<Settings>,
+}
+
+impl Options {
+    fn config(&self) -> anyhow::Result<NodeConfig> {
+        let file = self.common.config.as_deref();
+        let settings: Settings = load(file, overrides_from(&self.flags)?)?;
+        Ok(settings
+            .resolve()
+            .map_err(|error| invalid_settings(file, &error))?)
+    }
+}
+
+/// Runs `ullage node`.
+pub fn run(options: Options) -> anyhow::Result<()> {
+    let mut config = options.config()?;
+    check_secrets(&config.secret_file)?;
+    let root = Credentials::from_secret_file(&config.secret_file)?;
+    config.gateway.root_access_key = Some(root.access_key);
+    config.gateway.root_secret_key = Some(root.secret_key.into());
+    layout::check(&config)?;
+    layout::prevent_second_cluster(&mut config)?;
+    if options.common.handle_check_config() {
+        return Ok(());
+    }
+    let _lock = layout::open(&config)?;
+    // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
+    let metad_runtime = Runtime::new().context("cannot start the runtime")?;
+    signals::serve(|stop| serve(options, config, metad_runtime.handle(), stop))
+}
+
+/// Validates the keys before the data directory is changed.
+fn check_secrets(file: &Path) -> anyhow::Result<()> {
+    let invalid = |reason: String| BadConfiguration(format!("--secret-file {reason}"));
+    if !secret_file::is_combined(&secret_file::read(file).map_err(invalid)?) {
+        bail!(invalid(format!(
+            "{}: this is not the secret file of a node; create one with `ullage keygen --node FILE`",
+            file.display()
+        )));
+    }
+    for name in ["cluster_secret", "join_key"] {
+        secret_file::read_key(file, name)
+            .map_err(|reason| invalid(format!("{reason} (while reading {name})")))?;
+    }
+    read_keks(file)?;
+    Ok(())
+}
+
+/// Services that stop together.
+#[derive(Default)]
+struct ServiceGroup {
+    stop: CancellationToken,
+    tasks: JoinSet<anyhow::Result<()>>,
+}
+
+async fn serve(
+    options: Options,
+    config: NodeConfig,
+    metad_runtime: &Handle,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    // The first registry counts the errors that the process logs.
+    let registry = process_metrics::registry("gateway")?;
+    let mut agents = vec![(config.agent.clone(), Some(Arc::new(options)))];
+    for agent in layout::standalone_vendors(&config)? {
+        let (name, directory) = (&agent.name, agent.data.display());
+        tracing::warn!(
+            "vendor {name} of the former standalone store shares this machine with others, so all copies of a chunk may be here. Run \
+             `ullage admin vendor drain {name} --wait` and `ullage admin vendor remove {name}`, and then delete {directory}"
+        );
+        agents.push((agent, None));
+    }
+    print_banner(&config, agents.iter().map(|(agent, _)| agent));
+
+    let [mut gateways, mut vendors, mut metads] = <[ServiceGroup; 3]>::default();
+    if let Some(settings) = config.metad {
+        let service = metad::serve(settings, metads.stop.clone());
+        metads
+            .tasks
+            .spawn_on(stop_node_on_failure(service, stop.clone()), metad_runtime);
+    }
+    let local = DirectAgents::sharing_at_most(config.gateway.upload_memory / 4);
+    for (agent, options) in agents {
+        let service = serve_vendor(agent, options, local.clone(), vendors.stop.clone());
+        vendors.tasks.spawn(stop_node_on_failure(service, stop.clone()));
+    }
+    let key_files = RootKeyFiles::new(Some(&config.secret_file), Some(&config.secret_file));
+    let service = gateway::serve(
+        config.gateway,
+        key_files,
+        Some(Arc::new(local)),
+        registry,
+        gateways.stop.clone(),
+    );
+    gateways.tasks.spawn(stop_node_on_failure(service, stop.clone()));
+
+    stop.cancelled().await;
+    let mut result = Ok(());
+    for mut group in [gateways, vendors, metads] {
+        group.stop.cancel();
+        while let Some(ended) = group.tasks.join_next().await {
+            result = result.and(ended.context("a service panicked").flatten());
+        }
+    }
+    result
+}
+
+async fn stop_node_on_failure(
+    service: impl Future<Output = anyhow::Result<()>>,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    // The guard also covers a panic.
+    let guard = stop.drop_guard();
+    service
+        .await
+        .inspect_err(|error| tracing::error!("stopping the node: {}", crate::format_error_chain(error)))?;
+    guard.disarm();
+    Ok(())
+}
+
+/// Runs a vendor agent, which the gateway calls directly for as long as it runs. With `options`, SIGHUP reloads its devices.
+///
+/// A vendor that was removed or cannot enrol must not cost the cluster a metadata node, so neither is a failure. A replaced machine
+/// cannot enrol until the operator has removed the old vendor with its name.
+async fn serve_vendor(
+    config: AgentConfig,
+    options: Option<Arc<Options>>,
+    local: DirectAgents,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    while !stop.is_cancelled() {
+        let mut environment = vendor_agent::environment()?;
+        if let Some(options) = options.clone() {
+            let load_devices = move || Ok(options.config()?.agent.device);
+            environment.new_devices = Some(vendor_agent::reload_devices_on_sighup(load_devices)?);
+        }
+        let serving = async {
+            let service = Service::start(config.clone(), environment, stop.clone()).await?;
+            let agent = Arc::clone(service.agent());
+            local.add(&agent);
+            let ended = service.wait().await;
+            local.remove(&agent);
+            ended
+        };
+        match serving.await {
+            Ok(()) | Err(AgentError::Stopped) => break,
+            Err(reason @ AgentError::Removed { .. }) => {
+                tracing::warn!(%reason, "the node continues without this vendor");
+                break;
+            }
+            Err(error @ AgentError::Enrol(_)) => {
+                tracing::error!(%error, "the node runs without its vendor; retrying");
+                stop.run_until_cancelled(tokio::time::sleep(ENROL_RETRY_DELAY))
+                    .await;
+            }
+            Err(error) => return Err(vendor_agent::explain(error)),
+        }
+    }
+    Ok(())
+}
+
+fn print_banner<'a>(config: &NodeConfig, agents: impl Iterator<Item = &'a AgentConfig>) {
+    let gateway = &config.gateway;
+    let scheme = if gateway.tls_cert_file.is_some() {
+        "https"
+    } else {
+        "http"
+    };
+    println!(
+        "S3 endpoint   {scheme}://{}   (region {})",
+        gateway.listen, gateway.region
+    );
+    println!(
+        "console       {}/console/",
+        local_gateway_url(Some(&gateway.admin_listen.to_string()))
+    );
+    println!("root keys     in {}", config.secret_file.display());
+    match &config.metad {
+        Some(metad) => println!("metadata      {}", metad.advertised()),
+        None => println!("metadata      not on this node, because --peers does not list its address"),
+    }
+    for agent in agents {
+        println!("vendor        {}   (name {})", agent.advertise, agent.name);
+    }
+    println!(
+        "\nA new cluster serves requests once all its peers have started. To check it, run:\n  {} admin --data {}",
+        crate::program_name(),
+        escape::for_shell(&config.data.to_string_lossy())
+    );
+}

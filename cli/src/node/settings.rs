@@ -1,0 +1,207 @@
+//! Settings of `ullage node`: its own, and those of the three services that it does not derive from them. All are keys at the top
+//! level of one file.
+
+use super::address::{METAD, METAD_HEALTH, NodeAddress, VENDOR, VENDOR_HEALTH};
+use crate::BadConfiguration;
+use crate::service::check_address;
+use serde::{Deserialize, Deserializer};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use ullage_gateway::config::GatewayConfig;
+use ullage_metad::config::MetadFile;
+use ullage_model::address::is_same;
+use ullage_settings::format::{Directory, File, List, Text};
+use ullage_settings::{Declared, Setting, settings};
+use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
+
+/// The services' settings that a node derives from its own.
+const DERIVED: [&str; 13] = [
+    "data",
+    "name",
+    "zone",
+    "advertise",
+    "metad",
+    "peers",
+    "cluster_secret_file",
+    "kek_file",
+    "join_key_file",
+    "join_token_file",
+    "root_access_key",
+    "root_secret_key",
+    "outbound_only",
+];
+/// Names that several services use. In a node they configure the gateway.
+const GATEWAY_ONLY: [&str; 3] = ["listen", "admin_listen", "region"];
+/// These would cover only the vendor's share of a node's traffic, and would slow down local reads.
+const TRAFFIC_LIMITS: [&str; 3] = ["upload_rate", "download_rate", "monthly_traffic"];
+
+settings! {
+    /// The settings that only a node has.
+    #[derive(Debug)]
+    pub struct NodeSettings {
+        /// Directory for the node's metadata and indexes, and for its chunks unless `device` is set. It is created on the first start.
+        #[setting(Directory, required)]
+        pub data: PathBuf,
+        /// File with the cluster's secrets, created by `ullage keygen --node`. It is the same on every node.
+        #[setting(File, required)]
+        pub secret_file: PathBuf,
+        /// Host name or IP address at which other nodes reach this one. The node uses PORT (9310 by default) and the ports 1, 10 and
+        /// 11 above it.
+        #[setting(Text, required, value_name = "HOST[:PORT]")]
+        pub address: String,
+        /// Addresses of the nodes that store metadata, usually three, separated by commas. Every node needs the same list in the same
+        /// order. A node that is not listed runs only a gateway and a vendor.
+        #[setting(List, required, value_name = "HOST[:PORT],...")]
+        pub peers: Vec<String>,
+        /// IP address on which the node listens for other nodes.
+        #[setting(Text, value_name = "IP", shown_default = "`address` if it is an IP address, otherwise 0.0.0.0")]
+        pub bind: Option<IpAddr>,
+        /// Name of the node's vendor. It must be unique in the cluster.
+        #[setting(Text, shown_default = "the host in `address`")]
+        pub name: Option<String>,
+        /// Failure zone of the node's vendor. Nodes that fail together belong to the same zone.
+        #[setting(Text, shown_default = "`name`")]
+        pub zone: Option<String>,
+        /// Region of the node's vendor, for placement constraints.
+        #[setting(Text, shown_default = "none")]
+        pub vendor_region: String,
+    }
+}
+
+/// The settings as the operator gave them.
+#[derive(Debug, Default)]
+pub struct Settings {
+    node: NodeSettings,
+    gateway: GatewayConfig,
+    agent: AgentConfig,
+    metad: MetadFile,
+}
+
+/// The complete settings of a node's services, except the root keys.
+#[derive(Debug)]
+pub(super) struct NodeConfig {
+    pub(super) data: PathBuf,
+    pub(super) secret_file: PathBuf,
+    pub(super) address: NodeAddress,
+    pub(super) bound: NodeAddress,
+    pub(super) gateway: GatewayConfig,
+    pub(super) agent: AgentConfig,
+    pub(super) metad: Option<MetadFile>,
+}
+
+impl Settings {
+    /// Returns the services' settings that a node has too: those of the gateway, the agent and the metadata node.
+    pub fn shared() -> [Vec<Setting>; 3] {
+        let without = |mut settings: Vec<Setting>, excluded: &[&[&str]]| {
+            settings.retain(|setting| !excluded.iter().any(|keys| keys.contains(&setting.key)));
+            settings
+        };
+        [
+            without(GatewayConfig::settings(), &[&DERIVED]),
+            without(
+                AgentConfig::settings(),
+                &[&DERIVED, &GATEWAY_ONLY, &TRAFFIC_LIMITS],
+            ),
+            without(MetadFile::settings(), &[&DERIVED, &GATEWAY_ONLY]),
+        ]
+    }
+
+    /// Derives and validates the settings of the services.
+    pub(super) fn resolve(self) -> anyhow::Result<NodeConfig> {
+        let Self {
+            node,
+            gateway,
+            mut agent,
+            metad,
+        } = self;
+        let address = NodeAddress::parse("--address", &node.address)?;
+        let bound = address.bound_to(node.bind);
+        let peers = node.peers.iter().filter(|peer| !peer.trim().is_empty());
+        let peers = peers.map(|peer| Ok(NodeAddress::parse("--peers", peer)?.of(METAD)));
+        let peers = peers.collect::<Result<Vec<String>, BadConfiguration>>()?;
+        let name = node.name.unwrap_or_else(|| address.name());
+        // The default device stays in use when others are added, because it holds copies.
+        let default_device = node.data.join("device");
+        let is_unlisted = |path: PathBuf| {
+            !agent
+                .device
+                .iter()
+                .any(|it| it.path.canonicalize().is_ok_and(|it| it == path))
+        };
+        if agent.device.is_empty() || default_device.canonicalize().is_ok_and(is_unlisted) {
+            agent.device.insert(
+                0,
+                DeviceConfig {
+                    path: default_device,
+                    ..DeviceConfig::default()
+                },
+            );
+        }
+        let gateway = GatewayConfig {
+            data: Some(node.data.join("gateway")),
+            metad: peers.clone(),
+            cluster_secret_file: Some(node.secret_file.clone()),
+            kek_file: Some(node.secret_file.clone()),
+            ..gateway
+        };
+        let agent = AgentConfig {
+            data: node.data.join("vendor"),
+            zone: node.zone.unwrap_or_else(|| name.clone()),
+            name,
+            region: node.vendor_region,
+            listen: bound.of(VENDOR),
+            advertise: address.of(VENDOR),
+            admin_listen: bound.of(VENDOR_HEALTH),
+            metad: peers.clone(),
+            join_key_file: Some(node.secret_file.clone()),
+            ..agent
+        };
+        let metad = MetadFile {
+            data: node.data.join("metad"),
+            listen: bound.of(METAD),
+            advertise: Some(address.of(METAD)),
+            admin_listen: bound.of(METAD_HEALTH),
+            peers,
+            cluster_secret_file: node.secret_file.clone(),
+            join_key_file: Some(node.secret_file.clone()),
+            ..metad
+        };
+        metad.check()?;
+        agent.check()?;
+        gateway.check()?;
+        if !gateway.vendor_advertise.is_empty() {
+            check_address("vendor_advertise", &gateway.vendor_advertise)?;
+        }
+        let is_peer = metad.peers.iter().any(|peer| is_same(peer, metad.advertised()));
+        Ok(NodeConfig {
+            data: node.data,
+            secret_file: node.secret_file,
+            address,
+            bound,
+            gateway,
+            agent,
+            metad: is_peer.then_some(metad),
+        })
+    }
+}
+
+impl Declared for Settings {
+    fn settings() -> Vec<Setting> {
+        [NodeSettings::settings(), Self::shared().concat()].concat()
+    }
+
+    fn set<'de, D: Deserializer<'de>>(&mut self, key: &str, value: D) -> Result<(), D::Error> {
+        match Self::shared().map(|settings| settings.iter().any(|setting| setting.key == key)) {
+            [true, _, _] => self.gateway.set(key, value),
+            [_, true, _] => self.agent.set(key, value),
+            [_, _, true] => self.metad.set(key, value),
+            _ => self.node.set(key, value),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for Settings {
+    fn deserialize<D: Deserializer<'de>>(table: D) -> Result<Self, D::Error> {
+        ullage_settings::deserialize(table)
+    }
+}
