@@ -27,6 +27,8 @@ TOOLS := $(CURDIR)/target/test-tools
 LINT_TOOLS := $(CURDIR)/target/lint-tools
 # The previous release, with which this version must interoperate. integration/tests/released has a directory for each release's commit.
 RELEASED := 18f8af2
+# The stores in docs/reference/benchmarks.md.
+PEERS := minio-server=2025.01.20 seaweedfs=4.18 garage=2.2.0
 
 # jemalloc's build reads this. It would otherwise spend much of its time on debugging information.
 export EXTRA_CFLAGS ?= -g0
@@ -37,7 +39,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench dist package image
+.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -148,3 +150,10 @@ advisories: ## Check dependencies for known vulnerabilities; fetches the advisor
 bench: build-needs ## Build the benchmark, target/release/bench (see docs/internals/testing.md).
 	$(CARGO) build $(FLAGS) --bin ullage --bin bench
 	target/release/bench --help
+
+bench-peers: build-needs test-tools ## Compare with MinIO, SeaweedFS and Garage, which micromamba installs into target/peers (ARGS='--setups single' for a part).
+	@test -x target/peers/bin/minio || command -v micromamba > /dev/null \
+		|| { echo 'Install micromamba, or put the programs minio, weed and garage into target/peers/bin.' >&2; exit 1; }
+	test -x target/peers/bin/minio || micromamba create --yes --prefix $(CURDIR)/target/peers --channel conda-forge $(PEERS)
+	$(CARGO) build $(FLAGS) --bin ullage --bin bench
+	target/release/bench peers --directory target/peers-data $(ARGS)

@@ -94,6 +94,8 @@ pub enum Commands {
         #[command(flatten)]
         output: Output,
     },
+    /// Start Ullage, MinIO, SeaweedFS and Garage on loopback, and compare them in single-node, replicated and erasure-coded setups.
+    Peers(crate::peers::Options),
     /// Measure commits and linearizable reads on three metadata nodes, and compare with three etcd nodes.
     Commits {
         /// Data directory for both clusters.

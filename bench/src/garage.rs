@@ -1,5 +1,4 @@
-//! Runs a three-node Garage cluster with replication factor 3 on loopback, from a given binary. It is the
-//! comparison for an Ullage cluster with three vendors and three copies.
+//! Runs Garage on loopback, from a given binary. Every node with storage holds a copy of all data.
 
 use std::fs::File;
 use std::net::SocketAddr;
@@ -14,11 +13,19 @@ use ullage_integration::credentials::Credentials;
 use crate::commits::etcd::free_ports;
 use crate::target::Target;
 
-/// The number of nodes, which is also the replication factor.
-const NODES: usize = 3;
 /// How long to wait for a node to respond after it starts.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const BUCKET: &str = "bench";
+
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    /// The number of nodes with storage, which is also the replication factor.
+    pub copies: usize,
+    /// Whether requests go to an additional node that stores nothing.
+    pub has_gateway: bool,
+    /// Whether metadata and data are synced, as they always are in Ullage.
+    pub fsync: bool,
+}
 
 /// A running cluster. Dropping it kills the processes and deletes their files.
 pub struct Garage {
@@ -30,20 +37,20 @@ pub struct Garage {
 }
 
 impl Garage {
-    /// Starts three nodes with their data under `directory`. With `fsync`, they sync metadata and data, as
-    /// Ullage always does. If a setup command fails, the error includes its output.
-    pub fn start(program: &Path, directory: &Path, fsync: bool) -> anyhow::Result<Self> {
+    /// Starts the nodes with their data under `directory`. If a setup command fails, the error includes its output.
+    pub fn start(program: &Path, directory: &Path, layout: Layout) -> anyhow::Result<Self> {
+        let nodes = layout.copies + usize::from(layout.has_gateway);
         std::fs::create_dir_all(directory).context("cannot create the data directory")?;
         let directory = tempfile::Builder::new()
             .prefix("garage-")
             .tempdir_in(directory)
             .context("cannot create a temporary directory")?;
-        let ports = free_ports(2 * NODES)?;
+        let ports = free_ports(2 * nodes)?;
         let hexadecimal = |bytes: usize| hex::encode((0..bytes).map(|_| rand::random()).collect::<Vec<u8>>());
         let mut garage = Self {
             program: program.to_owned(),
             nodes: Vec::new(),
-            address: SocketAddr::from(([127, 0, 0, 1], ports[NODES])),
+            address: SocketAddr::from(([127, 0, 0, 1], ports[nodes])),
             credentials: Credentials {
                 access_key: format!("GK{}", hexadecimal(12)),
                 secret_key: hexadecimal(32),
@@ -51,12 +58,12 @@ impl Garage {
             directory,
         };
         let secret = hexadecimal(32);
-        for at in 0..NODES {
+        for at in 0..nodes {
             let settings = settings(
                 &garage.directory.path().join(format!("{at}")),
-                (ports[at], ports[NODES + at]),
+                (ports[at], ports[nodes + at]),
                 &secret,
-                fsync,
+                layout,
             );
             std::fs::write(garage.settings(at), settings).context("cannot write Garage's configuration")?;
             let log = File::create(garage.directory.path().join(format!("{at}.log")))
@@ -71,7 +78,7 @@ impl Garage {
                 .with_context(|| format!("cannot start {}", program.display()))?;
             garage.nodes.push(node);
         }
-        garage.set_up()?;
+        garage.set_up(layout)?;
         Ok(garage)
     }
 
@@ -91,9 +98,9 @@ impl Garage {
     }
 
     /// Connects the nodes, assigns each its own zone, and creates the access key and the bucket.
-    fn set_up(&mut self) -> anyhow::Result<()> {
+    fn set_up(&mut self, layout: Layout) -> anyhow::Result<()> {
         let mut names = Vec::new();
-        for at in 0..NODES {
+        for at in 0..self.nodes.len() {
             names.push(self.wait_for_node(at)?);
         }
         for name in &names[1..] {
@@ -103,7 +110,12 @@ impl Garage {
             let id = name
                 .get(..16)
                 .with_context(|| format!("invalid Garage node name {name:?}"))?;
-            self.run(&["layout", "assign", "-z", &format!("zone-{at}"), "-c", "50G", id])?;
+            let role = if layout.has_gateway && at == 0 {
+                "--gateway"
+            } else {
+                "--capacity=50G"
+            };
+            self.run(&["layout", "assign", "-z", &format!("zone-{at}"), role, id])?;
         }
         self.run(&["layout", "apply", "--version", "1"])?;
         let Credentials {
@@ -181,10 +193,15 @@ impl Drop for Garage {
     }
 }
 
-fn settings(directory: &Path, (rpc, s3): (u16, u16), secret: &str, fsync: bool) -> String {
+fn settings(
+    directory: &Path,
+    (rpc, s3): (u16, u16),
+    secret: &str,
+    Layout { copies, fsync, .. }: Layout,
+) -> String {
     let (metadata, data) = (directory.join("meta"), directory.join("data"));
     format!(
-        "metadata_dir = {metadata:?}\ndata_dir = {data:?}\ndb_engine = \"lmdb\"\nreplication_factor = {NODES}\n\
+        "metadata_dir = {metadata:?}\ndata_dir = {data:?}\ndb_engine = \"lmdb\"\nreplication_factor = {copies}\n\
          metadata_fsync = {fsync}\ndata_fsync = {fsync}\n\
          rpc_bind_addr = \"127.0.0.1:{rpc}\"\nrpc_public_addr = \"127.0.0.1:{rpc}\"\nrpc_secret = \"{secret}\"\n\
          [s3_api]\ns3_region = \"us-east-1\"\napi_bind_addr = \"127.0.0.1:{s3}\"\nroot_domain = \".s3.localhost\"\n"

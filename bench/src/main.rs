@@ -15,6 +15,7 @@ mod disk;
 mod erasure;
 mod garage;
 mod links;
+mod peers;
 mod repair;
 mod report;
 mod run;
@@ -95,8 +96,13 @@ fn run(command: Commands) -> anyhow::Result<()> {
             let _ = tempfile::env::override_temp_dir(&directory);
             let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
             let mut cluster = runtime.block_on(Cluster::start(three_vendors()))?;
+            let layout = garage::Layout {
+                copies: 3,
+                has_gateway: false,
+                fsync: garage_fsync,
+            };
             let garage = garage
-                .map(|program| Garage::start(&program, &directory, garage_fsync))
+                .map(|program| Garage::start(&program, &directory, layout))
                 .transpose()?;
             let endpoints = Endpoints {
                 a: Target::from_cluster(&mut cluster)?,
@@ -167,6 +173,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
+        Commands::Peers(options) => peers::run(&options),
         Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),
         Commands::Disk { directory, output } => {

@@ -57,6 +57,18 @@ impl PreparedWorkload {
         &self.spec
     }
 
+    /// Returns the key of an object that was uploaded beforehand.
+    #[must_use]
+    pub fn first_key(&self) -> String {
+        self.context().prepared_key(0)
+    }
+
+    /// Performs one run of another workload on the same objects, so `spec` must have the same size and number of keys.
+    pub fn run_as(&mut self, spec: Spec) -> anyhow::Result<Summary> {
+        self.spec = spec;
+        self.run()
+    }
+
     fn context(&self) -> Arc<Context> {
         Context::new(&self.target, &self.spec, &self.prefix)
     }
@@ -303,13 +315,18 @@ impl Worker {
             return Ok(0);
         };
         let context = Arc::clone(&client.context);
-        let random = self.random.random_range(0..spec.keys.max(1));
+        let keys = spec.keys.max(1);
+        let chosen = if spec.in_order {
+            index % keys
+        } else {
+            self.random.random_range(0..keys)
+        };
         match spec.workload {
             Workload::Put | Workload::Multipart => client.put(&context.new_key(self.base + index)).await,
-            Workload::Get => client.get(&context.prepared_key(random), None).await,
-            Workload::Head => client.head(&context.prepared_key(random)).await,
+            Workload::Get => client.get(&context.prepared_key(chosen), None).await,
+            Workload::Head => client.head(&context.prepared_key(chosen)).await,
             Workload::Mixed if self.random.random_range(0..10) < MIXED_GETS => {
-                client.get(&context.prepared_key(random), None).await
+                client.get(&context.prepared_key(chosen), None).await
             }
             Workload::Mixed => client.put(&context.new_key(self.base + index)).await,
             Workload::Range => {
@@ -317,7 +334,7 @@ impl Worker {
                     .random
                     .random_range(0..=spec.size.saturating_sub(spec.range_bytes));
                 client
-                    .get(&context.prepared_key(random), Some((offset, spec.range_bytes)))
+                    .get(&context.prepared_key(chosen), Some((offset, spec.range_bytes)))
                     .await
             }
             Workload::List => {

@@ -67,6 +67,8 @@ pub struct Spec {
     pub limit: Limit,
     /// The number of objects uploaded before the run, if the workload needs them.
     pub keys: u64,
+    /// Whether the objects are read in order instead of at random.
+    pub in_order: bool,
     pub range_bytes: u64,
     pub part_bytes: u64,
     pub parts_in_flight: usize,
@@ -92,6 +94,7 @@ impl Spec {
                 time: Duration::from_secs(5),
             },
             keys: 1_000,
+            in_order: false,
             range_bytes: 64 << 10,
             part_bytes: 16 << 20,
             parts_in_flight: 4,

@@ -1,0 +1,228 @@
+//! `bench peers`: compares Ullage with MinIO, SeaweedFS and Garage.
+//!
+//! All stores of a setup run at the same time, and take turns in each round, because the machine's speed drifts. The file system is
+//! synced before each turn, so that no store pays for the writes that another one left in the page cache. No objects are deleted
+//! until a setup ends, for the same reason.
+
+mod aws_cli;
+mod chart;
+mod disk_limit;
+mod results;
+mod rows;
+mod stores;
+
+use crate::run::PreparedWorkload;
+use crate::stats::Summary;
+use crate::target::Target;
+use crate::workload::{Limit, Spec, Workload};
+use anyhow::{Context as _, bail, ensure};
+use results::{Results, RowResult, StoreResult};
+use rows::{Method, Row, Setup};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fs::File;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use stores::{Product, Store};
+use ullage_integration::process::visit_files;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Directory for the stores' data. It needs about 40 GiB of free space.
+    #[arg(long)]
+    directory: PathBuf,
+    /// Directory with the programs minio, weed and garage.
+    #[arg(long, default_value = "target/peers/bin")]
+    programs: PathBuf,
+    /// Path of the AWS CLI.
+    #[arg(long, default_value = "target/test-tools/venv/bin/aws")]
+    aws: PathBuf,
+    /// The setups to measure.
+    #[arg(
+        long,
+        value_delimiter = ',',
+        default_value = "single,one-client,replicated,remote,erasure"
+    )]
+    setups: Vec<Setup>,
+    /// The stores to measure.
+    #[arg(long, value_delimiter = ',', default_value = "ullage,minio,seaweedfs,garage")]
+    stores: Vec<Product>,
+    /// Run only the rows whose names contain one of these texts, such as "GET 16" [default: all rows].
+    #[arg(long, value_delimiter = ',')]
+    rows: Vec<String>,
+    /// Number of rounds.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
+    rounds: u8,
+    /// Duration of each store's turn in a round, in seconds.
+    #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// JSON file for the result of every round. If it exists, it keeps the rows that are not measured again [default: none].
+    #[arg(long)]
+    results: Option<PathBuf>,
+    /// SVG file for a chart of the results [default: none].
+    #[arg(long)]
+    chart: Option<PathBuf>,
+}
+
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let is_selected =
+        |row: &Row| options.rows.is_empty() || options.rows.iter().any(|text| row.name().contains(text));
+    ensure!(
+        options
+            .setups
+            .iter()
+            .any(|setup| setup.rows().iter().any(is_selected)),
+        "--rows matches no row of these setups"
+    );
+    std::fs::create_dir_all(&options.directory).context("cannot create the data directory")?;
+    // An error only means that the directory was already set.
+    let _ = tempfile::env::override_temp_dir(&options.directory.canonicalize()?);
+    let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
+    let mut results = match &options.results {
+        Some(file) if file.exists() => Results::read(file)?,
+        _ => Results::default(),
+    };
+    if options.rows.is_empty() && options.setups.contains(&Setup::Single) {
+        eprintln!("Measuring the disk");
+        results.disk = disk_limit::measure(options.rounds)?;
+    }
+    for &setup in &options.setups {
+        let rows: Vec<Row> = setup.rows().into_iter().filter(is_selected).collect();
+        let mut subjects = Vec::new();
+        for product in options
+            .stores
+            .iter()
+            .filter(|it| it.supports(setup) && !rows.is_empty())
+        {
+            eprintln!("{}: starting {}", setup.title(), product.name());
+            let store = runtime.block_on(product.start(setup, &options.programs))?;
+            subjects.push(Subject {
+                store,
+                objects: BTreeMap::new(),
+            });
+        }
+        for row in rows {
+            let result = measure(options, setup, &row, &mut subjects)?;
+            eprint!("{}", result.table_row());
+            results.insert(result);
+            if let Some(file) = &options.results {
+                write(file, &results.to_json()?)?;
+            }
+        }
+    }
+    print!("{}", results.tables());
+    options
+        .chart
+        .iter()
+        .try_for_each(|file| write(file, &chart::svg(&results)))
+}
+
+fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+    std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
+}
+
+fn measure(
+    options: &Options,
+    setup: Setup,
+    row: &Row,
+    subjects: &mut [Subject],
+) -> anyhow::Result<RowResult> {
+    let mut stores = Vec::new();
+    for subject in &mut *subjects {
+        let name = subject.store.target.label.clone();
+        subject
+            .prepare(row)
+            .with_context(|| format!("cannot prepare {} on {name}", row.name()))?;
+        stores.push(StoreResult {
+            name,
+            ..StoreResult::default()
+        });
+    }
+    for round in 0..usize::from(options.rounds) {
+        for turn in 0..subjects.len() {
+            let at = (round + turn) % subjects.len();
+            rustix::fs::syncfs(File::open(&options.directory)?).context("cannot sync the file system")?;
+            let summary = subjects[at].run(options, row).and_then(without_errors);
+            let summary = summary.with_context(|| format!("{} failed on {}", row.name(), stores[at].name))?;
+            stores[at].record(&summary, row.is_in_bytes());
+        }
+    }
+    Ok(RowResult {
+        setup,
+        name: row.name(),
+        in_bytes: row.is_in_bytes(),
+        goal: row.goal,
+        stores,
+    })
+}
+
+fn without_errors(summary: Summary) -> anyhow::Result<Summary> {
+    if let Some(error) = &summary.first_error {
+        bail!("{} requests failed, the first with: {error}", summary.errors);
+    }
+    ensure!(summary.operations > 0, "no request succeeded");
+    Ok(summary)
+}
+
+/// A store and the objects in it, by their size.
+struct Subject {
+    store: Store,
+    objects: BTreeMap<u64, PreparedWorkload>,
+}
+
+impl Subject {
+    /// Uploads the objects that `row` reads, unless an earlier row has. Reading them back verifies them and warms the caches.
+    fn prepare(&mut self, row: &Row) -> anyhow::Result<()> {
+        if let Entry::Vacant(entry) = self.objects.entry(row.size) {
+            let spec = row.spec(0);
+            let objects = entry.insert(PreparedWorkload::new(&self.store.target, &spec, "peers")?);
+            if row.workload.needs_objects() {
+                let limit = Limit {
+                    operations: spec.keys,
+                    time: Duration::from_secs(600),
+                };
+                let read_all = Spec {
+                    workload: Workload::Get,
+                    in_order: true,
+                    verify: true,
+                    limit,
+                    ..spec
+                };
+                without_errors(objects.run_as(read_all)?)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, options: &Options, row: &Row) -> anyhow::Result<Summary> {
+        let objects = self
+            .objects
+            .get_mut(&row.size)
+            .context("the row was not prepared")?;
+        match row.method {
+            Method::AwsCli => {
+                return aws_cli::copy(&options.aws, &self.store.target, row, &objects.first_key());
+            }
+            Method::Cold => evict(&self.store.target)?,
+            Method::Warm => {}
+        }
+        objects.run_as(row.spec(options.seconds))
+    }
+}
+
+/// Drops the store's files from the page cache. Its own caches, and those of a hypervisor, stay warm.
+fn evict(target: &Target) -> anyhow::Result<()> {
+    let mut files = Vec::new();
+    visit_files(
+        target.data.as_deref().context("no data directory")?,
+        &mut |path| files.push(path.to_owned()),
+    );
+    for path in files.iter().filter(|path| path.is_file()) {
+        match File::open(path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            file => rustix::fs::fadvise(file?, 0, None, rustix::fs::Advice::DontNeed)?,
+        }
+    }
+    Ok(())
+}

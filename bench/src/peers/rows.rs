@@ -1,0 +1,144 @@
+//! The setups that are compared, and the workloads and goals of each.
+
+use crate::workload::Workload::{self, Get, Head, List, Put, Range};
+use crate::workload::{Spec, format_size};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+const KIB: u64 = 1 << 10;
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Setup {
+    /// One node with one copy.
+    Single,
+    /// The same, with one client and an object of 1 GiB.
+    OneClient,
+    /// Three nodes with three copies.
+    Replicated,
+    /// The same, through a gateway that stores nothing.
+    Remote,
+    /// Six nodes with four data and two parity shards.
+    Erasure,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// Objects that the workload reads have been read before.
+    Warm,
+    /// The store's files are evicted from the page cache, and each object is read at most once.
+    Cold,
+    AwsCli,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Row {
+    pub workload: Workload,
+    pub size: u64,
+    pub connections: usize,
+    pub method: Method,
+    /// The ratio that the `make build` binary should reach: to Garage with three copies, and otherwise to the fastest other store.
+    pub goal: Option<f64>,
+}
+
+impl Row {
+    pub fn name(&self) -> String {
+        let (verb, size) = (self.workload.name().to_uppercase(), format_size(self.size));
+        match (self.workload, self.method) {
+            (Head, _) => verb,
+            (List, _) => "List 1,000 keys".to_owned(),
+            (Range, _) => "GET a range of 64 KiB".to_owned(),
+            (_, Method::Cold) => format!("{verb} {size}, cold"),
+            (_, Method::AwsCli) => format!("{verb} {size}, aws s3 cp"),
+            _ if self.connections == 1 => format!("{verb} {size}, one connection"),
+            _ => format!("{verb} {size}"),
+        }
+    }
+
+    /// Rows with the same size use the same objects.
+    pub fn spec(&self, seconds: u64) -> Spec {
+        let mut spec = Spec::new(self.workload, self.size, self.connections);
+        spec.keys = (512 * MIB / self.size).clamp(1, 5_000);
+        spec.limit.time = Duration::from_secs(seconds);
+        if self.method == Method::Cold || self.size == GIB {
+            (spec.in_order, spec.limit.operations) = (true, spec.keys);
+        }
+        spec
+    }
+
+    pub fn is_in_bytes(&self) -> bool {
+        matches!(self.workload, Put | Get) && self.size >= MIB
+    }
+}
+
+impl Setup {
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::Single => "One node",
+            Self::OneClient => "One node, one client",
+            Self::Replicated => "Three nodes, three copies",
+            Self::Remote => "Three copies, through a gateway that stores nothing",
+            Self::Erasure => "Six nodes, erasure coding 4+2",
+        }
+    }
+
+    /// Reads come first, so that they meet the same number of objects in every store.
+    pub fn rows(self) -> Vec<Row> {
+        let row = |method, workload, size, connections| Row {
+            workload,
+            size,
+            connections,
+            method,
+            goal: None,
+        };
+        let warm = |workload, size, connections| row(Method::Warm, workload, size, connections);
+        let cold = |size, connections| row(Method::Cold, Get, size, connections);
+        let goal = |workload, size, connections, goal| Row {
+            goal: Some(goal),
+            ..warm(workload, size, connections)
+        };
+        match self {
+            Self::Single => vec![
+                goal(Head, 4 * KIB, 64, 1.3),
+                goal(List, 4 * KIB, 1, 3.0),
+                goal(Get, 4 * KIB, 64, 4.5),
+                goal(Get, 128 * KIB, 32, 2.3),
+                goal(Get, MIB, 16, 1.5),
+                goal(Get, 16 * MIB, 8, 1.2),
+                goal(Range, 16 * MIB, 16, 2.0),
+                cold(128 * KIB, 32),
+                cold(MIB, 16),
+                cold(16 * MIB, 8),
+                goal(Put, 4 * KIB, 1, 2.0),
+                goal(Put, 4 * KIB, 64, 5.0),
+                goal(Put, 128 * KIB, 32, 2.5),
+                goal(Put, MIB, 16, 1.5),
+                goal(Put, 16 * MIB, 8, 1.2),
+            ],
+            Self::OneClient => vec![
+                warm(Get, GIB, 1),
+                cold(GIB, 1),
+                row(Method::AwsCli, Get, GIB, 10),
+                warm(Put, GIB, 1),
+                row(Method::AwsCli, Put, GIB, 10),
+            ],
+            Self::Replicated => vec![
+                goal(Get, 4 * KIB, 64, 5.0),
+                goal(Get, MIB, 16, 1.5),
+                goal(Get, 16 * MIB, 8, 1.5),
+                cold(16 * MIB, 8),
+                goal(Put, 4 * KIB, 64, 10.0),
+                goal(Put, MIB, 16, 2.0),
+                warm(Put, 16 * MIB, 8),
+            ],
+            Self::Remote => vec![goal(Get, MIB, 16, 1.1), goal(Get, 16 * MIB, 8, 1.1)],
+            Self::Erasure => vec![
+                goal(Get, 16 * MIB, 8, 1.2),
+                cold(16 * MIB, 8),
+                goal(Put, 16 * MIB, 8, 1.2),
+            ],
+        }
+    }
+}
