@@ -59,12 +59,7 @@ impl NodeAddress {
 
     /// Returns HOST:PORT of the service at `offset`.
     pub(super) fn of(&self, offset: u16) -> String {
-        let (host, port) = (&self.host, self.port + offset);
-        if host.contains(':') {
-            format!("[{host}]:{port}")
-        } else {
-            format!("{host}:{port}")
-        }
+        address::with_ipv6_brackets(format!("{}:{}", self.host, self.port + offset))
     }
 
     /// Returns the same ports on the address to listen on. A host name may resolve to loopback on its own machine, so it is not used.
