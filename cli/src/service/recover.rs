@@ -22,7 +22,8 @@ pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
              known to be committed; they would be kept.\nThe metadata nodes were:\n{}\n\nContinue with \
              this node alone only if the others are permanently lost. Recent writes that reached only \
              the other nodes will be lost, and vendors will quarantine their copies of that data. Nodes \
-             that come back later must be started with empty data directories.\n\nNothing was changed. \
+             that come back later must be started with empty data directories \
+             (for `ullage node`, empty only DATA/metad: the rest holds chunks).\n\nNothing was changed. \
              To perform the recovery, add --accept-loss.",
             settings.data.display(),
             remains.cluster,
@@ -37,7 +38,8 @@ pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
     let previous_data = runtime.block_on(recover::recover_alone(&settings.data, &ca))?;
     println!(
         "From its next start, this node is the only metadata node of its cluster. Start it as usual, \
-         then start the others with empty data directories. Its previous data is in {}; delete that once \
+         then start the others with empty data directories \
+             (for `ullage node`, empty only DATA/metad: the rest holds chunks). Its previous data is in {}; delete that once \
          the cluster is healthy.",
         previous_data.display()
     );
