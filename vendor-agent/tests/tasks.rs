@@ -120,6 +120,16 @@ async fn run(machine: &Machine, dir: &Path, first: u32, count: u32) {
     // The agent is not shut down: it is dropped with the runtime and all its tasks.
 }
 
+/// Returns the reports that follow the progress reports, which a slow transfer must begin with.
+fn after_progress(reports: &[HopReport]) -> &[HopReport] {
+    let count = reports
+        .iter()
+        .take_while(|it| matches!(it, HopReport::Progress { .. }))
+        .count();
+    assert!(count > 0, "{reports:?}");
+    &reports[count..]
+}
+
 /// A sender that trickles single bytes is never idle for long, but it holds the memory of a whole chunk.
 #[test]
 fn trickling_upload_is_aborted() {
@@ -139,7 +149,7 @@ fn trickling_upload_is_aborted() {
             .unwrap();
         assert!(
             matches!(
-                reports[..],
+                after_progress(&reports),
                 [HopReport::Failed {
                     refusal: ChunkRejection::Cut,
                     ..
@@ -173,7 +183,10 @@ fn chunks_that_share_a_slow_link_are_all_stored() {
             reports.collect::<Vec<HopReport>>().await
         };
         for reports in futures::future::join_all((1..=8).map(send)).await {
-            assert!(matches!(reports[..], [HopReport::Stored { .. }]), "{reports:?}");
+            assert!(
+                matches!(after_progress(&reports), [HopReport::Stored { .. }]),
+                "{reports:?}"
+            );
         }
     });
 }

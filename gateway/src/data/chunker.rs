@@ -174,7 +174,7 @@ mod tests {
     use std::sync::Arc;
     use ullage_model::ids::BlobId;
     use ullage_model::units::stored_bytes;
-    use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, TAG, frame_position};
+    use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, frame_position};
 
     const CHUNK: u64 = 3 * FRAME as u64;
 
@@ -204,10 +204,8 @@ mod tests {
             assert_eq!(chunk.stored.len() as u64, stored_bytes(chunk.plaintext_bytes));
             assert!(chunk.plaintext_bytes == CHUNK || at + 1 == chunks.len());
             for (frame, stored) in chunk.stored.chunks(STORED_FRAME).enumerate() {
-                let mut plain = vec![0; stored.len() - TAG];
                 let name = frame_position(chunk.index, frame as u64, CHUNK, len as u64);
-                key().open(name, stored, &mut plain).unwrap();
-                opened.extend_from_slice(&plain);
+                key().open(name, stored, &mut opened).unwrap();
             }
         }
         assert_eq!(opened, body, "{len} bytes pushed in steps of {step}");
