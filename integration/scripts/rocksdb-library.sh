@@ -59,6 +59,7 @@ key=$({
     grep -A 3 -E '^name = "(librocksdb-sys|lz4-sys)"' Cargo.lock
     "${compiler[@]}" --version
     uname -m
+    cat integration/scripts/rocksdb-crc32c.cc
     echo "$OPTIMISED_PARTS $UNOPTIMISED_PARTS $UNOPTIMISED ${flags[*]}"
 } | sha256sum | cut -c 1-16)
 library=.cargo/rocksdb-$key
@@ -85,10 +86,11 @@ compile() {
     trap "rm -rf '$work'" EXIT
 
     # The crate has a pregenerated build_version.cc.
-    grep -v '^util/build_version.cc' "$crate/rocksdb_lib_sources.txt" | grep . >"$work/sources"
+    grep -Ev '^util/(build_version|crc32c)\.cc' "$crate/rocksdb_lib_sources.txt" | grep . >"$work/sources"
     grep -Ev "$UNOPTIMISED" "$work/sources" | write_parts "$crate/rocksdb" "$OPTIMISED_PARTS" "$work/O2"
     grep -E "$UNOPTIMISED" "$work/sources" | write_parts "$crate/rocksdb" "$UNOPTIMISED_PARTS" "$work/O0"
     cp "$crate/build_version.cc" "$work/O0-version.cc"
+    cp integration/scripts/rocksdb-crc32c.cc "$work/O2-crc32c.cc"
 
     echo "Compiling RocksDB, once for this checkout: about 4 minutes on two cores"
     flags+=("-I$crate/rocksdb/include" "-I$crate/rocksdb" "-I$crate" "-I$lz4")
@@ -98,7 +100,7 @@ compile() {
     done | xargs -0 -n 4 -P "$(nproc)" sh -c '"$@" && echo done' compile "${compiler[@]}" -c "${flags[@]}" \
         | while read -r _; do
             done=$((done + 1))
-            printf '  RocksDB: %d of %d parts after %d s\n' "$done" $((OPTIMISED_PARTS + UNOPTIMISED_PARTS + 1)) $((SECONDS - started))
+            printf '  RocksDB: %d of %d parts after %d s\n' "$done" $((OPTIMISED_PARTS + UNOPTIMISED_PARTS + 2)) $((SECONDS - started))
         done
     # The linker keeps the first copy of an inline function or template, so the optimised parts must come first.
     "${compiler[@]}" -r -nostdlib -o "$work/rocksdb.o" "$work"/O2-*.o "$work"/O0-*.o

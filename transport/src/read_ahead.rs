@@ -2,26 +2,27 @@
 //! read would otherwise be a separate system call.
 
 use bytes::{Buf, BytesMut};
+use std::cell::Cell;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::io::poll_read_buf;
 
-/// The read size while data keeps arriving: about one HTTP/2 frame. No connection buffers more, and
+/// The read size: about one HTTP/2 frame. No connection buffers more, and
 /// `ServerLimits` limits the number of connections.
 const STEP_BYTES: usize = 256 * 1024;
-/// The read size otherwise. The allocator serves this size from a per-thread cache; a larger one would cost
-/// every short message a search under the allocator's lock.
-const SHORT_STEP_BYTES: usize = 16 * 1024;
 
-/// A connection with a read-ahead buffer, which is freed while the connection is idle.
+thread_local! {
+    /// The buffer that a connection on this thread emptied last. It is probably still in the processor's cache.
+    static SPARE: Cell<BytesMut> = Cell::default();
+}
+
+/// A connection with a read-ahead buffer, which it holds only while there are unread bytes in it.
 #[derive(Debug)]
 pub(crate) struct ReadAhead<S> {
     stream: S,
     ahead: BytesMut,
-    /// The last read returned at least [`SHORT_STEP_BYTES`].
-    is_busy: bool,
 }
 
 impl<S> ReadAhead<S> {
@@ -29,36 +30,29 @@ impl<S> ReadAhead<S> {
         Self {
             stream,
             ahead: BytesMut::new(),
-            is_busy: false,
         }
     }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for ReadAhead<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let Self {
-            stream,
-            ahead,
-            is_busy,
-        } = self.get_mut();
+        let Self { stream, ahead } = self.get_mut();
+        let mut polled = Poll::Ready(Ok(()));
         if ahead.is_empty() {
             if into.remaining() >= STEP_BYTES {
                 return Pin::new(stream).poll_read(cx, into);
             }
-            ahead.reserve(if *is_busy { STEP_BYTES } else { SHORT_STEP_BYTES });
-            match poll_read_buf(Pin::new(stream), cx, ahead) {
-                Poll::Ready(Ok(bytes)) => *is_busy = bytes >= SHORT_STEP_BYTES,
-                Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
-                Poll::Pending => {
-                    *ahead = BytesMut::new();
-                    return Poll::Pending;
-                }
-            }
+            *ahead = SPARE.take();
+            ahead.reserve(STEP_BYTES);
+            polled = poll_read_buf(Pin::new(stream), cx, ahead).map_ok(drop);
         }
         let count = ahead.len().min(into.remaining());
         into.put_slice(&ahead[..count]);
         ahead.advance(count);
-        Poll::Ready(Ok(()))
+        if ahead.is_empty() {
+            SPARE.set(std::mem::take(ahead));
+        }
+        polled
     }
 }
 
@@ -126,9 +120,9 @@ mod tests {
         let (mut near, far) = tokio::io::duplex(64);
         let mut far = ReadAhead::new(far);
         near.write_all(b"word").await.unwrap();
-        let mut word = [0; 4];
-        far.read_exact(&mut word).await.unwrap();
+        far.read_u16().await.unwrap();
         assert!(far.ahead.capacity() > 0);
+        far.read_u16().await.unwrap();
         {
             let mut more = std::pin::pin!(far.read_u8());
             assert!(futures::poll!(&mut more).is_pending());

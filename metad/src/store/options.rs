@@ -251,6 +251,7 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
             options.set_enable_blob_files(true);
             options.set_min_blob_size(MIN_BLOB_BYTES);
             options.set_blob_file_size(BLOB_FILE_BYTES);
+            options.set_blob_cache(&budget.cache);
             options.set_enable_blob_gc(true);
             options.set_blob_gc_age_cutoff(0.25);
             options.set_blob_gc_force_threshold(0.5);

@@ -21,7 +21,7 @@ use ullage_model::limits::{ALIGNED_RECORD_BYTES, BLOCK_BYTES};
 
 /// Records of at least this size, including padding, bypass the page cache during bulk writes. They share no
 /// blocks with other records. The first read of such a record comes from disk.
-const DIRECT_RECORD_BYTES: u64 = 512 * 1024;
+const DIRECT_RECORD_BYTES: u64 = 128 * 1024;
 /// Slices up to this size are copied into one buffer. Longer ones are written without copying.
 const COPIED_SLICE_BYTES: usize = 16 * 1024;
 /// The maximum number of slices per `pwritev` or `preadv2` call (Linux `UIO_MAXIOV`).

@@ -4,14 +4,16 @@
 
 use std::time::Instant;
 
-/// The rate in bytes per second, and the burst size, up to which writes are not bulk. Allocating pages at
-/// this rate costs up to 6 % of a core (docs/internals/decisions/performance.md).
-const BULK_THRESHOLD_BYTES: u64 = 32 * 1024 * 1024;
+/// The size up to which a burst of writes is not bulk.
+const BURST_BYTES: u64 = 32 * 1024 * 1024;
+/// The sustained rate up to which writes are not bulk. Allocating pages at this rate costs up to 1.5 % of a core for each device
+/// (docs/internals/decisions/performance.md).
+const BYTES_PER_SECOND: u64 = 8 * 1024 * 1024;
 
 /// A leaky bucket that measures the bytes written.
 #[derive(Debug, Default)]
 pub(super) struct WriteRate {
-    /// At most twice [`BULK_THRESHOLD_BYTES`], so the bucket is empty two seconds after any burst.
+    /// At most twice [`BURST_BYTES`], so the bucket is empty eight seconds after any burst.
     level: u64,
     counted_at: Option<Instant>,
 }
@@ -22,12 +24,12 @@ impl WriteRate {
         let before = self.counted_at.unwrap_or(now);
         self.counted_at = Some(before.max(now));
         let leaked =
-            now.saturating_duration_since(before).as_micros() * u128::from(BULK_THRESHOLD_BYTES) / 1_000_000;
+            now.saturating_duration_since(before).as_micros() * u128::from(BYTES_PER_SECOND) / 1_000_000;
         let left = self
             .level
             .saturating_sub(u64::try_from(leaked).unwrap_or(u64::MAX));
-        self.level = left.saturating_add(bytes).min(2 * BULK_THRESHOLD_BYTES);
-        self.level > BULK_THRESHOLD_BYTES
+        self.level = left.saturating_add(bytes).min(2 * BURST_BYTES);
+        self.level > BURST_BYTES
     }
 }
 
@@ -47,8 +49,8 @@ mod tests {
             cached.count()
         };
         assert_eq!(cached_of(1000, 0), 32, "a single burst");
-        assert_eq!(cached_of(1000, 25), 0, "40 MiB/s");
-        assert_eq!(cached_of(1, 2000), 1, "after a pause");
-        assert_eq!(cached_of(1000, 40), 1000, "25 MiB/s");
+        assert_eq!(cached_of(1000, 100), 0, "10 MiB/s");
+        assert_eq!(cached_of(1, 8000), 1, "after a pause");
+        assert_eq!(cached_of(1000, 200), 1000, "5 MiB/s");
     }
 }
