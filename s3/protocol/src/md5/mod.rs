@@ -224,6 +224,8 @@ impl Md5Hasher {
         self.shared.clone().map(Backlog).filter(Backlog::is_due)
     }
 
+    /// # Panics
+    /// If another thread panicked while it hashed this input, because the digest would be wrong.
     pub fn finish(self) -> Md5Digest {
         let Some(message) = self.shared else {
             return self.unbatched.finish();
@@ -232,6 +234,10 @@ impl Md5Hasher {
             BATCHER.run_batch(&message);
         }
         message.flush();
+        assert!(
+            !message.stream.is_poisoned(),
+            "a thread panicked while it computed this MD5 digest"
+        );
         mem::take(&mut *lock(&message.stream)).finish()
     }
 }

@@ -198,3 +198,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+#[should_panic(expected = "a thread panicked while it computed this MD5 digest")]
+fn returns_no_digest_after_a_batch_has_lost_input() {
+    let mut hasher = Md5Hasher::new();
+    hasher.update(&body(1, 100_000));
+    let message = hasher.shared.clone().expect("a queue");
+    let batch = std::thread::spawn(move || {
+        let mut stream = lock(&message.stream);
+        let _lost = message.take_queued(&mut stream);
+        panic!("the batch fails");
+    });
+    assert!(batch.join().is_err());
+    hasher.finish();
+}
