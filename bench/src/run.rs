@@ -1,9 +1,10 @@
 //! Runs a workload: uploads the objects that it needs, starts the workers on all threads at once, collects
 //! their counts, and cleans up.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Barrier};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, anyhow};
 use rand::Rng as _;
@@ -22,6 +23,8 @@ const SETUP_CONNECTIONS: usize = 64;
 const MIXED_GETS: u32 = 7;
 /// A worker stops after this many failures, so that it does not keep sending requests to a dead server.
 const MAX_FAILURES: u64 = 1_000;
+/// How long requests may continue after the end of a run.
+const LAST_REQUEST_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A workload whose objects have been uploaded to an endpoint, ready to be measured.
 pub struct PreparedWorkload {
@@ -112,15 +115,16 @@ impl PreparedWorkload {
         let server_before = processor_times(pids)?;
         let client_before = processor_time(std::process::id())?;
         barrier.wait();
-        let started = Instant::now();
         let mut counts = Counts::default();
-        let mut last = started;
+        // The workers report their own times, because this thread may be scheduled long after them.
+        let mut span: Option<Range<Instant>> = None;
         let mut failed = None;
         for worker in workers {
             match worker.join().map_err(|_| anyhow!("a client thread panicked"))? {
-                Ok((part, ended)) => {
+                Ok((part, own)) => {
                     counts.merge(part);
-                    last = last.max(ended);
+                    span =
+                        Some(span.map_or(own.clone(), |all| all.start.min(own.start)..all.end.max(own.end)));
                 }
                 Err(error) => failed = Some(error),
             }
@@ -138,7 +142,7 @@ impl PreparedWorkload {
         Ok(Summary::new(
             &self.target.label,
             &counts,
-            last - started,
+            span.map_or(Duration::ZERO, |span| span.end - span.start),
             server,
             client,
         ))
@@ -211,7 +215,7 @@ struct ThreadWork {
 }
 
 impl ThreadWork {
-    async fn work(self, barrier: &Barrier) -> anyhow::Result<(Counts, Instant)> {
+    async fn work(self, barrier: &Barrier) -> anyhow::Result<(Counts, Range<Instant>)> {
         let multipart = self.context.spec.workload == Workload::Multipart;
         let clients_per_worker = if multipart {
             self.context.spec.parts_in_flight
@@ -244,7 +248,8 @@ impl ThreadWork {
         if let Some(error) = connect_error {
             return Err(error);
         }
-        let deadline = Instant::now() + self.context.spec.limit.time;
+        let started = Instant::now();
+        let deadline = started + self.context.spec.limit.time;
         let mut tasks = Vec::new();
         for mut worker in workers {
             tasks.push(tokio::spawn(async move {
@@ -254,9 +259,14 @@ impl ThreadWork {
         }
         let mut counts = Counts::default();
         for task in tasks {
-            counts.merge(task.await.context("a worker task failed")?);
+            let ended = tokio::time::timeout_at((deadline + LAST_REQUEST_TIMEOUT).into(), task).await;
+            counts.merge(
+                ended
+                    .context("the store stopped responding")?
+                    .context("a worker task failed")?,
+            );
         }
-        Ok((counts, Instant::now()))
+        Ok((counts, started..Instant::now()))
     }
 }
 

@@ -7,6 +7,7 @@ use rand::RngCore as _;
 use rustix::fs::OFlags;
 use std::fs::File;
 use std::io::Write as _;
+use std::sync::Arc;
 use std::time::Instant;
 
 /// Each write is followed by a sync. The kernel splits it into several requests, which are queued together.
@@ -18,10 +19,17 @@ const WRITES: usize = 24;
 pub(super) fn measure(rounds: u8) -> anyhow::Result<Vec<(String, f64)>> {
     // The files are kept until the end, because discarding their blocks would slow down the next measurement.
     let (mut files, mut results) = (Vec::new(), Vec::new());
-    for (method, flags, advice) in [
-        ("page cache", OFlags::empty(), Advice::NoHugePage),
-        ("direct I/O", OFlags::DIRECT, Advice::NoHugePage),
-        ("direct I/O from huge pages", OFlags::DIRECT, Advice::HugePage),
+    let cores = std::thread::available_parallelism()?.get();
+    for (method, flags, advice, busy_threads) in [
+        ("page cache", OFlags::empty(), Advice::NoHugePage, 0),
+        ("direct I/O", OFlags::DIRECT, Advice::NoHugePage, 0),
+        ("direct I/O from huge pages", OFlags::DIRECT, Advice::HugePage, 0),
+        (
+            "direct I/O from huge pages with all cores busy",
+            OFlags::DIRECT,
+            Advice::HugePage,
+            cores,
+        ),
     ] {
         let mut buffer = MmapMut::map_anon(WRITE_BYTES)?;
         if let Err(error) = buffer.advise(advice) {
@@ -36,7 +44,7 @@ pub(super) fn measure(rounds: u8) -> anyhow::Result<Vec<(String, f64)>> {
                     rustix::fs::fcntl_setfl(file, flags)
                         .context("the file system does not support direct I/O")?;
                 }
-                rates.push(append(&files[files.len() - count..], &buffer)?);
+                rates.push(append(&files[files.len() - count..], &buffer, busy_threads)?);
             }
             results.push((format!("{method}, {writers}"), median(&rates).round()));
         }
@@ -44,12 +52,22 @@ pub(super) fn measure(rounds: u8) -> anyhow::Result<Vec<(String, f64)>> {
     Ok(results)
 }
 
-fn append(files: &[File], buffer: &[u8]) -> anyhow::Result<f64> {
+fn append(files: &[File], buffer: &[u8], busy_threads: usize) -> anyhow::Result<f64> {
     let write = |mut file: &File| {
         (0..WRITES / files.len()).try_for_each(|_| file.write_all(buffer).and_then(|()| file.sync_data()))
     };
     let started = Instant::now();
     std::thread::scope(|scope| {
+        // The busy threads stop when this is dropped.
+        let running = Arc::new(());
+        for _ in 0..busy_threads {
+            let running = Arc::downgrade(&running);
+            scope.spawn(move || {
+                while running.strong_count() > 0 {
+                    std::hint::black_box(rand::random::<u64>());
+                }
+            });
+        }
         let writers: Vec<_> = files
             .iter()
             .map(|file| scope.spawn(move || write(file)))

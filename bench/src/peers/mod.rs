@@ -16,6 +16,7 @@ use crate::stats::Summary;
 use crate::target::Target;
 use crate::workload::{Limit, Spec, Workload};
 use anyhow::{Context as _, bail, ensure};
+use clap::ValueEnum as _;
 use results::{Results, RowResult, StoreResult};
 use rows::{Method, Row, Setup};
 use std::collections::BTreeMap;
@@ -74,6 +75,13 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
             .iter()
             .any(|setup| setup.rows().iter().any(is_selected)),
         "--rows matches no row of these setups"
+    );
+    ensure!(
+        options.results.as_ref().is_none_or(|file| !file.exists())
+            || Product::value_variants()
+                .iter()
+                .all(|it| options.stores.contains(it)),
+        "with --stores, the other stores' figures in --results would be lost; choose a new file"
     );
     std::fs::create_dir_all(&options.directory).context("cannot create the data directory")?;
     // An error only means that the directory was already set.
@@ -145,6 +153,7 @@ fn measure(
             rustix::fs::syncfs(File::open(&options.directory)?).context("cannot sync the file system")?;
             let summary = subjects[at].run(options, row).and_then(without_errors);
             let summary = summary.with_context(|| format!("{} failed on {}", row.name(), stores[at].name))?;
+            subjects[at].store.check_running()?;
             stores[at].record(&summary, row.is_in_bytes());
         }
     }
@@ -160,6 +169,12 @@ fn measure(
 fn without_errors(summary: Summary) -> anyhow::Result<Summary> {
     if let Some(error) = &summary.first_error {
         bail!("{} requests failed, the first with: {error}", summary.errors);
+    }
+    if summary.refused > 0 {
+        eprintln!(
+            "{} rejected {} requests with status 503; they do not count",
+            summary.target, summary.refused
+        );
     }
     ensure!(summary.operations > 0, "no request succeeded");
     Ok(summary)

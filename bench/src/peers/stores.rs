@@ -33,6 +33,21 @@ pub struct Store {
     _processes: Box<dyn Any>,
 }
 
+impl Store {
+    /// Fails if a process has exited, because a cluster would then continue with less work.
+    pub fn check_running(&self) -> anyhow::Result<()> {
+        for pid in &self.target.pids {
+            let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+            ensure!(
+                !status.contains("State:\tZ"),
+                "a process of {} has exited",
+                self.target.label
+            );
+        }
+        Ok(())
+    }
+}
+
 impl Product {
     pub fn name(self) -> &'static str {
         match self {
@@ -72,7 +87,7 @@ impl Product {
             Self::Ullage if nodes == 1 => standalone().await?,
             Self::Ullage => cluster(setup, nodes.into()).await?,
             Self::Minio => minio(&program("minio")?, nodes)?,
-            Self::Seaweedfs => seaweedfs(&program("weed")?, nodes)?,
+            Self::Seaweedfs => seaweedfs(&program("weed")?, nodes, setup == Setup::Remote)?,
             Self::Garage => {
                 let layout = Layout {
                     copies: nodes.into(),
@@ -99,15 +114,20 @@ impl Product {
             s3.send(&Request::object("PUT", bucket, ""), Body::Empty).await?;
             s3.put(bucket, "first", Body::Bytes(&vec![1; 1 << 20])).await?;
             // SeaweedFS fails concurrent PUTs until it has created its first set of volumes.
-            let mut volumes = 0;
+            let (mut volumes, mut drives) = (0, 0);
             if let Some(data) = &store.target.data {
                 visit_files(data, &mut |path| {
-                    volumes += u32::from(path.extension() == Some("dat".as_ref()))
+                    volumes += u32::from(path.extension() == Some("dat".as_ref()));
+                    drives += u8::from(path.ends_with("first/xl.meta"));
                 });
             }
             ensure!(
                 self != Self::Seaweedfs || volumes >= 7,
                 "only {volumes} volumes exist"
+            );
+            ensure!(
+                self != Self::Minio || drives == nodes,
+                "only {drives} drives are online"
             );
             Ok(())
         });
@@ -246,8 +266,9 @@ fn minio(program: &Path, nodes: u8) -> anyhow::Result<Store> {
     processes.into_store()
 }
 
-/// One process has the master, the filer, the S3 gateway and a volume server. The others are volume servers.
-fn seaweedfs(program: &Path, nodes: u8) -> anyhow::Result<Store> {
+/// One process has the master, the filer, the S3 gateway and, unless it `stores_nothing`, a volume server. The
+/// others are volume servers.
+fn seaweedfs(program: &Path, nodes: u8, stores_nothing: bool) -> anyhow::Result<Store> {
     // SeaweedFS needs many ports, so it gets its own address.
     let ip = Ipv4Addr::new(127, 251, rand::random(), 1);
     let mut processes = Processes::new((ip, 8333).into())?;
@@ -259,12 +280,13 @@ fn seaweedfs(program: &Path, nodes: u8) -> anyhow::Result<Store> {
         ("AWS_ACCESS_KEY_ID", access_key.as_str()),
         ("AWS_SECRET_ACCESS_KEY", &secret_key),
     ];
-    for node in 0..nodes {
+    for node in 0..nodes + u8::from(stores_nothing) {
         std::fs::create_dir(processes.directory.path().join(node.to_string()))?;
         let arguments = match node {
             0 => format!(
-                "server -s3 -volume.max=100 -master.telemetry=false -master.defaultReplication=00{} \
+                "server -s3 -volume={} -volume.max=100 -master.telemetry=false -master.defaultReplication=00{} \
                  -filer.localSocket=filer.sock -s3.localSocket=s3.sock",
+                !stores_nothing,
                 nodes - 1
             ),
             _ => format!("volume -max=100 -master={ip}:9333 -port=808{node}"),
