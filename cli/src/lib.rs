@@ -49,7 +49,7 @@ enum Command {
     #[command(after_help = VALUE_FORMATS_HELP)]
     Standalone(standalone::Options),
     /// Run one machine of a cluster in one process: S3 gateway, vendor agent and, optionally, metadata node.
-    #[command(after_help = VALUE_FORMATS_HELP)]
+    #[command(after_help = format!("{VALUE_FORMATS_HELP}\n\n{}", node::EXAMPLE_HELP))]
     Node(node::Options),
     /// Run a metadata node, which stores a replica of the FAT (File Allocation Table).
     #[command(after_help = VALUE_FORMATS_HELP)]

@@ -131,6 +131,12 @@ impl Nodes {
 
     /// Starts the machines that are not running, and waits until the cluster is healthy with this many `vendors`.
     pub async fn start(&mut self, vendors: usize) -> anyhow::Result<()> {
+        self.start_until_joined(vendors).await?;
+        self.admin(0).wait_until_healthy(settle::deadline()).await
+    }
+
+    /// As [`Nodes::start`], but the cluster may be unhealthy.
+    pub async fn start_until_joined(&mut self, vendors: usize) -> anyhow::Result<()> {
         for machine in self.machines.iter_mut().filter(|it| !it.daemon.is_started()) {
             machine.spawn()?;
         }
@@ -145,8 +151,7 @@ impl Nodes {
             ensure!(alive.count() == vendors, "{listed:?}");
             Ok(())
         })
-        .await?;
-        self.admin(0).wait_until_healthy(settle::deadline()).await
+        .await
     }
 
     #[must_use]

@@ -205,6 +205,11 @@ settings! {
         /// With `false`, only `ullage admin metad` promotes and replaces nodes.
         #[setting(Bool, shown_default = AUTO_PROMOTION_DEFAULT, alias = "seats")]
         pub auto_promotion: Option<bool>,
+        /// Whether the first of the peers creates a new cluster when all of them are empty.
+        ///
+        /// With `false`, nodes whose disks are not mounted keep waiting instead. A restore needs `true`.
+        #[setting(Bool, shown_default = true)]
+        pub bootstrap: Option<bool>,
     }
 }
 

@@ -133,6 +133,10 @@ codes! {
     VendorDrained = "vendor_drained", Info, unhealthy: false;
     /// A vendor does not respond to storage audits.
     VendorNotAudited = "vendor_not_audited", Info, unhealthy: false;
+    /// A vendor keeps failing to enrol, because another vendor has its name.
+    VendorNameConflict = "vendor_name_conflict", Warning, unhealthy: false;
+    /// A cluster still has a vendor of the standalone store that it was created from, so copies may share a machine.
+    StandaloneVendorRemains = "standalone_vendor_remains", Warning, unhealthy: true;
 
     /// A device is missing, unresponsive or read-only.
     DeviceFailed = "device_failed", Warning, unhealthy: true;

@@ -52,6 +52,12 @@ pub enum AgentError {
     /// The cluster rejects this vendor, or the agent cannot determine which cluster to join.
     #[error("cannot enrol: {0}")]
     Enrol(String),
+    /// No metadata node has this vendor's join key.
+    #[error(
+        "cannot enrol: {0}. `join_key_file` must contain the same key on this vendor and on the metadata nodes; alternatively, use a \
+         join token (`ullage admin invite vendor`, `join_token_file`)"
+    )]
+    WrongJoinKey(String),
     /// The vendor was permanently removed from the cluster.
     #[error(
         "{vendor} was permanently removed from the cluster. To rejoin as a new vendor, start with an empty data directory and empty device directories: {}",

@@ -23,7 +23,7 @@ use crate::standalone::StoreTopology;
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
-use ullage_model::address::is_same;
+use ullage_model::limits::STANDALONE_OWNER;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
@@ -57,8 +57,7 @@ pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
 }
 
 /// The secrets of a standalone store belong to a Raft group that exists already. If that store's directory is mistyped or not mounted,
-/// all peers are empty, and would bootstrap a second cluster with the same keys. Only the first peer bootstraps, so no node puts
-/// itself first, unless it restores a backup.
+/// all peers are empty, and would bootstrap a second cluster with the same keys. Only a restore may do that.
 pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadConfiguration> {
     let is_converted =
         secret_file::read_named(&config.secret_file, "origin").is_ok_and(|it| it.trim() == "standalone");
@@ -75,9 +74,7 @@ pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadC
             config.data.display()
         )));
     }
-    metad
-        .peers
-        .sort_by_key(|peer| is_same(peer, &config.address.of(METAD)));
+    metad.raft.bootstrap = Some(false);
     Ok(())
 }
 
@@ -124,6 +121,7 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
         let offset = STANDALONE_VENDORS + u16::from(number);
         AgentConfig {
             name: format!("v{number}"),
+            owner: STANDALONE_OWNER.to_owned(),
             listen: config.bound.of(offset),
             advertise: config.address.of(offset),
             // These vendors run only until they are drained, so their metrics get no fixed port.

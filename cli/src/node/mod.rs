@@ -32,8 +32,13 @@ use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
 const ENROL_RETRY_DELAY: Duration = Duration::from_secs(10);
 
+/// The end of `ullage node --help`.
+pub const EXAMPLE_HELP: &str = "Example: run `ullage keygen --node node.secret`, copy that file to three machines, and run this on each with \
+    its own --address:\n  ullage node --data ./node-data --secret-file node.secret --peers 10.0.0.1,10.0.0.2,10.0.0.3 --address 10.0.0.1";
+
 /// Options of `ullage node`.
 #[derive(Debug, clap::Args)]
+#[command(mut_args(settings::under_service_heading()))]
 pub struct Options {
     #[command(flatten)]
     common: Common,
@@ -102,14 +107,11 @@ async fn serve(
     // The first registry counts the errors that the process logs.
     let registry = process_metrics::registry("gateway")?;
     let mut agents = vec![(config.agent.clone(), Some(Arc::new(options)))];
-    for agent in layout::standalone_vendors(&config)? {
-        let (name, directory) = (&agent.name, agent.data.display());
-        tracing::warn!(
-            "vendor {name} of the former standalone store shares this machine with others, so all copies of a chunk may be here. Run \
-             `ullage admin vendor drain {name} --wait` and `ullage admin vendor remove {name}`, and then delete {directory}"
-        );
-        agents.push((agent, None));
-    }
+    agents.extend(
+        layout::standalone_vendors(&config)?
+            .into_iter()
+            .map(|agent| (agent, None)),
+    );
     print_banner(&config, agents.iter().map(|(agent, _)| agent));
 
     let [mut gateways, mut vendors, mut metads] = <[ServiceGroup; 3]>::default();
@@ -193,6 +195,11 @@ async fn serve_vendor(
                 stop.run_until_cancelled(tokio::time::sleep(ENROL_RETRY_DELAY))
                     .await;
             }
+            // A node that stores metadata accepts its own key, so this stops no metadata node.
+            Err(AgentError::WrongJoinKey(reason)) => bail!(BadConfiguration(format!(
+                "--secret-file does not belong to the cluster at --peers: {reason}\nWhat to do: copy the secret file from another node. \
+                 Separate metadata nodes need its join key in their `join_key_file`"
+            ))),
             Err(error) => return Err(vendor_agent::explain(error)),
         }
     }

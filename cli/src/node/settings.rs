@@ -185,6 +185,17 @@ impl Settings {
     }
 }
 
+/// Returns a function that puts a flag under its service's heading in `--help`.
+pub(super) fn under_service_heading() -> impl Fn(clap::Arg) -> clap::Arg {
+    let shared = Settings::shared();
+    move |flag| {
+        let key = flag.get_id().as_str().split('.').next();
+        let mut services = shared.iter().zip(["Gateway", "Vendor", "Metadata node"]);
+        let service = services.find(|(settings, _)| settings.iter().any(|it| Some(it.key) == key));
+        flag.help_heading(service.map(|(_, heading)| heading))
+    }
+}
+
 impl Declared for Settings {
     fn settings() -> Vec<Setting> {
         [NodeSettings::settings(), Self::shared().concat()].concat()

@@ -64,11 +64,6 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         false
     }
 
-    /// Whether the client knows where to call `vendor`. The vendors of a standalone store get addresses when it becomes a cluster.
-    fn has_address(&self, _vendor: VendorId) -> bool {
-        true
-    }
-
     /// Updates the client's list of vendors, including their addresses, after a session renewal.
     fn update_vendors(&self, _vendors: &[VendorInfo]) {}
 

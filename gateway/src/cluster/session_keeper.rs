@@ -165,7 +165,7 @@ impl SessionKeeper {
         error
     }
 
-    /// Refreshes the view because a client named something that this gateway does not know. Afterwards the
+    /// Refreshes the view because it may lack something that a request needs. Afterwards the
     /// view includes every change that was completed before this call. Concurrent callers share one renewal,
     /// which happens no sooner than [`VIEW_REFRESH_INTERVAL_MIN`] after the previous one.
     ///
@@ -178,7 +178,7 @@ impl SessionKeeper {
             .await
     }
 
-    /// Renews the session unless all of `vendors` are in the view with an address, and returns whether any was missing. The
+    /// Renews the session unless all of `vendors` are in the view, and returns whether any was missing. The
     /// ids come from the metadata service, so it knows these vendors, and the renewal is needed however
     /// recent the view is.
     ///
@@ -187,9 +187,7 @@ impl SessionKeeper {
     pub async fn ensure_vendors_known(&self, vendors: &[VendorId]) -> Result<bool, Error> {
         let knows_all = |keeper: &Self| {
             let view = keeper.session().view();
-            vendors
-                .iter()
-                .all(|vendor| view.vendors.contains_key(vendor) && keeper.context.agents.has_address(*vendor))
+            vendors.iter().all(|vendor| view.vendors.contains_key(vendor))
         };
         if knows_all(self) {
             return Ok(false);

@@ -20,13 +20,13 @@ const TIMEOUT: Duration = Duration::from_secs(90);
 const MOUNTED: u32 = 1;
 
 /// A directory that bindfs serves. Dropping it resumes and kills the server, and unmounts the directory.
-struct FuseMount {
+pub(super) struct FuseMount {
     server: Child,
     path: PathBuf,
 }
 
 impl FuseMount {
-    async fn new(bindfs: &Path, backing: &Path, path: PathBuf) -> anyhow::Result<Self> {
+    pub(super) async fn new(bindfs: &Path, backing: &Path, path: PathBuf) -> anyhow::Result<Self> {
         std::fs::create_dir_all(&path)?;
         let unmounted = std::fs::metadata(&path)?.dev();
         let server = Command::new(bindfs).arg("-f").arg(backing).arg(&path).spawn();
@@ -40,7 +40,7 @@ impl FuseMount {
         Ok(mount)
     }
 
-    async fn hang(&self) -> anyhow::Result<()> {
+    pub(super) async fn hang(&self) -> anyhow::Result<()> {
         self.signal(Signal::STOP)?;
         wait_until_stopped(self.server.id()).await
     }

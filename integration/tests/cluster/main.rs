@@ -36,6 +36,7 @@ mod kek_rotation;
 mod leader;
 mod monitoring;
 mod network;
+mod node_faults;
 mod nodes;
 mod operations;
 mod partition;

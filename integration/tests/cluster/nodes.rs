@@ -14,11 +14,11 @@ use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{faults, layout, metrics, retry, seed, settle};
 
-const BUCKET: &str = "nodes";
+pub(super) const BUCKET: &str = "nodes";
 /// An inline object, a single chunk, and several chunks.
 const SIZES: [u64; 3] = [1000, 700_000, 9_000_000];
 
-async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
+pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
     for size in SIZES {
         let (key, content) = (format!("{prefix}/{size}"), Content::new(1, prefix, size));
         let response = retry::put(s3, BUCKET, &key, Body::Content(content)).await?;
@@ -27,7 +27,7 @@ async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn read(s3: &S3, prefix: &str) -> anyhow::Result<()> {
+pub(super) async fn read(s3: &S3, prefix: &str) -> anyhow::Result<()> {
     for size in SIZES {
         s3.check(BUCKET, &format!("{prefix}/{size}"), Content::new(1, prefix, size))
             .await?;
@@ -35,12 +35,17 @@ async fn read(s3: &S3, prefix: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn agent_metric(nodes: &Nodes, index: usize, name: &str, labels: &str) -> anyhow::Result<f64> {
+pub(super) async fn agent_metric(
+    nodes: &Nodes,
+    index: usize,
+    name: &str,
+    labels: &str,
+) -> anyhow::Result<f64> {
     let (_, page) = http_get((nodes.machines[index].ip, NODE_PORT + 11).into(), "/metrics").await?;
     Ok(metrics::sum(&page, name, labels).unwrap_or_default())
 }
 
-fn ensure_rejected(command: &mut Command, expected: &str) -> anyhow::Result<()> {
+pub(super) fn ensure_rejected(command: &mut Command, expected: &str) -> anyhow::Result<()> {
     let output = output_within(command, ready_deadline())?;
     let message = String::from_utf8_lossy(&output.stderr);
     ensure!(
@@ -263,12 +268,13 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
     let mut mistyped = nodes.machines[0].command()?;
     mistyped.env("ULLAGE_LOG", "ullage_metad=debug");
     nodes.machines[0].daemon.spawn(mistyped)?;
-    let waiting = format!("waiting for {}:{NODE_PORT} to bootstrap", nodes.ip(2));
-    wait_for_log(&nodes.machines[0].daemon, &waiting).await?;
+    nodes.machines[1].spawn()?;
+    nodes.machines[2].spawn()?;
+    wait_for_log(&nodes.machines[0].daemon, "may not bootstrap").await?;
     nodes.machines[0].daemon.stop().await?;
     nodes.machines[0].data = store.data().to_owned();
 
-    nodes.start(6).await?;
+    nodes.start_until_joined(6).await?;
     let admin = nodes.admin(1);
     let with_old_keys = S3::new(nodes.s3(1).address(), store.credentials()?);
     // The old vendors count as alive from before the restart, even if they are still enrolling.
@@ -282,6 +288,11 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
         Ok(())
     })
     .await?;
+    let status = admin.status()?;
+    ensure!(
+        !status.healthy && status.finding("standalone_vendor_remains").is_some(),
+        "{status:?}"
+    );
     for step in [&["drain"][..], &["drain", "--wait"], &["remove"]] {
         for vendor in ["v1", "v2", "v3"] {
             admin.run(&[&["vendor"], step, &[vendor]].concat())?;
@@ -289,6 +300,7 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
     }
     write(&nodes.s3(0), "new").await?;
     admin.wait_until_replicated(settle::deadline()).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
 
     nodes.machines[0].daemon.stop().await?;
     read(&with_old_keys, "old").await?;

@@ -94,7 +94,8 @@ impl Nodes {
                     Code::MetadataNodeOffline,
                     subject(),
                     format!("metadata node {address} does not respond{risk}"),
-                    "Start the node again. If its disk is lost, start it with an empty data directory.",
+                    "Start the node again. If its disk is lost, start it with an empty data directory (for `ullage node`, \
+                     empty only DATA/metad).",
                 ));
             }
             if node.is_full {

@@ -12,6 +12,7 @@ mod classes;
 mod conversion;
 mod data;
 mod departures;
+mod membership;
 mod metadata;
 mod metric;
 mod monitor;
@@ -86,6 +87,7 @@ impl Metad {
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
         vendors::check(&inputs, &mut findings)?;
+        membership::check(&inputs, &mut findings);
         reachability::check(&inputs, &mut findings);
         outbound::check(&inputs, &mut findings)?;
         scrubs::check(&inputs, &mut findings);

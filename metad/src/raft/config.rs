@@ -46,6 +46,8 @@ pub struct GroupConfig {
     /// Whether the leader automatically promotes nodes at [`Peers::first`] to voters, and replaces members
     /// that have lost their data.
     pub auto_promotion: bool,
+    /// Whether this node creates the group if it is the first peer and all peers are empty.
+    pub bootstrap: bool,
 }
 
 impl Default for GroupConfig {
@@ -63,6 +65,7 @@ impl Default for GroupConfig {
             compare_every_ms: 10_000,
             idle_ms: 5_000,
             auto_promotion: AUTO_PROMOTION_DEFAULT,
+            bootstrap: true,
             restore_from: None,
         }
     }
@@ -160,6 +163,7 @@ impl From<&MetadFile> for GroupConfig {
             snapshot_after_bytes: raft.snapshot_after_bytes.unwrap_or(defaults.snapshot_after_bytes),
             keep_log_bytes: raft.keep_log_bytes.unwrap_or(defaults.keep_log_bytes),
             auto_promotion: raft.auto_promotion.unwrap_or(defaults.auto_promotion),
+            bootstrap: raft.bootstrap.unwrap_or(defaults.bootstrap),
             ..defaults
         }
     }

@@ -123,7 +123,7 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             // That cluster's founder was lost before it had initialised the group. Only an operator can know
             // that nothing else remains of it.
             let message = format!(
-                "{address} was adopted by a cluster that no peer is running; waiting for its data directory to be emptied"
+                "{address} was adopted by a cluster that no peer is running; waiting for its data directory (for `ullage node`, only DATA/metad) to be emptied"
             );
             return Ok(FormationStatus::Waiting(message));
         }
@@ -159,6 +159,12 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             "waiting for the backup in restore_from: {} does not exist",
             backup.display()
         )));
+    }
+    if !core.config.bootstrap {
+        return Ok(FormationStatus::Waiting(
+            "all peers are empty, and this node may not bootstrap a new cluster; check that the data directories are correct and mounted"
+                .to_owned(),
+        ));
     }
     // A node that was interrupted here reuses the cluster id that it had generated.
     let cluster = core.me.cluster().unwrap_or(core.data.fresh_cluster());
@@ -198,7 +204,7 @@ async fn join(core: &Core, link: &Link, peer: &PeerInfo) -> Result<FormationStat
         ));
     }
     let Some((leader, address)) = &peer.leader else {
-        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, run `ullage metad --recover-alone` on a remaining node, or move their data directories away and restore a backup";
+        let message = "waiting for the cluster to elect a leader. If a majority of its nodes is lost, run `ullage metad --recover-alone` on a remaining node, or move their data directories (for `ullage node`, only DATA/metad) away and restore a backup";
         return Ok(FormationStatus::Waiting(message.to_owned()));
     };
     send_address(core, link, peer.cluster, *leader, address).await?;
@@ -229,7 +235,7 @@ async fn announce(core: &Core, link: &Link, first: &[String]) -> Result<Formatio
         // A removed node does not rejoin automatically.
         let mine = &core.config.address;
         return Ok(FormationStatus::Waiting(format!(
-            "this node was removed from the cluster; to add it again, run `ullage admin metad add {mine}` or start it with an empty data directory"
+            "this node was removed from the cluster; to add it again, run `ullage admin metad add {mine}` or start it with an empty data directory (for `ullage node`, empty only DATA/metad)"
         )));
     }
     if leader != core.me.node {

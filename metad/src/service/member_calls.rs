@@ -3,6 +3,7 @@
 
 use super::unavailable;
 use crate::error::Error;
+use crate::leader::health::lock;
 use crate::node::Metad;
 use ed25519_dalek::VerifyingKey;
 use std::time::Duration;
@@ -90,7 +91,18 @@ impl Metad {
                 invite: secret.as_ref().map(JoinToken::digest_of),
             },
         };
-        let registered = self.register_with_command(key, &command).await?;
+        let registered = self.register_with_command(key, &command).await;
+        if let Some(leadership) = self.active_leadership() {
+            let mut conflicts = lock(&leadership.health.name_conflicts);
+            match &registered {
+                Ok(_) => conflicts.resolve(&name),
+                Err(MetadError::Refused(Rejection::VendorNameTaken(_))) => {
+                    conflicts.record(&name, tokio::time::Instant::now())
+                }
+                Err(_) => {}
+            }
+        }
+        let registered = registered?;
         let identity = Identity::Vendor(registered.vendor);
         let chain = issuing.ca.issue(identity, &tls_key, (issuing.wall)());
         // The TLS key is invalid. The vendor stays registered and may retry with another key.

@@ -97,11 +97,7 @@ impl JoinKeyClient {
             }
             let reasons = reasons.join("; ");
             if wrong_keys == self.metad.len() {
-                return Err(AgentError::Enrol(format!(
-                    "{reasons}. `join_key_file` must contain the same key on this vendor and on the \
-                     metadata nodes; alternatively, use a join token (`ullage admin invite vendor`, \
-                     `join_token_file`)"
-                )));
+                return Err(AgentError::WrongJoinKey(reasons));
             }
             if last_reasons != reasons {
                 tracing::warn!(error = reasons, "cannot join the cluster; retrying");

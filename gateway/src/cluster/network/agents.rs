@@ -182,10 +182,6 @@ impl AgentClient for NetworkAgents {
         self.local(vendor).is_some()
     }
 
-    fn has_address(&self, vendor: VendorId) -> bool {
-        self.target(vendor, CHANNEL_CALLS).is_some()
-    }
-
     fn update_vendors(&self, vendors: &[VendorInfo]) {
         let addresses_by_vendor = vendors.iter().filter_map(|info| {
             let address = &info.row.characteristics.address;

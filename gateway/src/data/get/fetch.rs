@@ -133,6 +133,10 @@ pub async fn fetch(
         let copies = segment.row.copies.iter();
         let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
         engine.keeper.ensure_vendors_known(&vendors).await?;
+        if relocations == RELOCATIONS {
+            // The next attempt is the last, and a vendor may have restarted at another address.
+            engine.keeper.refresh().await?;
+        }
         let span = Locator::relocate(&segment.source, &session, segment.offset).await?;
         match span.place {
             SpanLocation::Chunk { index, row, .. } if index == segment.span.index => segment.row = row,

@@ -1,7 +1,9 @@
 //! The leader's health state. It is lost with the leadership, and the next leader collects it again.
 
+mod name_conflicts;
 mod scans;
 
+use name_conflicts::NameConflicts;
 use scans::{ClassSearch, UnreadableScan};
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,6 +27,7 @@ pub(crate) struct HealthState {
     pub(crate) report: watch::Sender<Option<Arc<HealthReport>>>,
     pub(crate) unreadable: Mutex<UnreadableScan>,
     pub(crate) classes: Mutex<ClassSearch>,
+    pub(crate) name_conflicts: Mutex<NameConflicts>,
     /// The other nodes whose disks are full; `None` before the first poll.
     pub(crate) full_disks: Mutex<Option<BTreeSet<u64>>>,
     pub(crate) quorum_needs_full_disk: AtomicBool,
@@ -39,6 +42,7 @@ impl Default for HealthState {
             report: watch::Sender::new(None),
             unreadable: Mutex::default(),
             classes: Mutex::default(),
+            name_conflicts: Mutex::default(),
             full_disks: Mutex::default(),
             successor: Mutex::default(),
             quorum_needs_full_disk: AtomicBool::new(false),
