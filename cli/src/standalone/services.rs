@@ -33,7 +33,6 @@ use ullage_metad::store::Budget;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::ids::ClusterId;
-use ullage_model::limits::STANDALONE_OWNER;
 use ullage_transport::network::bind;
 use ullage_vendor_agent::storage::local_fat::{IndexBackend, IndexMemory};
 use ullage_vendor_agent::{Agent, AgentError, Config as AgentConfig, DeviceConfig, Environment, Workers};
@@ -324,7 +323,7 @@ fn agent_config(
     });
     AgentConfig {
         data: layout.vendor(number),
-        owner: STANDALONE_OWNER.to_owned(),
+        owner: "standalone".to_owned(),
         zone: name.clone(),
         name,
         device: devices.collect(),
