@@ -23,7 +23,7 @@ use crate::standalone::StoreTopology;
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
-use ullage_model::limits::STANDALONE_OWNER;
+use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
@@ -121,7 +121,7 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
         let offset = STANDALONE_VENDORS + u16::from(number);
         AgentConfig {
             name: format!("v{number}"),
-            owner: STANDALONE_OWNER.to_owned(),
+            rack: FORMER_STANDALONE_RACK.to_owned(),
             listen: config.bound.of(offset),
             advertise: config.address.of(offset),
             // These vendors run only until they are drained, so their metrics get no fixed port.

@@ -187,7 +187,8 @@ async fn serve_vendor(
         match serving.await {
             Ok(()) | Err(AgentError::Stopped) => break,
             Err(reason @ AgentError::Removed { .. }) => {
-                tracing::warn!(%reason, "the node continues without this vendor");
+                let directory = config.data.display();
+                tracing::warn!(%reason, "the node continues without the vendor whose data directory is {directory}");
                 break;
             }
             Err(error @ AgentError::Enrol(_)) => {
@@ -197,7 +198,7 @@ async fn serve_vendor(
             }
             // A node that stores metadata accepts its own key, so this stops no metadata node.
             Err(AgentError::WrongJoinKey(reason)) => bail!(BadConfiguration(format!(
-                "--secret-file does not belong to the cluster at --peers: {reason}\nWhat to do: copy the secret file from another node. \
+                "cannot join the cluster with the join key in --secret-file: {reason}\nWhat to do: copy the secret file from another node. \
                  Separate metadata nodes need its join key in their `join_key_file`"
             ))),
             Err(error) => return Err(vendor_agent::explain(error)),

@@ -70,10 +70,7 @@ async fn new_node_with_wrong_secret_or_name_is_reported() -> anyhow::Result<()> 
     let other_cluster = Nodes::plan(0, None)?;
     let new = nodes.add_node()?;
     set_flag(new, "--secret-file", other_cluster.secret_file.display());
-    ensure_rejected(
-        &mut new.command()?,
-        "--secret-file does not belong to the cluster",
-    )?;
+    ensure_rejected(&mut new.command()?, "with the join key in --secret-file")?;
 
     set_flag(new, "--secret-file", secret_file.display());
     set_flag(new, "--name", "node-2");
