@@ -10,6 +10,8 @@ FLAGS ?= --release --workspace --locked
 DOCKER ?= docker
 # The binary to package: that of `make dist`, or that of `make build` with QUICK=1.
 PACKED := target/$(if $(filter 1,$(QUICK)),release,dist)/ullage
+# The architectures that `make release` includes.
+ARCHITECTURES ?= amd64 arm64
 # Tests link the same library builds as the binary. Only the test code is compiled with little or no optimisation.
 TEST_FLAGS ?= $(FLAGS) --config integration/tests.toml
 # The tests in model/tests/fat need a feature of the model that the binary must not have, so the model is rebuilt for them.
@@ -39,7 +41,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image
+.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -54,7 +56,7 @@ build-needs:
 	@$(SCRIPTS)/build-needs.sh
 	@$(SCRIPTS)/rocksdb-library.sh
 
-test: test-build test-unit test-cluster test-simulator test-console ## Run the unit tests, the cluster tests with real clients, the simulator and the console's browser tests.
+test: test-build test-unit test-cluster test-simulator test-console test-release ## Run the unit tests, the cluster tests with real clients, the simulator, the console's browser tests and the release tests.
 
 test-tools: ## Install the clients that the tests use into target/test-tools.
 	@$(SCRIPTS)/test-tools.sh $(TOOLS)
@@ -84,6 +86,12 @@ console-tools:
 test-console: console-tools ## Run only the console's tests, in Chromium (after `make build`).
 	cd console && npm test
 
+test-release: ## Run only the tests of the release scripts (after `make build`).
+	python3 -B -m unittest discover --start-directory packaging/tests
+
+test-image: ## Start a store from the image's files, and write and read an object (after `make package`). Needs Debian and root.
+	$(SCRIPTS)/test-image.sh target/package/image-$$(dpkg --print-architecture).tar.gz
+
 test-upgrade: build-needs ## Test a rolling upgrade from the previous release, and a rollback, under load (not in CI).
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
@@ -108,11 +116,18 @@ package: $(if $(filter 1,$(QUICK)),build,dist) ## Build a .deb, a tarball and th
 	packaging/package.sh $(PACKED) target/package
 	packaging/image.sh $(PACKED) target/package
 
-image: package ## Build the container image, ullage:latest and ullage:VERSION (accepts QUICK=1, and DOCKER=podman or buildah; see packaging/Dockerfile for multi-arch builds).
+image: package ## Build the container image, ullage:latest and ullage:VERSION (accepts QUICK=1, and DOCKER=podman or buildah; `make release` builds a multi-architecture image).
 	version=$$(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) \
 		&& $(DOCKER) build --file packaging/Dockerfile --tag ullage --tag "ullage:$$version" target/package
 
-lint: fmt docs scripts chart console-check clippy deny ## Check formatting, docs, shell scripts, alerts, the Helm chart, the console, clippy, and the licences and sources of dependencies.
+release-version: ## Print the version, and check that the chart has the same one (TAG=v1.2.3 also checks a git tag and the changelog).
+	@packaging/release/version.sh "$$TAG"
+
+release: ## Assemble packages, the multi-architecture image, SBOMs, the chart and checksums in target/publish (after `make package` on each of ARCHITECTURES).
+	rm -rf target/publish
+	packaging/release/assemble.sh target/package target/publish $(LINT_TOOLS) $(ARCHITECTURES)
+
+lint: fmt docs scripts workflows chart console-check clippy deny ## Check formatting, docs, shell scripts, workflows, alerts, the Helm chart, the console, clippy, and the licences and sources of dependencies.
 
 fmt:
 	$(CARGO) fmt --all --check
@@ -123,6 +138,9 @@ docs: ## Check links and wording.
 
 scripts: alerts
 	@$(SCRIPTS)/check-scripts.sh
+
+workflows: ## Check the GitHub Actions workflows.
+	@$(SCRIPTS)/check-workflows.sh $(LINT_TOOLS)
 
 alerts: ## Check alert rules and dashboards.
 	@$(SCRIPTS)/check-alerts.sh $(LINT_TOOLS)

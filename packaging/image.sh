@@ -24,6 +24,7 @@ install -D "$binary" "$root/usr/bin/ullage"
 strip --strip-debug "$root/usr/bin/ullage"
 install -D -m 644 LICENSE "$root/usr/share/doc/ullage/LICENSE"
 packaging/licenses.py >"$root/usr/share/doc/ullage/LICENSES-OF-LIBRARIES"
+packaging/lock_files.py "$root/usr/share/doc/ullage"
 
 # The shared libraries and the dynamic loader keep the paths at which the binary expects them.
 mapfile -t libraries < <(ldd "$binary" | grep -o '/[^ ]*')

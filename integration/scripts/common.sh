@@ -1,6 +1,12 @@
 # shellcheck shell=bash
 # Functions shared by the build and test scripts. Source this file instead of running it.
 
+# Prints an error message and exits.
+fail() {
+    echo "$*" >&2
+    exit 1
+}
+
 # Succeeds if packages can be installed non-interactively, that is, as root on Debian or a derivative.
 can_apt() {
     [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null 2>&1
