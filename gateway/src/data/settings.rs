@@ -131,6 +131,20 @@ impl Bucket {
         self.blocks(|it| it.restrict_public_buckets) && self.policy_is_public
     }
 
+    /// Returns what makes the bucket public despite any public access block: its policy, its ACL or both.
+    pub(crate) fn public_cause(&self) -> Option<&'static str> {
+        let by_policy = self.policy_is_public && !self.restricts_public_policy();
+        let by_acl = self.has_acls()
+            && !self.blocks(|it| it.ignore_public_acls)
+            && self.grants().iter().any(|(grantee, _)| grantee.is_public());
+        match (by_policy, by_acl) {
+            (true, true) => Some("policy,acl"),
+            (true, false) => Some("policy"),
+            (false, true) => Some("acl"),
+            (false, false) => None,
+        }
+    }
+
     /// Returns the bucket policy as of the row's settings version.
     #[must_use]
     pub fn policy(&self) -> Option<&Policy> {

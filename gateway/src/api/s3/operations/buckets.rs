@@ -318,8 +318,9 @@ fn required_permissions(request: &CreateBucket, document: &CreateBucketBody) -> 
 }
 
 async fn head(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    call.bucket(&request.bucket).await?;
-    Ok(head_bucket())
+    let cause = call.bucket(&request.bucket).await?.public_cause();
+    let cause = (!call.caller.is_anonymous()).then_some(cause.unwrap_or("no"));
+    Ok(head_bucket().with_headers(cause.map(|it| ("x-ullage-public", it.to_owned()))))
 }
 
 async fn delete(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
