@@ -21,7 +21,7 @@ test("a class is saved after a forecast, and an edit preserves the other setting
       Copies: "3",
       "Write quorum": "1",
       Regions: " eu-*, uk ,",
-      "Maximum price": "0",
+      "Maximum price": "0.0157",
       "Maximum latency (ms)": "40",
       "Minimum availability (%)": "99.9",
       "Chunk size": "1.5 mib",
@@ -31,6 +31,7 @@ test("a class is saved after a forecast, and an edit preserves the other setting
     await fill(page, { Name: "GLACIER" });
     await submit(page, "Review");
     await see(page, "Too few vendors meet this rule");
+    await see(page, "at a price of at most 0.0157");
     await submit(page, "Save");
     const created = {
       name: "GLACIER",
@@ -41,7 +42,7 @@ test("a class is saved after a forecast, and an edit preserves the other setting
       chunk_bytes: 1536 * 1024,
       device_class: null,
       regions: ["eu-*", "uk"],
-      max_price: 0,
+      max_price: 15_700,
       max_latency_ms: 40,
       min_availability: 0.999,
       max_copies_per_owner: null,
@@ -85,7 +86,7 @@ test("root reserves space for a user, who sees its usage, extends it, returns it
     await press(page, "Reserve space");
     await fill(page, { Size: "1 PiB", Owner: { label: "anna" } });
     await expectError(page, "Reserve", /have space for/);
-    await fill(page, { Size: "64 MiB" });
+    await fill(page, { Size: "64 MiB", "Maximum price": "2.5" });
     await submit(page, "Reserve");
     await see(page, "0 B of 64 MiB");
     await checkAppearance(page, "reservations");
@@ -101,6 +102,8 @@ test("root reserves space for a user, who sees its usage, extends it, returns it
     await see(page, "4 MiB of 64 MiB");
     assert.deepEqual(await page.locator("tbody a").allInnerTexts(), [id]);
     await page.locator("tbody a").click();
+    await see(page, "2.50 per GiB per month");
+    assert.equal((await reservations())[0]?.max_price, 2_500_000);
     await press(page, "Extend");
     await submit(page, "Extend");
     assert.equal(

@@ -9,6 +9,7 @@ import { withEndpoint } from "../src/cluster/command";
 import { exactBytes, formatBytes, formatDuration, parseBytes } from "../src/format";
 import { checkPolicy } from "../src/policy/check";
 import { templates } from "../src/policy/templates";
+import { formatPrice, parsePrice, withDecimalPrices } from "../src/price";
 
 test("large integers stay exact, and all other JSON is parsed normally", () => {
   assert.deepEqual(
@@ -91,4 +92,21 @@ test("only text that is entirely valid UTF-8 gets the UTF-8 charset", async () =
 test("a command includes the endpoint unless it is the default", () => {
   assert.equal(withEndpoint("c", "http://127.0.0.1:9001"), "c");
   assert.equal(withEndpoint("c", "http://[::1]:9001"), "c --endpoint 'http://[::1]:9001'");
+});
+
+test("prices convert exactly between millionths and decimal amounts", () => {
+  for (const [millionths, amount] of [
+    [0, "0.00"],
+    [1, "0.000001"],
+    [15_700, "0.0157"],
+    [10_000_000, "10.00"],
+  ] as const)
+    assert.deepEqual([formatPrice(millionths), parsePrice(amount)], [amount, millionths]);
+  assert.deepEqual([" ", "5", ".5"].map(parsePrice), [undefined, 5_000_000, 500_000]);
+  for (const text of ["0.0000001", "-1", "1,5", "1e3", ".", "9999999999"])
+    assert.throws(() => parsePrice(text));
+  assert.equal(
+    withDecimalPrices("price 14000, above the class limit of 12000; 80 ms, above the class limit of 75 ms"),
+    "price 0.014, above the class limit of 0.012; 80 ms, above the class limit of 75 ms",
+  );
 });

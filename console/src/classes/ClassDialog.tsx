@@ -7,10 +7,11 @@ import { requireUnchanged } from "../api/unchanged";
 import type { Class } from "../api-types";
 import { plural } from "../format";
 import { useAction } from "../hooks";
+import { PRICE_HINT } from "../price";
 import { Button, Dialog, ErrorNotice, FormDialog, Notice, SelectField, TextField, toast } from "../ui";
 import { type Forecast, forecast } from "./forecast";
 import { defaultWriteQuorum, lossesSurvived, needsConversion, overheadOf, vendorsOf } from "./layout";
-import { type Draft, draftOf, layoutOf, PRICE_HINT, ruleOf } from "./rule";
+import { type Draft, draftOf, layoutOf, ruleOf } from "./rule";
 
 /** These must match the limits in model/src/limits.rs. */
 const COPIES_MAX = 16;
@@ -173,7 +174,7 @@ function RuleFields({
           placeholder="Any"
           {...text("device_class")}
         />
-        <TextField label="Maximum price" hint={PRICE_HINT} placeholder="Any" {...number("max_price", 0)} />
+        <TextField label="Maximum price" hint={PRICE_HINT} placeholder="Any" {...text("max_price")} />
         <TextField label="Maximum latency (ms)" placeholder="Any" {...number("max_latency_ms", 1)} />
         <TextField
           label="Minimum availability (%)"

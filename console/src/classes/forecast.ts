@@ -4,6 +4,7 @@ import { admin } from "../api/client";
 import type { Query } from "../api/http";
 import type { QueryOf } from "../api/routes";
 import type { ClassRule } from "../api-types";
+import { withDecimalPrices } from "../price";
 import { describeLayout, lossesSurvived, needsConversion, vendorsOf } from "./layout";
 
 export interface Forecast {
@@ -63,7 +64,7 @@ export async function forecast(name: string, rule: ClassRule, before?: ClassRule
   ) {
     summary.push("This forecast still includes the constraints that you removed. Saving removes them.");
   }
-  return { rule, summary, warnings };
+  return { rule, summary: summary.map(withDecimalPrices), warnings };
 }
 
 function constraintsOf(rule: ClassRule): Query {

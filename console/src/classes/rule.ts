@@ -2,11 +2,10 @@
 
 import type { Class, ClassRule } from "../api-types";
 import { exactBytes, parseBytes } from "../format";
+import { formatPrice, parsePrice } from "../price";
 import { defaultWriteQuorum, type Layout } from "./layout";
 
 export type Draft = Record<keyof ClassRule | "name", string> & { layout: "copies" | "shards" };
-
-export const PRICE_HINT = "Per GiB per month, in millionths of a currency unit: 10000 means 0.01.";
 
 /** Returns the form values for an existing class, or the defaults for a new one. */
 export function draftOf(existing?: Class): Draft {
@@ -23,7 +22,7 @@ export function draftOf(existing?: Class): Draft {
     pieces: String(existing?.pieces ?? 1),
     chunk_bytes: existing ? exactBytes(existing.chunk_bytes) : "4 MiB",
     device_class: existing?.device_class ?? "",
-    max_price: String(existing?.max_price ?? ""),
+    max_price: existing?.max_price == null ? "" : formatPrice(existing.max_price),
     regions: existing?.regions.join(", ") ?? "",
     max_latency_ms: String(existing?.max_latency_ms ?? ""),
     min_availability:
@@ -38,7 +37,7 @@ export function layoutOf({ layout, copies, data_shards, parity_shards }: Draft):
     : { copies: Number(copies) };
 }
 
-/** Throws if the chunk size is invalid. The browser has already validated the numeric fields. */
+/** Throws if the chunk size or the price is invalid. The browser has already validated the numeric fields. */
 export function ruleOf(draft: Draft): ClassRule {
   const optional = (text: string) => (text ? Number(text) : null);
   return {
@@ -48,7 +47,7 @@ export function ruleOf(draft: Draft): ClassRule {
     pieces: Number(draft.pieces),
     chunk_bytes: parseBytes(draft.chunk_bytes),
     device_class: draft.device_class.trim() || null,
-    max_price: optional(draft.max_price),
+    max_price: parsePrice(draft.max_price) ?? null,
     regions: draft.regions
       .split(",")
       .map((region) => region.trim())

@@ -17,6 +17,9 @@ const DESCRIPTIONS: Record<SpaceState, string> = {
   free: "Available to all users",
 };
 
+export const LEASED_HINT =
+  "Gateways lease space in advance for upcoming writes. Leased space that they do not use becomes free again.";
+
 const colorOf = (state: SpaceState) => `var(--${displayTerm(state)})`;
 
 export function describeSpace(space: SpaceByState): string {

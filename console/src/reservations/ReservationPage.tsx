@@ -5,6 +5,7 @@ import { admin } from "../api/client";
 import type { Reservation, ReservedSpace } from "../api-types";
 import { formatBytes, formatDate, formatPercent } from "../format";
 import { useLoad } from "../hooks";
+import { formatPrice } from "../price";
 import { href } from "../router";
 import {
   Badge,
@@ -126,7 +127,8 @@ function Details(row: Reservation) {
           items={{
             Owner: <Name value={row.owner} />,
             Class: row.class,
-            "Maximum price": row.max_price ?? undefined,
+            "Maximum price":
+              row.max_price == null ? undefined : `${formatPrice(row.max_price)} per GiB per month`,
             Remaining: formatBytes(row.left),
             Created: formatDate(row.created),
             Expires: formatDate(row.until),
@@ -142,7 +144,10 @@ function Details(row: Reservation) {
         </Card>
       )}
       {row.vendors.length > 0 && (
-        <Card title="Reserved space by vendor">
+        <Card
+          title="Reserved space by vendor"
+          description="Leased space is the part of the reservation that gateways have claimed for upcoming writes."
+        >
           <Table
             label="Vendors"
             rows={row.vendors}

@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
 import { admin } from "../api/client";
 import { useSession } from "../api/session";
-import { PRICE_HINT } from "../classes/rule";
-import { parseBytes } from "../format";
+import { messageOf, parseBytes } from "../format";
 import { useLoad } from "../hooks";
+import { PRICE_HINT, parsePrice, withDecimalPrices } from "../price";
 import { ErrorNotice, FormDialog, SelectField, TextField, toast, visibleName } from "../ui";
 import { reserve } from "./api";
 
@@ -24,8 +24,10 @@ export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; o
       bytes: parseBytes(draft.size),
       ttl: draft.ttl.trim(),
       class: draft.class.trim(),
-      max_price: draft.price ? Number(draft.price) : undefined,
+      max_price: parsePrice(draft.price),
       user: draft.user,
+    }).catch((error) => {
+      throw new Error(withDecimalPrices(messageOf(error)));
     });
     toast("Space reserved.");
     onCreated();
@@ -45,14 +47,7 @@ export function ReserveDialog({ onCreated, onClose }: { onCreated: () => void; o
         ) : (
           <TextField label="Class" required {...field("class")} />
         )}
-        <TextField
-          label="Maximum price"
-          hint={PRICE_HINT}
-          type="number"
-          min={0}
-          placeholder="Any"
-          {...field("price")}
-        />
+        <TextField label="Maximum price" hint={PRICE_HINT} placeholder="Any" {...field("price")} />
       </div>
       {root && <SelectField label="Owner" options={[["", "root"], ...users]} {...field("user")} />}
       <ErrorNotice error={choices.error} retry={choices.reload} />

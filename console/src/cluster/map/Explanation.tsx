@@ -5,6 +5,7 @@ import { displayTerm } from "../../api/terms";
 import type { PlacementExplanation } from "../../api-types";
 import { formatCount, formatDate } from "../../format";
 import { useLoad } from "../../hooks";
+import { withDecimalPrices } from "../../price";
 import { Card, Empty, Loaded, Name, Table, visibleName } from "../../ui";
 import type { ObjectName } from "../types";
 import { VendorLink } from "../VendorTable";
@@ -47,7 +48,7 @@ export function PlacementCard({
   return (
     <Card
       title={chunk ? "Placement of this chunk" : "Placement decisions"}
-      description={explanation.data && visibleName(explanation.data.summary)}
+      description={explanation.data && displayReason(explanation.data.summary)}
     >
       <Loaded resource={explanation}>
         {(data) =>
@@ -71,11 +72,11 @@ function ObjectReasons({ explanation }: { explanation: PlacementExplanation }) {
           { title: "Chunks", kind: "number", cell: (it) => formatCount(it.copies) },
           {
             title: "Reason",
-            cell: (it) => it.why.map((reason, line) => <p key={line}>{visibleName(reason)}</p>),
+            cell: (it) => it.why.map((reason, line) => <p key={line}>{displayReason(reason)}</p>),
           },
         ]}
       />
-      {explanation.others.length > 0 && <p class="muted">{visibleName(explanation.others.join("; "))}</p>}
+      {explanation.others.length > 0 && <p class="muted">{displayReason(explanation.others.join("; "))}</p>}
     </>
   );
 }
@@ -103,7 +104,7 @@ function ChunkReasons({ explanation, offset }: { explanation: PlacementExplanati
               "Initial write"
             ),
         },
-        { title: "Reason", cell: (it) => visibleName(it.why) },
+        { title: "Reason", cell: (it) => displayReason(it.why) },
       ]}
     />
   );
@@ -149,4 +150,8 @@ function EventDescription({ group: { event, from, to, reason } }: { group: Event
       {reason && ` (${displayTerm(reason)})`}
     </>
   );
+}
+
+function displayReason(sentence: string): string {
+  return visibleName(withDecimalPrices(sentence));
 }

@@ -12,7 +12,7 @@ import { Card, Loaded, PageHeader, SearchField, Tabs } from "../../ui";
 import { type Cluster, useCluster, useWhatIf } from "../load";
 import { MovesCard } from "../Moves";
 import { PathTable } from "../Paths";
-import { SpaceLegend } from "../Space";
+import { LEASED_HINT, SpaceLegend } from "../Space";
 import type { ObjectName, Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { filterVendors } from "../vendor";
@@ -138,6 +138,7 @@ function Views({
           <Regions {...map} vendors={vendors} onSelect={(it) => change({ vendor: it?.vendor })} />
           <div>
             <SpaceLegend space={spaceOf(cluster.status)} />
+            <p class="hint">{LEASED_HINT}</p>
             <p class="hint">
               {vendors.some((it) => it.path?.rtt_us) && "Latencies are round-trip times from this gateway."}
               {map.arrows.length > 0 &&

@@ -4,17 +4,17 @@ import { admin } from "../../api/client";
 import { spaceOf } from "../../api/terms";
 import { formatBytes, formatCount, formatDuration } from "../../format";
 import { useLoad } from "../../hooks";
+import { formatPrice } from "../../price";
 import { href } from "../../router";
 import { Badge, Card, Empty, ErrorNotice, KeyValueList, Loaded, Name, PageHeader, Table } from "../../ui";
 import { useCluster } from "../load";
 import { PathDetails } from "../Paths";
-import { SpaceBar, SpaceLegend } from "../Space";
+import { LEASED_HINT, SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
 import { ConditionBadge, VendorLocation } from "../VendorTable";
 import { PlanButtons, PlanNotice } from "./Plan";
 
 const AUDITS_REFRESH_MS = 30_000;
-const PRICE = new Intl.NumberFormat("en", { maximumFractionDigits: 6 });
 const DEVICE_STATES: Record<string, string> = { ready: "Ready", "read-only": "Read-only", gone: "Missing" };
 
 export function VendorPage({ id }: { id: string }) {
@@ -63,6 +63,7 @@ function Details({ vendor }: { vendor: Vendor }) {
       >
         <SpaceBar space={spaceOf(vendor)} />
         <SpaceLegend space={spaceOf(vendor)} />
+        <p class="hint">{LEASED_HINT}</p>
       </Card>
       <div class="halves">
         <About vendor={vendor} />
@@ -90,7 +91,7 @@ function About({ vendor }: { vendor: Vendor }) {
           Probation: vendor.probation
             ? `${formatCount(vendor.probation.passed)} of ${formatCount(vendor.probation.required)} audits passed`
             : undefined,
-          Price: vendor.price ? `${PRICE.format(vendor.price / 1e6)} per GiB per month` : "None",
+          Price: vendor.price ? `${formatPrice(vendor.price)} per GiB per month` : "None",
           Version: optional(vendor.version),
         }}
       />
