@@ -181,7 +181,7 @@ test("a version is shown, downloaded, shared, deleted, and restored after its ob
   });
 });
 
-test("a version above 5 GiB is restored in its class", async () => {
+test("a version above 5 GiB is restored, copied and renamed in its class", async () => {
   await createColdClass(store);
   await createBucket(store, "huge", ["disk"]);
   await configure(
@@ -208,7 +208,15 @@ test("a version above 5 GiB is restored in its class", async () => {
     await see(page.getByRole("row", { name: "null (stored without versioning)" }), /\d:\d\d:\d\d/);
     await press(page.getByRole("row", { name: "5.9 GiB" }), "Restore");
     await complete(page, "Restore");
-    const restored = (await tryS3(store, "HEAD", "/huge/disk")).headers;
+    for (const [verb, key] of [
+      ["Copy", "copied"],
+      ["Rename", "renamed"],
+    ] as const) {
+      await press(page, verb);
+      await complete(page, verb, { "New key": key });
+      await see(page.locator("h1"), key);
+    }
+    const restored = (await tryS3(store, "HEAD", "/huge/renamed")).headers;
     assert.deepEqual(
       [restored.get("content-length"), restored.get("x-amz-storage-class")],
       [String(6000 * MIB), "COLD"],

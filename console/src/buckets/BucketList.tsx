@@ -19,6 +19,7 @@ import {
   TextField,
   toastError,
 } from "../ui";
+import { BucketLink } from "./BucketLink";
 import { folderHref } from "./paths";
 import {
   type Bucket,
@@ -54,11 +55,7 @@ export function BucketList() {
   const columns: Column<Bucket>[] = [
     {
       title: "Name",
-      cell: ({ name }) => (
-        <a class="name" href={folderHref(name)}>
-          {name}
-        </a>
-      ),
+      cell: ({ name }) => <BucketLink bucket={name} />,
     },
     ...(root ? USAGE_COLUMNS : []),
     { title: "Created", cell: ({ created }) => formatDate(created) },

@@ -6,6 +6,7 @@ import type { Query } from "../api/http";
 import { formatCount } from "../format";
 import { href } from "../router";
 import { Button, Name, PageHeader, Tabs } from "../ui";
+import { PublicBadge } from "./PublicBadge";
 import { folderHref } from "./paths";
 
 export function BucketHeader({
@@ -14,16 +15,25 @@ export function BucketHeader({
   children,
 }: {
   bucket: string;
-  tab: "objects" | "settings";
+  tab: "objects" | "settings" | "delivery";
   children?: ComponentChildren;
 }) {
   const tabs = [
     { label: "Objects", href: folderHref(bucket), current: tab === "objects" },
     { label: "Settings", href: href(["buckets", bucket, "settings"]), current: tab === "settings" },
+    {
+      label: "Events and replication",
+      href: href(["buckets", bucket, "delivery"]),
+      current: tab === "delivery",
+    },
   ];
   return (
     <>
-      <PageHeader title={bucket} back={{ href: href(["buckets"]), label: "Buckets" }}>
+      <PageHeader
+        title={bucket}
+        badge={<PublicBadge bucket={bucket} />}
+        back={{ href: href(["buckets"]), label: "Buckets" }}
+      >
         {children}
       </PageHeader>
       <Tabs label="Bucket" tabs={tabs} />

@@ -4,6 +4,8 @@ import "./buckets.css";
 import { useRoute } from "../router";
 import { BucketList } from "./BucketList";
 import { FolderPage } from "./browse/FolderPage";
+import { SearchPage } from "./browse/SearchPage";
+import { DeliveryPage } from "./delivery/DeliveryPage";
 import { ObjectPage } from "./object/ObjectPage";
 import { folderOf, objectHref } from "./paths";
 import { SettingsPage } from "./settings/SettingsPage";
@@ -15,6 +17,7 @@ export function BucketsPage() {
   const [, bucket, part] = path;
   if (!bucket) return <BucketList />;
   if (part === "settings") return <SettingsPage key={bucket} bucket={bucket} />;
+  if (part === "delivery") return <DeliveryPage key={bucket} bucket={bucket} />;
   const key = query.get("key");
   if (key) {
     const versionId = query.get("version") || undefined;
@@ -22,6 +25,15 @@ export function BucketsPage() {
   }
   const prefix = query.get("prefix") ?? "";
   const folder = folderOf(prefix);
+  if (part === "find")
+    return (
+      <SearchPage
+        key={`${bucket}/${folder}`}
+        bucket={bucket}
+        folder={folder}
+        text={query.get("text") ?? ""}
+      />
+    );
   const search = prefix.slice(folder.length) + (query.get("search") ?? "");
   return (
     <FolderPage

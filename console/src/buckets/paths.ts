@@ -28,3 +28,7 @@ export function folderHref(
 export function objectHref(bucket: string, key: string, version?: string): string {
   return href(["buckets", bucket, "object"], { key, version });
 }
+
+export function searchHref(bucket: string, prefix: string, text: string): string {
+  return href(["buckets", bucket, "find"], { prefix: prefix || undefined, text: text || undefined });
+}

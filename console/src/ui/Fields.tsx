@@ -28,11 +28,32 @@ type InputProps = Pick<
 // Disables browser text corrections, which would corrupt names and keys.
 const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
 
-export function TextField({ label, hint, onChange, ...rest }: Props<string> & InputProps) {
+export function TextField({
+  label,
+  hint,
+  onChange,
+  suggestions,
+  ...rest
+}: Props<string> & InputProps & { suggestions?: string[] }) {
   return (
     <Field label={label} hint={hint}>
       {(ids) => (
-        <input {...VERBATIM} {...ids} {...rest} onInput={(event) => onChange(event.currentTarget.value)} />
+        <>
+          <input
+            {...VERBATIM}
+            {...ids}
+            {...rest}
+            list={suggestions && `${ids.id}-list`}
+            onInput={(event) => onChange(event.currentTarget.value)}
+          />
+          {suggestions && (
+            <datalist id={`${ids.id}-list`}>
+              {[...new Set(suggestions)].map((value) => (
+                <option key={value} value={value} />
+              ))}
+            </datalist>
+          )}
+        </>
       )}
     </Field>
   );

@@ -11,6 +11,8 @@ const PATHS = {
   user: "M8 8a4 4 0 1 0 8 0a4 4 0 1 0-8 0M4 21c1-8 15-8 16 0",
   key: "M3 16a4.5 4.5 0 1 0 9 0a4.5 4.5 0 1 0-9 0M11 13l9-9M17 7l3 3",
   lock: "M5 11h14v10H5zM8 11V7a4 4 0 0 1 8 0v4",
+  globe: `${RING}M3 12h18M12 3c-5 5-5 13 0 18c5-5 5-13 0-18`,
+  send: "M21 3L3 10l7 4 4 7zM21 3L10 14",
   folder: "M3 5h6l2 3h10v11H3z",
   file: "M6 3h8l5 5v13H6zM14 3v5h5",
   upload: "M12 16V4M7 9l5-5 5 5M4 20h16",

@@ -10,6 +10,8 @@ export type Tone = "neutral" | "good" | "warn" | "bad" | "info";
 /** Renders the page's h1 and sets the document title. `children` are the page's actions. */
 export function PageHeader(props: {
   title: string;
+  /** Shown next to the title. */
+  badge?: ComponentChildren;
   description?: ComponentChildren;
   back?: { href: string; label: string };
   children?: ComponentChildren;
@@ -26,9 +28,12 @@ export function PageHeader(props: {
             {props.back.label}
           </a>
         )}
-        <h1>
-          <Name value={props.title} />
-        </h1>
+        <div class="row">
+          <h1>
+            <Name value={props.title} />
+          </h1>
+          {props.badge}
+        </div>
         {props.description && <p class="muted">{props.description}</p>}
       </div>
       {props.children && <div class="row">{props.children}</div>}
@@ -59,8 +64,20 @@ export function Card(props: {
   );
 }
 
-export function Badge({ tone = "neutral", children }: { tone?: Tone; children: ComponentChildren }) {
-  return <span class={`badge tone-${tone}`}>{children}</span>;
+export function Badge({
+  tone = "neutral",
+  title,
+  children,
+}: {
+  tone?: Tone;
+  title?: string;
+  children: ComponentChildren;
+}) {
+  return (
+    <span class={`badge tone-${tone}`} title={title}>
+      {children}
+    </span>
+  );
 }
 
 /**

@@ -27,6 +27,11 @@ export async function checkAppearance(page: Page, name: string): Promise<void> {
   }
 }
 
+/** Runs `checkAppearance` only when screenshots are requested. It saves time on views made of components checked elsewhere. */
+export async function previewAppearance(page: Page, name: string): Promise<void> {
+  if (SCREENSHOTS) await checkAppearance(page, name);
+}
+
 /** Fails if axe finds a violation of `rules`, or of any rule if `rules` is omitted. */
 export async function checkAccessibility(page: Page, rules?: string[]): Promise<void> {
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);

@@ -5,9 +5,10 @@ import { s3 } from "../../api/client";
 import { navigate } from "../../router";
 import { Button, Card, Checkbox, FormDialog, SearchField, TextField } from "../../ui";
 import { Breadcrumbs, BucketHeader } from "../Navigation";
-import { folderHref } from "../paths";
+import { folderHref, searchHref } from "../paths";
 import { ignoreStatus } from "../s3/errors";
 import { UploadControls } from "../upload/UploadControls";
+import { DownloadFolder } from "./DownloadFolder";
 import { Listing, type View } from "./Listing";
 
 const DEBOUNCE_MS = 200;
@@ -21,12 +22,16 @@ export function FolderPage({ view }: { view: View }) {
     <>
       <BucketHeader bucket={bucket} tab="objects">
         <Button onClick={() => setCreating(true)}>Create folder</Button>
+        <DownloadFolder bucket={bucket} folder={folder} />
         <UploadControls bucket={bucket} folder={folder} />
       </BucketHeader>
       <Card>
         <div class="row bucket-tools">
           <Breadcrumbs bucket={bucket} folder={folder} deleted={deleted} />
           <Search value={search} onChange={(search) => updateView({ search })} />
+          <a class="button" href={searchHref(bucket, folder, search)}>
+            Find by name
+          </a>
           <Checkbox label="Show deleted" value={deleted} onChange={(deleted) => updateView({ deleted })} />
         </div>
         <Listing key={`${deleted}/${search}`} view={view} />

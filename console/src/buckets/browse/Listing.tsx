@@ -100,7 +100,7 @@ function EmptyListing({ view, first }: { view: View; first: boolean }) {
   if (view.search)
     return (
       <Empty icon="search" title="No objects match this prefix">
-        The search is case-sensitive.
+        The search is case-sensitive. “Find by name” matches any part of a name, also in subfolders.
       </Empty>
     );
   return (

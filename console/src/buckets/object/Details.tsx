@@ -1,9 +1,6 @@
 // Shows an object's metadata.
 
-import { s3Xml } from "../../api/client";
-import { children, text } from "../../api/xml";
-import { formatBytes, formatDate, messageOf, plural } from "../../format";
-import { useLoad } from "../../hooks";
+import { formatBytes, formatDate, plural } from "../../format";
 import { href } from "../../router";
 import { Card, CopyButton, Icon, KeyValueList, Name } from "../../ui";
 import { KeyPart } from "../Navigation";
@@ -20,7 +17,6 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
   const bytes = Number(headers.get("content-length"));
   const checksum = withPrefix("x-amz-checksum-").find(([name]) => name !== "type");
   const metadata = withPrefix("x-amz-meta-");
-  const lockedUntil = headers.get("x-amz-object-lock-retain-until-date");
   const expires = /expiry-date="([^"]+)"/.exec(headers.get("x-amz-expiration") ?? "")?.[1];
   const items = {
     Key: (
@@ -47,14 +43,9 @@ export function Details({ object, headers }: { object: ObjectName; headers: Head
         {checksum[0].toUpperCase()} <code>{checksum[1]}</code>
       </>
     ),
-    "Retain until": lockedUntil
-      ? `${formatDate(lockedUntil)} (${headers.get("x-amz-object-lock-mode")?.toLowerCase()})`
-      : undefined,
-    "Legal hold": header("x-amz-object-lock-legal-hold"),
     Expires: expires && formatDate(expires),
     Replication: header("x-amz-replication-status"),
     Metadata: metadata.length ? <Pairs pairs={metadata} /> : undefined,
-    Tags: Number(headers.get("x-amz-tagging-count")) ? <Tags object={object} /> : undefined,
   };
   const map = (
     <a class="button small" href={href(["map"], { bucket, key, version: versionId })}>
@@ -81,12 +72,6 @@ function Pairs({ pairs }: { pairs: Pair[] }) {
       ))}
     </>
   );
-}
-
-function Tags({ object }: { object: ObjectName }) {
-  const { data, error } = useLoad((signal) => s3Xml("GET", { ...object, tagging: "" }, { signal }), [object]);
-  if (error) return <span class="muted">{messageOf(error)}</span>;
-  return <Pairs pairs={children(data, "TagSet/Tag").map((tag) => [text(tag, "Key"), text(tag, "Value")])} />;
 }
 
 /** Decodes RFC 2047 encoded words, which S3 uses for non-ASCII metadata. */

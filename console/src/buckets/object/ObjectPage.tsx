@@ -7,12 +7,16 @@ import { navigate } from "../../router";
 import { Button, Card, Empty, Icon, Loaded, Notice, PageHeader } from "../../ui";
 import { DeleteDialog } from "../DeleteDialog";
 import { Breadcrumbs } from "../Navigation";
+import { PublicBadge } from "../PublicBadge";
 import { folderHref, folderOf, nameOf, objectHref } from "../paths";
 import type { Target } from "../s3/deletion";
 import { hasStatus, ignoreStatus } from "../s3/errors";
 import { downloadUrl, headObject, type ObjectName } from "../s3/objects";
 import { lastUploadAt } from "../upload/queue";
+import { CopyDialog } from "./CopyDialog";
 import { Details } from "./Details";
+import { ObjectLock } from "./ObjectLock";
+import { ObjectTags } from "./ObjectTags";
 import { Preview } from "./Preview";
 import { ShareDialog } from "./ShareDialog";
 import { VersionId } from "./VersionId";
@@ -24,6 +28,7 @@ export function ObjectPage({ object }: { object: ObjectName }) {
   const head = useLoad((signal) => loadHeaders(object, signal), [changes]);
   useLayoutEffect(() => lastUploadAt.subscribe(head.reload), [head.reload]);
   const [sharing, setSharing] = useState(false);
+  const [copying, setCopying] = useState<"Copy" | "Rename">();
   const [deleting, setDeleting] = useState<Target>();
   const showCurrent = () => (versionId ? navigate(objectHref(bucket, key)) : setChanges(changes + 1));
   const onDeleted = (complete: boolean) => {
@@ -31,18 +36,28 @@ export function ObjectPage({ object }: { object: ObjectName }) {
     else if (deleting?.versionId) showCurrent();
     else navigate(folderHref(bucket, folderOf(key)));
   };
+  const shownVersion = head.data?.get("x-amz-version-id");
   const bytes = Number(head.data?.get("content-length"));
   return (
     <>
       <div class="object-back">
         <Icon name="left" />
         <Breadcrumbs bucket={bucket} folder={folderOf(key)} />
+        <PublicBadge bucket={bucket} label="Public bucket" />
       </div>
       <PageHeader title={nameOf(key)}>
         {head.data && (
           <>
             <Button icon="trash" onClick={() => setDeleting({ kind: "object", key, versionId, bytes })}>
               Delete
+            </Button>
+            {!versionId && (
+              <Button icon="edit" onClick={() => setCopying("Rename")}>
+                Rename
+              </Button>
+            )}
+            <Button icon="copy" onClick={() => setCopying("Copy")}>
+              Copy
             </Button>
             <Button icon="link" onClick={() => setSharing(true)}>
               Share
@@ -63,10 +78,19 @@ export function ObjectPage({ object }: { object: ObjectName }) {
       <Loaded resource={head}>
         {(headers) =>
           headers ? (
-            <div class="object-columns">
-              <Preview key={headers.get("etag")} object={object} headers={headers} />
-              <Details object={object} headers={headers} />
-            </div>
+            <>
+              <div class="object-columns">
+                <Preview key={headers.get("etag")} object={object} headers={headers} />
+
+                <Details object={object} headers={headers} />
+              </div>
+              <div class="bucket-cards">
+                <ObjectTags key={`${shownVersion}/${headers.get("last-modified")}`} object={object} />
+                {shownVersion && (
+                  <ObjectLock key={shownVersion} version={{ bucket, key, versionId: shownVersion }} />
+                )}
+              </div>
+            </>
           ) : (
             <Card>
               <Empty icon="search" title={`${versionId ? "Version" : "Object"} not found`}>
@@ -77,6 +101,9 @@ export function ObjectPage({ object }: { object: ObjectName }) {
         }
       </Loaded>
       <Versions key={changes} object={object} onDelete={setDeleting} onRestored={showCurrent} />
+      {copying && head.data && (
+        <CopyDialog verb={copying} source={object} head={head.data} onClose={() => setCopying(undefined)} />
+      )}
       {sharing && <ShareDialog object={object} onClose={() => setSharing(false)} />}
       {deleting && (
         <DeleteDialog

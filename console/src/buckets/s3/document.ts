@@ -2,6 +2,7 @@
 
 import { s3 } from "../../api/client";
 import { ApiError, type Query } from "../../api/http";
+import { requireUnchanged } from "../../api/unchanged";
 import { escapeXml, parseXml, textOf, type Xml } from "../../api/xml";
 import { crc32 } from "./checksum";
 
@@ -85,8 +86,28 @@ export async function getSetting(query: Query, signal?: AbortSignal): Promise<Re
   } catch (error) {
     // Check the error code, not the status. Mistaking a proxy's 404 for an unset setting would overwrite it on
     // save.
-    const unset = /^(NoSuch\w+Configuration|NoSuchBucketPolicy|\w+ConfigurationNotFoundError)$/;
+    const unset = /^(NoSuch\w+Configuration|NoSuchBucketPolicy|NoSuchTagSet|\w+ConfigurationNotFoundError)$/;
     if (error instanceof ApiError && unset.test(error.code)) return undefined;
     throw error;
   }
+}
+
+/** Returns a setting of a bucket or an object, or null if it is not set. */
+export async function readDocument(query: Query, signal?: AbortSignal): Promise<XmlNode | null> {
+  const response = await getSetting(query, signal);
+  return response ? XmlNode.parse(await response.text()) : null;
+}
+
+/** Stores `after`, or deletes the setting if it is null. Throws if the stored setting no longer equals `before`. */
+export async function replaceDocument(
+  label: string,
+  query: Query,
+  {
+    before,
+    after,
+    headers,
+  }: { before: XmlNode | null; after: XmlNode | null; headers?: Record<string, string> },
+): Promise<void> {
+  requireUnchanged(label, before, await readDocument(query));
+  await (after ? s3("PUT", query, await withChecksum(after, headers)) : s3("DELETE", query));
 }

@@ -1,6 +1,7 @@
 // Reads, downloads and restores a single object or version.
 
 import { s3, s3Url, s3Xml } from "../../api/client";
+import { queryString } from "../../api/http";
 import { nameOf } from "../paths";
 
 /** Refers to the current version if `versionId` is omitted. */
@@ -31,9 +32,14 @@ export function downloadUrl(object: ObjectName): string {
  * Restores a version by copying it over the current one. With the same storage class and encryption, the server
  * copies by reference, so no data moves and S3's 5 GiB copy limit does not apply.
  */
-export async function restoreVersion({ bucket, key, versionId }: ObjectName): Promise<void> {
-  const source = await headObject({ bucket, key, versionId });
-  const headers = new Headers([...source].filter(([name]) => RESTORED_HEADERS.test(name)));
-  headers.set("x-amz-copy-source", `${bucket}/${encodeURIComponent(key)}?versionId=${versionId}`);
-  await s3Xml("PUT", { bucket, key }, { headers });
+export async function restoreVersion(version: ObjectName): Promise<void> {
+  const headers = copyHeaders(version, await headObject(version));
+  await s3Xml("PUT", { bucket: version.bucket, key: version.key }, { headers });
+}
+
+/** Returns the headers of a copy that keeps the class and encryption in the source's HEAD response. */
+export function copyHeaders({ bucket, key, versionId }: ObjectName, head: Headers): Headers {
+  const headers = new Headers([...head].filter(([name]) => RESTORED_HEADERS.test(name)));
+  headers.set("x-amz-copy-source", `${bucket}/${encodeURIComponent(key)}${queryString({ versionId })}`);
+  return headers;
 }

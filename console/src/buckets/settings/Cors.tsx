@@ -11,7 +11,7 @@ export const CORS: RuleKind = {
   description:
     "Allow web applications on other origins to access this bucket. The console does not need a rule.",
   noun: "CORS rule",
-  names: { parameter: "cors", root: "CORSConfiguration", rule: "CORSRule" },
+  names: { parameter: "cors", root: "CORSConfiguration", rules: ["CORSRule"] },
   columns: [
     { title: "Origins", cell: (rule) => <Lines lines={texts(rule, "AllowedOrigin")} /> },
     { title: "Methods", cell: (rule) => texts(rule, "AllowedMethod").join(", ") },

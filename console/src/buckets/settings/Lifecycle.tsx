@@ -21,7 +21,7 @@ export const LIFECYCLE: RuleKind = {
   title: "Lifecycle",
   description: "Automatically expire objects or transition them to another storage class.",
   noun: "lifecycle rule",
-  names: { parameter: "lifecycle", root: "LifecycleConfiguration", rule: "Rule" },
+  names: { parameter: "lifecycle", root: "LifecycleConfiguration", rules: ["Rule"] },
   header: "x-amz-transition-default-minimum-object-size",
   columns: [
     {

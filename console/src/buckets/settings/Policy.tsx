@@ -7,6 +7,7 @@ import { text } from "../../api/xml";
 import { useLoad } from "../../hooks";
 import { indentPolicy, PolicyEditor } from "../../policy/PolicyEditor";
 import { Button, Confirm, FormDialog, Loaded, Notice } from "../../ui";
+import { refreshPublicStatus } from "../PublicBadge";
 import { getSetting, withChecksum } from "../s3/document";
 import { ignoreStatus } from "../s3/errors";
 import { SettingCard } from "./SettingCard";
@@ -50,7 +51,12 @@ export function Policy({ bucket }: { bucket: string }) {
       <Loaded resource={stored}>
         {({ policy, isPublic }) => (
           <>
-            {isPublic && <Notice tone="warn">This policy is public: it allows anonymous requests.</Notice>}
+            {isPublic && (
+              <Notice tone="warn">
+                This policy is public: it allows anonymous requests, unless a public access block restricts
+                it.
+              </Notice>
+            )}
             {policy ? (
               <details>
                 <summary>Document</summary>
@@ -100,6 +106,7 @@ async function change(bucket: string, { before, after }: { before: string; after
   requireUnchanged("the policy", before, await read(bucket));
   const query = { bucket, policy: "" };
   await (after ? s3("PUT", query, await withChecksum(minifyIfTooLarge(after.trim()))) : s3("DELETE", query));
+  refreshPublicStatus();
 }
 
 /** Minifies the policy if it exceeds the size limit, which the editor's indentation can cause. */

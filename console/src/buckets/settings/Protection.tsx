@@ -7,7 +7,7 @@ import { plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { Badge, Button, Confirm, FormDialog, Loaded, Notice, SelectField } from "../../ui";
 import { getVersioning, setVersioning, type Versioning } from "../s3/buckets";
-import { getSetting, withChecksum, XmlNode } from "../s3/document";
+import { readDocument, withChecksum, XmlNode } from "../s3/document";
 import { NumberField } from "./NumberField";
 import { SettingCard } from "./SettingCard";
 
@@ -102,8 +102,8 @@ export function Protection({ bucket }: { bucket: string }) {
           <p>{VERSIONING[enabled ? "suspended" : "enabled"].effect}</p>
           {versioning.data === "off" && (
             <p>
-              Versioning can be suspended later, but not disabled. Renaming and appending to objects will no
-              longer work in this bucket.
+              Versioning can be suspended later, but not disabled. Atomic renames and appends will no longer
+              work in this bucket.
             </p>
           )}
         </FormDialog>
@@ -115,9 +115,8 @@ export function Protection({ bucket }: { bucket: string }) {
   );
 }
 
-async function readLock(bucket: string, signal?: AbortSignal): Promise<XmlNode | null> {
-  const response = await getSetting({ bucket, "object-lock": "" }, signal);
-  return response ? XmlNode.parse(await response.text()) : null;
+function readLock(bucket: string, signal?: AbortSignal): Promise<XmlNode | null> {
+  return readDocument({ bucket, "object-lock": "" }, signal);
 }
 
 function retention(lock: XmlNode | undefined) {

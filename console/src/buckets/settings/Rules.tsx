@@ -13,6 +13,8 @@ export interface EditorProps {
   bucket: string;
   /** Undefined for a new rule. Editors modify a clone, and only the elements that they have fields for. */
   rule?: XmlNode;
+  /** All stored rules. */
+  rules: XmlNode[];
   save: (rule: XmlNode) => Promise<void>;
   onClose: () => void;
 }
@@ -22,16 +24,30 @@ export interface RuleKind {
   description: string;
   /** For example, "CORS rule". */
   noun: string;
-  /** The S3 query parameter, root element and rule element. */
-  names: { parameter: string; root: string; rule: string };
+  /** The S3 query parameter, root element and rule elements. */
+  names: { parameter: string; root: string; rules: string[] };
+  /** The elements that a new document needs in addition to its rules. */
+  defaults?: Record<string, string>;
+  /** Set if S3 has no operation that deletes the setting. */
+  putWhenEmpty?: boolean;
   /** A header that carries part of the setting and must be sent back with it. */
   header?: string;
   columns: Column<XmlNode>[];
   Editor: ComponentType<EditorProps>;
 }
 
-export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
+/** `children` renders content that follows the card and depends on the stored rules. */
+export function Rules({
+  bucket,
+  kind,
+  children,
+}: {
+  bucket: string;
+  kind: RuleKind;
+  children?: (rules: XmlNode[]) => ComponentChildren;
+}) {
   const stored = useLoad((signal) => read(bucket, kind, signal), []);
+  const rules = stored.data ? rulesOf(stored.data.document, kind) : [];
   const [editing, setEditing] = useState<{ rule?: XmlNode }>();
   const [removing, setRemoving] = useState<XmlNode>();
   const apply = (edit: Edit) => change(bucket, kind, edit).finally(stored.reload);
@@ -53,7 +69,7 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
       />
     </>
   );
-  return (
+  const card = (
     <SettingCard
       error={stored.error}
       title={kind.title}
@@ -71,7 +87,7 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
           <Table
             label={kind.title}
             columns={[...kind.columns, { title: "Actions", kind: "actions", cell: actions }]}
-            rows={document.all(kind.names.rule)}
+            rows={rules}
             rowKey={(rule) => document.children.indexOf(rule)}
             empty={<p class="muted">No {kind.noun}s.</p>}
           />
@@ -81,6 +97,7 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
         <kind.Editor
           bucket={bucket}
           rule={editing.rule}
+          rules={rules}
           save={(after) => apply({ before: editing.rule, after })}
           onClose={() => setEditing(undefined)}
         />
@@ -98,6 +115,12 @@ export function Rules({ bucket, kind }: { bucket: string; kind: RuleKind }) {
         </Confirm>
       )}
     </SettingCard>
+  );
+  return (
+    <>
+      {card}
+      {children?.(rules)}
+    </>
   );
 }
 
@@ -119,10 +142,14 @@ interface Edit {
   after?: XmlNode;
 }
 
-async function read(bucket: string, { names, header }: RuleKind, signal?: AbortSignal) {
+function rulesOf(document: XmlNode, { names }: RuleKind): XmlNode[] {
+  return document.children.filter((it) => names.rules.includes(it.name));
+}
+
+async function read(bucket: string, { names, header, defaults = {} }: RuleKind, signal?: AbortSignal) {
   const response = await getSetting({ bucket, [names.parameter]: "" }, signal);
   return {
-    document: response ? XmlNode.parse(await response.text()) : new XmlNode(names.root),
+    document: response ? XmlNode.parse(await response.text()) : XmlNode.of(names.root, defaults),
     headers: Object.fromEntries([...(response?.headers ?? [])].filter(([name]) => name === header)),
   };
 }
@@ -137,5 +164,7 @@ async function change(bucket: string, kind: RuleKind, { before, after }: Edit): 
     );
   rules.splice(index, 1, ...(after ? [after] : []));
   const query = { bucket, [kind.names.parameter]: "" };
-  await (rules.length ? s3("PUT", query, await withChecksum(document, headers)) : s3("DELETE", query));
+  await (kind.putWhenEmpty || rulesOf(document, kind).length
+    ? s3("PUT", query, await withChecksum(document, headers))
+    : s3("DELETE", query));
 }

@@ -8,14 +8,19 @@ import { Button, Card, Confirm, toast } from "../../ui";
 import { DeleteDialog } from "../DeleteDialog";
 import { BucketHeader } from "../Navigation";
 import { hasStatus } from "../s3/errors";
+import { BUCKET_TAGS } from "../Tags";
 import { CORS } from "./Cors";
+import { DocumentCard } from "./DocumentCard";
+import { ENCRYPTION } from "./Encryption";
 import { IncompleteUploads } from "./IncompleteUploads";
 import { LIFECYCLE } from "./Lifecycle";
 import { Policy } from "./Policy";
 import { Protection } from "./Protection";
+import { PUBLIC_ACCESS } from "./PublicAccess";
 import { Quota } from "./Quota";
 import { Rules } from "./Rules";
 import { SettingCards } from "./SettingCard";
+import { WEBSITE } from "./Website";
 
 export function SettingsPage({ bucket }: { bucket: string }) {
   const { root } = useSession();
@@ -29,9 +34,17 @@ export function SettingsPage({ bucket }: { bucket: string }) {
           <Protection bucket={bucket} />
           {root && <Quota key={freed} bucket={bucket} />}
         </div>
+        <div class="bucket-cards">
+          <DocumentCard bucket={bucket} kind={PUBLIC_ACCESS} />
+          <DocumentCard bucket={bucket} kind={ENCRYPTION} />
+        </div>
         <Rules bucket={bucket} kind={LIFECYCLE} />
         <Policy bucket={bucket} />
         <Rules bucket={bucket} kind={CORS} />
+        <div class="bucket-cards">
+          <DocumentCard bucket={bucket} kind={WEBSITE} />
+          <DocumentCard bucket={bucket} kind={BUCKET_TAGS} />
+        </div>
         <IncompleteUploads bucket={bucket} onFreed={onFreed} />
       </SettingCards>
       <DeleteBucketCard bucket={bucket} onFreed={onFreed} />

@@ -4,6 +4,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { sessionState } from "../../api/session";
 import { plural } from "../../format";
 import { Button, Icon, Name, toastError } from "../../ui";
+import { PublicBadge } from "../PublicBadge";
 import { droppedFiles, selectedFiles } from "./dropped";
 import { upload } from "./queue";
 
@@ -67,7 +68,8 @@ function DropZone({ bucket, folder }: Props) {
       <Icon name="upload" />
       {dragDepth ? (
         <p>
-          Drop to upload to <Name value={`${bucket}/${folder}`} />
+          Drop to upload to <Name value={`${bucket}/${folder}`} />{" "}
+          <PublicBadge bucket={bucket} label="Public bucket" />
         </p>
       ) : (
         <p>Reading folders: {plural(fileCount, "file")} so far</p>

@@ -1,5 +1,6 @@
 // Shows the object that is highlighted on the map, with a chunk selector.
 
+import { PublicBadge } from "../../buckets/PublicBadge";
 import { folderHref, objectHref } from "../../buckets/paths";
 import { describeLayout } from "../../classes/layout";
 import { formatBytes, formatCount, formatDate, plural } from "../../format";
@@ -72,7 +73,8 @@ export function ObjectTitle({ name: { bucket, key, version } }: { name: ObjectNa
       /{" "}
       <a href={objectHref(bucket, key, version)}>
         <Name value={key} />
-      </a>
+      </a>{" "}
+      <PublicBadge bucket={bucket} label="Public bucket" />
     </>
   );
 }

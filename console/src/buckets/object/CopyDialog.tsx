@@ -1,0 +1,112 @@
+// Copies or renames an object, and then opens the result.
+
+import { useState } from "preact/hooks";
+import { useLoad } from "../../hooks";
+import { navigate } from "../../router";
+import { Checkbox, ErrorNotice, FormDialog, TextField, toast } from "../../ui";
+import { PublicBadge } from "../PublicBadge";
+import { objectHref } from "../paths";
+import { listBuckets } from "../s3/buckets";
+import { copyObject, DestinationExists, renameObject } from "../s3/copy";
+import { ignoreStatus } from "../s3/errors";
+import type { ObjectName } from "../s3/objects";
+
+interface Props {
+  verb: "Copy" | "Rename";
+  source: ObjectName;
+  head: Headers;
+  onClose: () => void;
+}
+
+export function CopyDialog({ verb, source, head, onClose }: Props) {
+  const isCopy = verb === "Copy";
+  const [destination, setDestination] = useState({ bucket: source.bucket, key: source.key });
+  // Undefined until the destination turns out to exist. The user's consent applies only to that destination.
+  const [replace, setReplace] = useState<boolean>();
+  // By default, a copy neither loses its KMS key nor evades the KMS key of the destination bucket.
+  const [defaultEncryption, setDefaultEncryption] = useState(
+    isCopy && head.get("x-amz-server-side-encryption") !== "aws:kms",
+  );
+  const { bucket, key } = destination;
+  const edit = (change: Partial<ObjectName>) => {
+    setDestination({ ...destination, ...change });
+    setReplace(undefined);
+  };
+  const submit = async () => {
+    if (key.endsWith("/"))
+      throw new Error("The key ends with a slash. Add the object's name after the folder.");
+    try {
+      await (isCopy ? copyObject : renameObject)({
+        source,
+        head,
+        destination,
+        replace: Boolean(replace),
+        defaultEncryption,
+      });
+    } catch (error) {
+      if (error instanceof DestinationExists) setReplace(false);
+      throw error;
+    }
+    toast(`The object was ${isCopy ? "copied" : "renamed"}.`);
+    navigate(objectHref(bucket, key), { replace: !isCopy });
+  };
+  return (
+    <FormDialog
+      title={`${verb} this object`}
+      action={verb}
+      danger={replace}
+      disabled={bucket === source.bucket && key === source.key}
+      onSubmit={submit}
+      onClose={onClose}
+    >
+      {isCopy && <BucketField value={bucket} onChange={(name) => edit({ bucket: name.trim() })} />}
+      <TextField
+        label="New key"
+        hint="The full path, including any folders."
+        required
+        value={key}
+        onChange={(key) => edit({ key })}
+      />
+      {isCopy && (
+        <Checkbox
+          label="Use the destination's default encryption"
+          hint="Otherwise, the copy is encrypted like the original. Objects above 5 GiB cannot change between SSE-S3 and SSE-KMS."
+          value={defaultEncryption}
+          onChange={setDefaultEncryption}
+        />
+      )}
+      {(isCopy || head.has("x-amz-version-id")) && (
+        <p class="muted">
+          {!isCopy &&
+            "In a versioned bucket, the object is copied and then deleted. Earlier versions stay under the old key. "}
+          The copy keeps the metadata, tags and class, but not the ACL or object lock.
+        </p>
+      )}
+      {replace !== undefined && (
+        <Checkbox
+          label="Replace the existing object"
+          hint="Unless versioning is enabled, this cannot be undone."
+          value={replace}
+          onChange={setReplace}
+        />
+      )}
+    </FormDialog>
+  );
+}
+
+function BucketField({ value, onChange }: { value: string; onChange: (bucket: string) => void }) {
+  const buckets = useLoad((signal) => ignoreStatus([403], listBuckets(signal)), []);
+  return (
+    <>
+      <TextField
+        label="Destination bucket"
+        hint={value && <PublicBadge bucket={value} label="Public bucket" />}
+        suggestions={buckets.data?.map((it) => it.name)}
+        required
+        value={value}
+        onChange={onChange}
+      />
+      <ErrorNotice error={buckets.error} retry={buckets.reload} />
+    </>
+  );
+}
