@@ -9,8 +9,11 @@ import { useSession } from "../api/session";
 import { BucketsPage } from "../buckets";
 import { ClassesPage } from "../classes/ClassesPage";
 import { MapPage, OverviewPage, VendorsPage } from "../cluster";
+import { EncryptionPage } from "../encryption/EncryptionPage";
 import { useLoad } from "../hooks";
+import { ImportsPage } from "../imports/ImportsPage";
 import { ReservationsPage } from "../reservations/ReservationsPage";
+import { TargetsPage } from "../targets/TargetsPage";
 import type { IconName } from "../ui";
 
 export interface Section {
@@ -24,26 +27,37 @@ export interface Section {
    * users who can call ListUsers. By default, all users see it.
    */
   nonRootAccess?: "denied" | "unlisted" | "managers";
+  /** Roles have no access keys and cannot call the admin API. */
+  deniedToRoles?: true;
 }
 
 export const SECTIONS: Section[] = [
   { path: "overview", title: "Overview", icon: "overview", page: OverviewPage, nonRootAccess: "denied" },
   { path: "buckets", title: "Buckets", icon: "bucket", page: BucketsPage },
-  { path: "map", title: "Map", icon: "map", page: MapPage, nonRootAccess: "unlisted" },
+  { path: "map", title: "Map", icon: "map", page: MapPage, nonRootAccess: "unlisted", deniedToRoles: true },
   { path: "vendors", title: "Vendors", icon: "server", page: VendorsPage, nonRootAccess: "denied" },
   { path: "classes", title: "Classes", icon: "layers", page: ClassesPage, nonRootAccess: "denied" },
-  { path: "reservations", title: "Reservations", icon: "bookmark", page: ReservationsPage },
+  {
+    path: "reservations",
+    title: "Reservations",
+    icon: "bookmark",
+    page: ReservationsPage,
+    deniedToRoles: true,
+  },
+  { path: "targets", title: "Targets", icon: "send", page: TargetsPage, nonRootAccess: "denied" },
+  { path: "encryption", title: "Encryption", icon: "lock", page: EncryptionPage, nonRootAccess: "denied" },
+  { path: "imports", title: "Imports", icon: "download", page: ImportsPage, nonRootAccess: "denied" },
   { path: "access", title: "Access", icon: "user", page: AccessPage, nonRootAccess: "managers" },
-  { path: "keys", title: "My keys", icon: "key", page: OwnKeysPage },
+  { path: "keys", title: "My keys", icon: "key", page: OwnKeysPage, deniedToRoles: true },
 ];
 
 /** Returns the sections to show in the signed-in user's navigation. */
 export function useListedSections(): Section[] {
-  const { root } = useSession();
+  const { root, person } = useSession();
   const { data, error } = useLoad(async () => root || iam("ListUsers", { MaxItems: 1 }), [root]);
   // If the check fails with an error other than 403, list the section and let its page report the error.
   const canListUsers = error instanceof ApiError ? error.status !== 403 : Boolean(data);
-  return SECTIONS.filter(
+  return SECTIONS.filter((section) => !(person?.role && section.deniedToRoles)).filter(
     ({ nonRootAccess }) => root || !nonRootAccess || (nonRootAccess === "managers" && canListUsers),
   );
 }
