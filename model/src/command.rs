@@ -4,6 +4,7 @@
 //! Everything nondeterministic is passed in through the command: the random parts of ids, wall-clock times,
 //! and choices such as which vendors' space to lock. `decide` only validates and applies them.
 
+mod imported;
 mod requested;
 mod session;
 

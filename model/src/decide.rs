@@ -409,6 +409,12 @@ fn session_transition(
         }
         SessionCommand::Reports(command) => namespace::reports::decide(step, session, command),
         SessionCommand::Conversion(command) => fat::conversion::decide(step, session, command),
+        // Unlike `in_session`, this queues no notifications or replicas.
+        SessionCommand::Import(command) => {
+            namespace::import::decide(step, session, command, |step, write| {
+                session_transition(step, session, &write.command()?)
+            })
+        }
         SessionCommand::Admin(command) => admin::decide(step, command),
         SessionCommand::Limits(command) => namespace::tenant_limits::decide(step, command),
         SessionCommand::RecordKeyUses(uses) => namespace::identity::key_use::record(step, uses),

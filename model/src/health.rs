@@ -162,6 +162,13 @@ codes! {
     DeliveryFailing = "delivery_failing", Warning, unhealthy: false;
     /// An inventory cannot be written.
     InventoryFailing = "inventory_failing", Warning, unhealthy: false;
+
+    /// An import has not been finished, so its buckets are read-only.
+    ImportActive = "import_active", Info, unhealthy: false;
+    /// An import cannot proceed, and is being retried.
+    ImportFailing = "import_failing", Warning, unhealthy: false;
+    /// The last pass of an import could not copy some versions or settings.
+    ImportIncomplete = "import_incomplete", Warning, unhealthy: false;
 }
 
 /// What a finding is about.
@@ -179,6 +186,8 @@ pub enum Subject {
     Class(String),
     /// A notification or replication target, or an inventory, by its name.
     Target(String),
+    /// An import, by its name.
+    Import(String),
 }
 
 impl Subject {
@@ -192,6 +201,7 @@ impl Subject {
             Self::MetadataNode(_) => "metadata_node",
             Self::Class(_) => "class",
             Self::Target(_) => "target",
+            Self::Import(_) => "import",
         }
     }
 
@@ -204,7 +214,8 @@ impl Subject {
             | Self::Device(_, name, _)
             | Self::MetadataNode(name)
             | Self::Class(name)
-            | Self::Target(name) => name,
+            | Self::Target(name)
+            | Self::Import(name) => name,
         }
     }
 

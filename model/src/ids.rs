@@ -4,11 +4,13 @@
 //! low 48 bits are a replicated counter, so an id is never reused, even after a restore.
 
 mod account;
+mod imported;
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 pub use account::AccountId;
+pub use imported::ImportedVersionId;
 
 /// The number of low bits of an id that hold the replicated counter. The remaining bits hold the epoch.
 pub const COUNTER_BITS: u32 = 48;
@@ -227,15 +229,17 @@ pub enum VersionName {
     Null,
     /// A version id. It never refers to a `null` version.
     Id(VersionId),
+    /// The id of an imported version, as responses show it. Requires format level 7.
+    Imported(ImportedVersionId),
 }
 
 impl VersionName {
-    /// Parses the `Display` format, and rejects any other spelling.
+    /// Parses the name in a request. The id of another store becomes its [lookup ID](ImportedVersionId::lookup_id).
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "null" => Some(Self::Null),
-            other => VersionId::parse(other).map(Self::Id),
+            other => ImportedVersionId::parse(other).map(|id| Self::Id(id.lookup_id())),
         }
     }
 }
@@ -245,9 +249,15 @@ impl fmt::Display for VersionName {
         match self {
             Self::Null => f.write_str("null"),
             Self::Id(version) => version.fmt(f),
+            Self::Imported(id) => f.write_str(id.as_str()),
         }
     }
 }
+
+/// Identifies an import from another store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ImportId(pub u64);
 
 /// The permanent identifier of a cluster: 128 random bits, generated at first start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -15,6 +15,7 @@ use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId,
 use crate::namespace::encryption::EncryptionQuery;
 use crate::namespace::grants::GrantsQuery;
 use crate::namespace::identity::IdentityQuery;
+use crate::namespace::import::{IMPORT_LEVEL, ImportQuery};
 use crate::namespace::lifecycle::LifecycleQuery;
 use crate::namespace::lookup::{
     ByteRange, ListRequest, LocateSource, PageSize, UploadsRequest, UserObjectsCursor, VersionsRequest,
@@ -229,6 +230,8 @@ pub enum Query {
         /// At most `limits::LOCATE_PAGE_CHUNKS` are returned.
         limit: usize,
     },
+    /// About imports. Returns `QueryResponse::Import`. From format level 7 on.
+    Import(ImportQuery),
 }
 
 impl Query {
@@ -257,6 +260,7 @@ impl Query {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::MoveControls => MOVE_CONTROLS_LEVEL,
+            Self::Import(_) => IMPORT_LEVEL,
             Self::Prices => ADMIN_LEVEL,
             Self::Conversions { .. } => crate::fat::rows::ERASURE_LEVEL,
             Self::Trust(_) => TRUST_LEVEL,
@@ -306,6 +310,7 @@ impl Query {
                 | Self::Vendors
                 | Self::Space
                 | Self::Prices
+                | Self::Import(_)
                 | Self::Conversions { .. }
                 | Self::Trust(_)
                 | Self::Users

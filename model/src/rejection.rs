@@ -5,6 +5,7 @@ mod cluster;
 mod features;
 mod field;
 mod identity;
+mod import;
 mod legacy;
 mod objects;
 mod placement;
@@ -19,6 +20,7 @@ pub use cluster::{ClassReason, ClusterReason, ClusterState};
 pub use features::{FeatureReason, TargetUse};
 pub use field::{Field, FieldReason};
 pub use identity::{Dependency, Entity, EntityKind, IdentityReason, PolicyKind, Quota};
+pub use import::ImportProblem;
 pub use objects::{BlobReason, InlineReason, ObjectReason, SizeReason, UploadReason};
 pub use placement::{ExclusionReason, PlacementLimit, PlacementReason, Violation};
 pub use problems::{
@@ -197,6 +199,9 @@ pub enum Rejection {
     /// The typed form of a rejection that holds a message at lower levels. From format level 7 on.
     #[error("{}", .0.render())]
     Reason(Box<Reason>),
+    /// A command of an import, or a write to one of its buckets, was rejected. From format level 7 on.
+    #[error(transparent)]
+    Import(ImportProblem),
 }
 
 impl Rejection {

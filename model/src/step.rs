@@ -2,12 +2,12 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::{Versioned, decode, encode_at};
-use crate::origin::Origin;
+use crate::origin::{Importing, Origin};
 use crate::rejection::{
     AdminProblem, ChunkReason, ClusterReason, ClusterState, EditProblem, EncryptionProblem, FeatureReason,
-    FieldReason, IdentityReason, InlineReason, LeaseReason, LifecycleProblem, LimitProblem, LockProblem,
-    ObjectReason, OutboxProblem, PlacementReason, Reason, Rejection, SizeReason, TargetUse, UploadReason,
-    VendorReason,
+    FieldReason, IdentityReason, ImportProblem, InlineReason, LeaseReason, LifecycleProblem, LimitProblem,
+    LockProblem, ObjectReason, OutboxProblem, PlacementReason, Reason, Rejection, SizeReason, TargetUse,
+    UploadReason, VendorReason,
 };
 use crate::store::{Change, Column, Direction, KeyRange, Overlay, Read, StoreError, Visit};
 use bytes::Bytes;
@@ -43,6 +43,7 @@ pub struct Step<'a> {
     pub level: u32,
     /// The client request behind the command, if notifications or replication need it.
     pub(crate) origin: Option<Origin>,
+    pub(crate) importing: Option<Importing>,
 }
 
 impl<'a> Step<'a> {
@@ -53,6 +54,7 @@ impl<'a> Step<'a> {
             garbage_items: 0,
             level,
             origin: None,
+            importing: None,
             at,
         }
     }
@@ -197,6 +199,7 @@ rejects_with!(
     OutboxProblem => Rejection::Outbox,
     LimitProblem => Rejection::Limit,
     AdminProblem => Rejection::Admin,
+    ImportProblem => Rejection::Import,
     Reason => Rejection::from,
     ClusterState => Rejection::from,
     ClusterReason => Rejection::from,

@@ -23,6 +23,8 @@ mod grants;
 mod health;
 #[path = "golden/identity.rs"]
 mod identity;
+#[path = "golden/imports.rs"]
+mod imports;
 #[path = "golden/layouts.rs"]
 mod layouts;
 #[path = "golden/ledgers.rs"]

@@ -12,6 +12,7 @@ mod classes;
 mod conversion;
 mod data;
 mod departures;
+mod imports;
 mod membership;
 mod metadata;
 mod metric;
@@ -96,6 +97,7 @@ impl Metad {
         services::check(&inputs, &mut findings)?;
         keep_free::check(&inputs, &mut findings);
         conversion::check(&inputs, &mut findings)?;
+        imports::check(rows, &mut findings)?;
         paused::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;

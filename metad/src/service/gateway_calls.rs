@@ -409,6 +409,7 @@ fn adds_data(command: &SessionCommand) -> bool {
     match command {
         SessionCommand::Identity(command) => command.adds_data(),
         SessionCommand::Outbox(command) => command.adds_data(adds_data),
+        SessionCommand::Import(command) => command.adds_data(adds_data),
         SessionCommand::Grants(it) => matches!(**it, GrantsCommand::CreateBucket(_)),
         SessionCommand::Reports(it) => matches!(&**it, ReportsCommand::Set(set) if set.document.is_some()),
         SessionCommand::Lifecycle(it) => matches!(**it, LifecycleCommand::Configure { rules: Some(_), .. }),

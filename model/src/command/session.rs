@@ -16,6 +16,7 @@ use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
 use crate::namespace::identity::{IdentityCommand, KeyUseRow};
+use crate::namespace::import::{IMPORT_LEVEL, ImportCommand};
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
 use crate::namespace::outbox::OutboxCommand;
@@ -236,6 +237,8 @@ pub enum SessionCommand {
     Admin(Box<AdminCommand>),
     /// Converts chunks between whole copies and shards.
     Conversion(Box<ConversionCommand>),
+    /// Commands for imports from other stores.
+    Import(Box<ImportCommand>),
 }
 
 impl SessionCommand {
@@ -270,6 +273,7 @@ impl SessionCommand {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::Limits(_) | Self::RecordKeyUses(_) => LIMITS_LEVEL,
+            Self::Import(_) => IMPORT_LEVEL,
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => checksum_level(&finalize.checksum)

@@ -106,3 +106,21 @@ fn set_ended(step: &mut Step<'_>, mut row: SessionRow) {
 pub(crate) fn put(step: &mut Step<'_>, row: &SessionRow) {
     step.put(Column::Sessions, keys::session(row.session), row);
 }
+
+/// Returns the session that has claimed some background work, unless another gateway may take that work over.
+pub(crate) fn claim_holder(
+    rows: &dyn Read,
+    claimed_by: Option<SessionId>,
+) -> Result<Option<SessionRow>, StoreError> {
+    let Some(session) = claimed_by else {
+        return Ok(None);
+    };
+    let Some(row) = query::session(rows, session)?.filter(|it| it.state == SessionState::Live) else {
+        return Ok(None);
+    };
+    // After a standalone store is killed, its old session stays live for a while alongside the new one.
+    let is_successor =
+        |it: &SessionRow| it.instance == 0 && it.gateway == row.gateway && it.session > session;
+    let is_superseded = row.instance == 0 && query::sessions(rows)?.iter().any(is_successor);
+    Ok((!is_superseded).then_some(row))
+}

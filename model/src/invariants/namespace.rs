@@ -3,8 +3,9 @@
 
 use crate::fat;
 use crate::fat::rows::{CopyState, GarbageEntry, InlineRow, StoredChunk};
-use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId};
+use crate::ids::{BlobId, BucketId, ManifestId, SessionId, UploadId, UserId, VersionName};
 use crate::limits::BUCKET_DOCUMENT_BYTES_MAX;
+use crate::namespace::import;
 use crate::namespace::keys::{self, VersionKey};
 use crate::namespace::rows::{
     BlobOwner, BlobRow, BlobStorage, BucketDocumentKind, BucketDocumentRow, BucketRow, BucketUsageRow,
@@ -127,6 +128,7 @@ impl NamespaceCheck {
         })?;
         // The expected live rows, and the expected rows that point to null versions, by row key.
         let mut live = BTreeMap::new();
+        let mut imported = BTreeMap::new();
         let mut nulls = BTreeMap::new();
         let mut last: Option<(BucketId, String)> = None;
         let mut null_seen = false;
@@ -155,6 +157,12 @@ impl NamespaceCheck {
             if entry.is_null() && !is_last {
                 nulls.insert(keys::null_version(bucket, &key), entry.version());
             }
+            if let VersionName::Imported(id) = entry.name() {
+                imported.insert(
+                    import::keys::version(bucket, &key, id.lookup_id()),
+                    entry.version(),
+                );
+            }
             let usage = self.usage.entry(bucket).or_default();
             match &entry {
                 VersionEntry::Object(row) => {
@@ -170,6 +178,15 @@ impl NamespaceCheck {
             }
             last = Some((bucket, key));
             Ok(ControlFlow::Continue(()))
+        })?;
+        each(rows, Column::Uploads, import::keys::VERSIONS, |key, value| {
+            ensure(
+                imported.remove(key) == Some(decode_row(Column::Uploads, value)?),
+                || "an imported version ID points to the wrong version".to_owned(),
+            )
+        })?;
+        ensure(imported.is_empty(), || {
+            "an imported version ID is not in the index".to_owned()
         })?;
         each(rows, Column::Live, &[], |key, value| {
             let row: LiveRow = decode_row(Column::Live, value)?;

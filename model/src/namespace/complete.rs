@@ -19,7 +19,7 @@ use crate::limits::{
 use crate::namespace::request::{CompleteSlice, CompleteUpload, ListedPart};
 use crate::namespace::rows::{
     Content, Extent, ManifestBuilding, ManifestPage, ManifestParts, ManifestRow, ObjectPart, PartRow,
-    UploadRow, UploadState, VersionRow,
+    UploadRow, UploadState, VersionLabel, VersionRow,
 };
 use crate::namespace::successor::Target;
 use crate::namespace::{bounds, keys, refcount, revalidate, upload, version};
@@ -179,7 +179,13 @@ fn check_part(
         return Err(Rejection::InvalidPart(number).into());
     }
     let bytes = part.bytes();
-    if bytes < PART_BYTES_MIN && !may_be_short {
+    // Some stores accept smaller parts, and an import keeps their layout.
+    let bytes_min = if step.importing.is_some() {
+        1
+    } else {
+        PART_BYTES_MIN
+    };
+    if bytes < bytes_min && !may_be_short {
         return Err(Rejection::PartTooSmall { number, bytes }.into());
     }
     Ok(part)
@@ -279,7 +285,7 @@ pub fn complete(step: &mut Step<'_>, complete: &CompleteUpload) -> Result<Reply,
             order: step.at.index,
             random: complete.random,
         },
-        null: bucket_row.versioning.writes_null(),
+        label: VersionLabel::null_if(bucket_row.versioning.writes_null()),
         creator: upload.creator,
         bytes: row.bytes,
         etag: complete.etag,

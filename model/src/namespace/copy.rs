@@ -3,7 +3,7 @@
 
 use crate::ids::{BucketId, VersionId};
 use crate::namespace::request::{CopyObject, CopySource};
-use crate::namespace::rows::{Content, VersionEntry, VersionRow};
+use crate::namespace::rows::{Content, VersionEntry, VersionLabel, VersionRow};
 use crate::namespace::successor::Target;
 use crate::namespace::{blob, bounds, refcount, revalidate, version};
 use crate::rejection::Rejection;
@@ -21,14 +21,14 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
     bounds::check_key(&copy.source_key)?;
     bounds::check_metadata(&copy.metadata)?;
     bounds::check_checksum(step.level, copy.checksum.as_ref())?;
-    revalidate::check_bucket(step, copy.source)?;
+    revalidate::check_source_bucket(step, copy.source)?;
     let bucket = revalidate::check_bucket(step, copy.target)?;
     revalidate::check_actor(step, copy.actor)?;
     let target = Target::find(step, &bucket, &copy.key)?;
     version::check_conditions(step.level, target.live(), &copy.conditions)?;
     let source = source(step, copy.source.bucket, &copy.source_key, &copy.version)?;
     let to_itself = copy.source.bucket == bucket.bucket && copy.source_key == copy.key;
-    let (content, cleared) = if to_itself && source.null && target.successor_is_null() {
+    let (content, cleared) = if to_itself && source.label.is_null() && target.successor_is_null() {
         let without_content = VersionEntry::Object(Box::new(VersionRow {
             content: Content::Empty,
             ..source.clone()
@@ -43,7 +43,7 @@ pub fn object(step: &mut Step<'_>, copy: &CopyObject) -> Result<Reply, Transitio
             order: step.at.index,
             random: copy.random,
         },
-        null: bucket.versioning.writes_null(),
+        label: VersionLabel::null_if(bucket.versioning.writes_null()),
         creator: copy.actor.user,
         bytes: source.bytes,
         etag: source.etag,

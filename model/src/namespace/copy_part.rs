@@ -25,7 +25,7 @@ pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Transition
     }
     bounds::check_key(&command.source_key)?;
     bounds::check_checksum(step.level, command.checksum.as_ref())?;
-    revalidate::check_bucket(step, command.source)?;
+    revalidate::check_source_bucket(step, command.source)?;
     let target = revalidate::check_bucket(step, command.target)?;
     revalidate::check_actor(step, command.actor)?;
     let upload = upload::open(step, command.target, &command.key, command.upload)?;

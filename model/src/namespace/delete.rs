@@ -5,9 +5,9 @@ use crate::ids::{BucketId, VersionId, VersionName};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::lock::{self, Removal};
 use crate::namespace::request::DeleteObject;
-use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, Versioning};
+use crate::namespace::rows::{BucketRow, DeleteMarkerRow, LiveRow, VersionEntry, VersionLabel, Versioning};
 use crate::namespace::successor::Target;
-use crate::namespace::{bounds, keys, refcount, revalidate, usage, version};
+use crate::namespace::{bounds, import, keys, refcount, revalidate, usage, version};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::Column;
@@ -51,15 +51,17 @@ fn current(
             delete_marker: false,
         });
     }
-    let marker = DeleteMarkerRow {
+    let mut marker = DeleteMarkerRow {
         version: VersionId {
             order: step.at.index,
             random: delete.random,
         },
-        null: target.successor_is_null(),
+        label: VersionLabel::null_if(target.successor_is_null()),
         creator: delete.actor.user,
         modified: delete.now,
     };
+    let version = (bucket.bucket, delete.key.as_str(), marker.version);
+    import::apply_source_version(step, version, &mut marker.label, &mut marker.modified)?;
     target.clear_all(step)?.put_delete_marker(step, marker)?;
     Ok(Reply::Deleted {
         existed,
@@ -81,11 +83,14 @@ pub(crate) fn one_version(
     let found = version::named(step, bucket, key, name)?;
     let reply = Reply::Deleted {
         existed: found.is_some(),
-        version: Some(name),
+        version: Some(found.as_ref().map_or(name, VersionEntry::name)),
         delete_marker: matches!(found, Some(VersionEntry::DeleteMarker(_))),
     };
     let Some(removed) = found else { return Ok(reply) };
-    if let VersionEntry::Object(row) = &removed {
+    // Until an import ends, its source enforces the locks.
+    if let VersionEntry::Object(row) = &removed
+        && step.importing.is_none()
+    {
         lock::check_removal(&row.metadata, removal, step.at.cluster_time)?;
     }
     let id = removed.version();

@@ -2,7 +2,7 @@
 //! for gateways, and deletes them with the bucket.
 
 use crate::ids::BucketId;
-use crate::namespace::{grants, lifecycle, lock, outbox, reports};
+use crate::namespace::{grants, import, lifecycle, lock, outbox, reports};
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
@@ -33,6 +33,7 @@ pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(),
     if step.level < super::FEATURES_LEVEL {
         return Ok(());
     }
+    import::forget_bucket(step, bucket)?;
     lock::forget_bucket(step, bucket)?;
     grants::forget_bucket(step, bucket)?;
     lifecycle::forget_bucket(step, bucket)?;

@@ -4,7 +4,7 @@ use crate::fat::rows::ChunkNote;
 use crate::ids::{SessionId, VersionId};
 use crate::namespace::blob::{self, ChunkBatch, LastChunks};
 use crate::namespace::request::{Body, FinalizeObject};
-use crate::namespace::rows::{Content, VersionRow};
+use crate::namespace::rows::{Content, VersionLabel, VersionRow};
 use crate::namespace::successor::Target;
 use crate::namespace::{bounds, revalidate, version};
 use crate::rejection::ObjectReason;
@@ -39,7 +39,7 @@ pub fn object(
             order: step.at.index,
             random: finalize.random,
         },
-        null: bucket.versioning.writes_null(),
+        label: VersionLabel::null_if(bucket.versioning.writes_null()),
         creator: finalize.actor.user,
         bytes: content.extent().map_or(0, |extent| extent.bytes),
         etag: finalize.etag,

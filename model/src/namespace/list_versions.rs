@@ -7,7 +7,7 @@ use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::list::{common_prefix, seek_past};
 use crate::namespace::lookup::{ListedVersion, VersionsReply, VersionsRequest};
 use crate::namespace::rows::{LiveRow, NullRow, VersionEntry};
-use crate::namespace::{keys, version};
+use crate::namespace::{import, keys, version};
 use crate::store::{KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::ops::{Bound, ControlFlow};
@@ -93,7 +93,7 @@ impl<'a> Page<'a> {
         self.start_after_version(rows, key, *name).map(Some)
     }
 
-    /// Returns the position after version `name` of `key`. If `name` is the `null` version and it has been
+    /// Returns the position after version `name` of `key`. If `name` is a `null` or imported version that has been
     /// deleted, the listing restarts at the key's newest version, because repeating entries is better than
     /// skipping them.
     fn start_after_version(
@@ -103,12 +103,19 @@ impl<'a> Page<'a> {
         name: VersionName,
     ) -> Result<Bound<Bytes>, StoreError> {
         let bucket = self.request.bucket;
+        let restart = || Ok(Bound::Included(Bytes::from(keys::versions(bucket, key))));
         let after = match name {
-            VersionName::Id(version) => keys::version(bucket, key, version),
+            VersionName::Id(version) if !import::index::has_key(rows, bucket, key)? => {
+                keys::version(bucket, key, version)
+            }
+            VersionName::Id(_) | VersionName::Imported(_) => match version::named(rows, bucket, key, name)? {
+                Some(entry) => keys::version(bucket, key, entry.version()),
+                None => return restart(),
+            },
             VersionName::Null => match version::null_row(rows, bucket, key)? {
                 Some(NullRow::Here(_)) => keys::null_version(bucket, key),
                 Some(NullRow::At(version)) => keys::version(bucket, key, version),
-                None => return Ok(Bound::Included(Bytes::from(keys::versions(bucket, key)))),
+                None => return restart(),
             },
         };
         self.key = Some(key.to_owned());

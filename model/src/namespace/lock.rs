@@ -50,7 +50,7 @@ impl Retention {
 
     /// Sets the deadline in cluster time, given that `now` on the requester's clock corresponds to
     /// `cluster_time`.
-    fn with_cluster_deadline(self, now: WallTime, cluster_time: ClusterTime) -> Self {
+    pub(crate) fn with_cluster_deadline(self, now: WallTime, cluster_time: ClusterTime) -> Self {
         let left_ms = self.until.0.saturating_sub(now.0);
         Self {
             until_cluster_time: cluster_time.plus(left_ms.saturating_sub(CLUSTER_TIME_LAG_MS)),
@@ -271,8 +271,14 @@ pub(crate) fn lock_new_version(
     row: &mut VersionRow,
 ) -> Result<(), TransitionError> {
     let requested = row.metadata.extras();
-    // A bucket that writes `null` versions cannot have object lock.
-    let lock = if row.null { None } else { of_bucket(step, bucket)? };
+    // A bucket that writes `null` versions cannot have object lock. An imported version may predate the lock,
+    // and has exactly the retention that it has at its source.
+    let is_imported = step.importing.is_some();
+    let lock = if row.label.is_null() && !is_imported {
+        None
+    } else {
+        of_bucket(step, bucket)?
+    };
     let Some(lock) = lock else {
         return match (requested.retention, requested.legal_hold) {
             (None, None) => Ok(()),
@@ -282,6 +288,7 @@ pub(crate) fn lock_new_version(
     let now = row.modified;
     let default = lock
         .default
+        .filter(|_| !is_imported)
         .map(|(mode, period)| Retention::new(mode, WallTime(now.0.saturating_add(period.ms()))));
     let retention = requested
         .retention

@@ -44,6 +44,7 @@ pub mod features;
 pub mod finalize;
 pub mod grants;
 pub mod identity;
+pub mod import;
 pub mod keys;
 pub mod lifecycle;
 pub mod list;

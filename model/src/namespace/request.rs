@@ -4,7 +4,7 @@ use crate::checksum::{Checksum, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow, ERASURE_LEVEL};
 use crate::ids::{BlobId, BucketId, ManifestId, UploadRef, UserId, VersionId, VersionName};
-use crate::namespace::rows::{Metadata, WrappedKey};
+use crate::namespace::rows::{Metadata, ROOT_USER, WrappedKey};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +14,13 @@ pub struct Actor {
     pub user: UserId,
     /// 0 for the root user.
     pub settings_version: u64,
+}
+
+impl Actor {
+    pub const ROOT: Self = Self {
+        user: ROOT_USER,
+        settings_version: 0,
+    };
 }
 
 /// A bucket, and the version of its settings that the gateway used to authorize the request.

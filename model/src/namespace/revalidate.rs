@@ -6,13 +6,18 @@
 use crate::fat;
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{ANONYMOUS_USER, BucketRow, ROOT_USER, UserRow};
-use crate::namespace::{identity, keys};
+use crate::namespace::{identity, import, keys};
 use crate::rejection::Rejection;
-use crate::step::{ReadRows, TransitionError};
+use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read};
 
+/// Like [`check_source_bucket`], for a bucket that the command changes. The buckets of an import are read-only.
+pub fn check_bucket(step: &Step<'_>, expected: BucketRef) -> Result<BucketRow, TransitionError> {
+    import::admit(step, check_source_bucket(step, expected)?)
+}
+
 /// Returns the bucket, or `StaleSettings` if its settings have changed since the gateway read them.
-pub fn check_bucket(rows: &dyn Read, expected: BucketRef) -> Result<BucketRow, TransitionError> {
+pub fn check_source_bucket(rows: &dyn Read, expected: BucketRef) -> Result<BucketRow, TransitionError> {
     let row: BucketRow = rows
         .row(Column::Buckets, &keys::bucket(expected.bucket))?
         .ok_or(Rejection::NoSuchBucket)?;

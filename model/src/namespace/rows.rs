@@ -4,6 +4,7 @@
 mod acl;
 mod bucket;
 mod encryption;
+mod label;
 mod metadata;
 mod replication;
 
@@ -23,6 +24,7 @@ pub use bucket::{
     ObjectOwnership, PublicAccessBlock, Quota, QuotaUtilization, Versioning,
 };
 pub use encryption::{CONTEXT_BYTES_MAX, KEY_NAME_BYTES_MAX, KmsEncryption, ObjectEncryption};
+pub use label::VersionLabel;
 pub use metadata::{Extras, Metadata};
 pub use replication::{ObjectReplication, Replica, ReplicaState};
 
@@ -106,8 +108,7 @@ impl Content {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VersionRow {
     pub version: VersionId,
-    /// Whether clients see its id as `null`, because it was stored while versioning was not enabled.
-    pub null: bool,
+    pub label: VersionLabel,
     /// The user who stored the version.
     pub creator: UserId,
     /// The plaintext size.
@@ -127,8 +128,7 @@ pub struct VersionRow {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeleteMarkerRow {
     pub version: VersionId,
-    /// See [`VersionRow::null`].
-    pub null: bool,
+    pub label: VersionLabel,
     /// The user who deleted the object.
     pub creator: UserId,
     pub modified: WallTime,
@@ -160,21 +160,22 @@ impl VersionEntry {
         }
     }
 
+    /// Returns the version id that clients see.
+    #[must_use]
+    pub fn name(&self) -> VersionName {
+        match self {
+            Self::Object(row) => row.name(),
+            Self::DeleteMarker(row) => row.name(),
+        }
+    }
+
     /// Returns whether clients see its id as `null`.
     #[must_use]
     pub fn is_null(&self) -> bool {
         match self {
-            Self::Object(row) => row.null,
-            Self::DeleteMarker(row) => row.null,
+            Self::Object(row) => row.label.is_null(),
+            Self::DeleteMarker(row) => row.label.is_null(),
         }
-    }
-}
-
-fn name(version: VersionId, null: bool) -> VersionName {
-    if null {
-        VersionName::Null
-    } else {
-        VersionName::Id(version)
     }
 }
 
@@ -182,7 +183,7 @@ impl VersionRow {
     /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
-        name(self.version, self.null)
+        self.label.name(self.version)
     }
 
     /// Returns the row without its inline data, for callers that need only the metadata.
@@ -200,7 +201,7 @@ impl DeleteMarkerRow {
     /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
-        name(self.version, self.null)
+        self.label.name(self.version)
     }
 }
 
@@ -208,7 +209,7 @@ impl LiveRow {
     /// Returns the version id that clients see.
     #[must_use]
     pub fn name(&self) -> VersionName {
-        name(self.version, self.null)
+        self.label.name(self.version)
     }
 }
 
@@ -217,7 +218,7 @@ impl From<&VersionRow> for LiveRow {
         let checksum = row.checksum.as_ref();
         Self {
             version: row.version,
-            null: row.null,
+            label: row.label,
             bytes: row.bytes,
             etag: row.etag,
             modified: row.modified,
@@ -233,8 +234,7 @@ impl From<&VersionRow> for LiveRow {
 pub struct LiveRow {
     /// The current version.
     pub version: VersionId,
-    /// See [`VersionRow::null`].
-    pub null: bool,
+    pub label: VersionLabel,
     /// The plaintext size.
     pub bytes: u64,
     pub etag: Etag,

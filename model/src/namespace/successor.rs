@@ -19,7 +19,7 @@ use crate::namespace::rows::{
     Versioning,
 };
 use crate::namespace::usage::Quotas;
-use crate::namespace::{keys, lock, refcount, usage, version};
+use crate::namespace::{import, keys, lock, refcount, usage, version};
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
@@ -141,6 +141,8 @@ impl ClearedKey<'_> {
     /// counters are inconsistent.
     pub fn put(self, step: &mut Step<'_>, mut row: VersionRow) -> Result<(), TransitionError> {
         lock::lock_new_version(step, self.target.bucket, &mut row)?;
+        let version = (self.target.bucket, self.target.key, row.version);
+        import::apply_source_version(step, version, &mut row.label, &mut row.modified)?;
         let quotas = self.target.quotas;
         let Target {
             bucket, key, live, ..
@@ -148,7 +150,7 @@ impl ClearedKey<'_> {
         let (bucket, is_first, bytes) = (*bucket, live.is_none(), row.bytes);
         step.put(Column::Live, keys::live(bucket, key), &LiveRow::from(&row));
         schedule::version_added(step, bucket, key, &row)?;
-        let (id, is_null, row) = (row.version, row.null, Box::new(row));
+        let (id, is_null, row) = (row.version, row.label.is_null(), Box::new(row));
         let null_key = keys::null_version(bucket, key);
         if self.target.versioning == Versioning::Off {
             step.put(Column::Versions, null_key, &NullRow::Here(row));
@@ -174,7 +176,7 @@ impl ClearedKey<'_> {
         let Target { bucket, key, .. } = &self.target;
         let row_key = keys::version(*bucket, key, row.version);
         step.put(Column::Versions, row_key, &VersionEntry::DeleteMarker(row));
-        if row.null {
+        if row.label.is_null() {
             let row_key = keys::null_version(*bucket, key);
             step.put(Column::Versions, row_key, &NullRow::At(row.version));
         }

@@ -7,6 +7,7 @@
 //! therefore be found by reading one or two rows, however many versions there are.
 
 use crate::ids::{BucketId, VersionId, VersionName};
+use crate::namespace::import::index;
 use crate::namespace::keys::{self, VersionKey};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::request::{Conditions, EtagMatch, ObservedVersion};
@@ -46,7 +47,7 @@ pub fn current(
     key: &str,
     live: &LiveRow,
 ) -> Result<VersionRow, StoreError> {
-    let found = if live.null {
+    let found = if live.label.is_null() {
         null(rows, bucket, key)?
     } else {
         entry(rows, bucket, key, live.version)?
@@ -90,9 +91,17 @@ pub fn named(
     key: &str,
     name: VersionName,
 ) -> Result<Option<VersionEntry>, StoreError> {
-    match name {
-        VersionName::Id(version) => Ok(entry(rows, bucket, key, version)?.filter(|entry| !entry.is_null())),
-        VersionName::Null => null(rows, bucket, key),
+    let lookup_id = match name {
+        VersionName::Null => return null(rows, bucket, key),
+        VersionName::Imported(id) => id.lookup_id(),
+        VersionName::Id(version) => match entry(rows, bucket, key, version)? {
+            Some(entry) => return Ok((!entry.is_null()).then_some(entry)),
+            None => version,
+        },
+    };
+    match index::resolve(rows, bucket, key, lookup_id)? {
+        Some(version) => entry(rows, bucket, key, version),
+        None => Ok(None),
     }
 }
 
@@ -153,7 +162,7 @@ pub fn overwrite(
     row: VersionRow,
 ) -> Result<(), StoreError> {
     schedule::version_changed(step, bucket, key, &row)?;
-    let is_last = row.null && matches!(null_row(step, bucket, key)?, Some(NullRow::Here(_)));
+    let is_last = row.label.is_null() && matches!(null_row(step, bucket, key)?, Some(NullRow::Here(_)));
     let (id, row) = (row.version, Box::new(row));
     if is_last {
         let row_key = keys::null_version(bucket, key);
@@ -175,6 +184,9 @@ pub fn remove(
     let is_last = removed.is_null() && matches!(null_row(step, bucket, key)?, Some(NullRow::Here(_)));
     if !is_last {
         step.delete(Column::Versions, keys::version(bucket, key, removed.version()));
+    }
+    if let VersionName::Imported(id) = removed.name() {
+        index::remove(step, bucket, key, id);
     }
     if removed.is_null() {
         step.delete(Column::Versions, keys::null_version(bucket, key));

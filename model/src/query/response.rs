@@ -18,6 +18,7 @@ use crate::namespace::encryption::{self, EncryptionResponse};
 use crate::namespace::features::{self, BucketFeatures};
 use crate::namespace::grants::{self, GrantsResponse};
 use crate::namespace::identity::{self, IdentityResponse};
+use crate::namespace::import::{self, ImportResponse};
 use crate::namespace::lifecycle::{self, LifecycleResponse};
 use crate::namespace::lookup::{
     BucketSettings, ListReply, LocatedSpan, ObjectLookup, UploadedPart, UploadsReply, UserObjectsCursor,
@@ -133,6 +134,7 @@ pub enum QueryResponse {
     Conversions(Box<fat::conversion::ConversionPage>),
     /// Like `WhatIf`, with the effects of the class's layout. From format level 7 on.
     Prediction(Result<Box<Prediction>, Rejection>),
+    Import(ImportResponse),
 }
 
 /// Evaluates `query`.
@@ -224,6 +226,7 @@ pub fn evaluate(rows: &dyn Read, query: &Query) -> Result<QueryResponse, StoreEr
         Query::Conversions { after, limit } => {
             QueryResponse::Conversions(Box::new(fat::conversion::page(rows, *after, *limit)?))
         }
+        Query::Import(subquery) => QueryResponse::Import(import::respond(rows, subquery)?),
         Query::Trust(subquery) => trust(rows, subquery)?,
         Query::SoleCopies { vendor, after } => {
             let (sole, next) = fat::moves::sole_copies(rows, *vendor, *after)?;

@@ -16,6 +16,7 @@ use ullage_model::namespace::encryption::{
     EncryptionCommand, EncryptionQuery, EncryptionResponse, UpdateEncryption,
 };
 use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion};
+use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{
     Content, KmsEncryption, Metadata, ObjectEncryption, VersionEntry, VersionRow,
 };
@@ -107,7 +108,7 @@ fn rows() {
         metadata.change_extras(|extras| extras.encryption = Some(encryption));
         let row = VersionRow {
             version: VERSION,
-            null: false,
+            label: VersionLabel::Generated,
             creator: UserId(4),
             bytes: 0,
             etag: Etag::Md5([1; 16]),

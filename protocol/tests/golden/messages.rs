@@ -20,6 +20,7 @@ use ullage_model::namespace::lookup::{
     LocatedPart, LocatedSpan, ObjectLookup, PageSize, SpanLocation, UploadedPart, UploadsReply,
     UploadsRequest, VersionsReply, VersionsRequest,
 };
+use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{
     AccessKeyRow, BlobStorage, BucketDocumentKind, BucketRow, BucketUsageRow, Content, DeleteMarkerRow,
     LiveRow, ObjectPart, UploadRow3, UploadState, UserPolicy, UserRow, Versioning,
@@ -117,7 +118,7 @@ fn upload() -> UploadRow3 {
 fn marker() -> DeleteMarkerRow {
     DeleteMarkerRow {
         version: VERSION,
-        null: true,
+        label: VersionLabel::Null,
         creator: USER,
         modified: TIME,
     }

@@ -8,6 +8,7 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::ids::{
     BucketId, KekId, ManifestId, ReservationId, UploadId, UserId, VersionId, VersionName,
 };
+use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{
     AccessKeyRow, BlobOwner, BlobRow, BlobStorage, BucketAccess, BucketDocumentRow, BucketRow,
     BucketUsageRow, CannedAcl, Content, DeleteMarkerRow, Extent, LiveRow, ManifestBuilding, ManifestPage,
@@ -68,7 +69,7 @@ pub fn metadata() -> Metadata {
 pub fn version(content: Content) -> VersionRow {
     VersionRow {
         version: VERSION,
-        null: false,
+        label: VersionLabel::Generated,
         creator: USER,
         bytes: 300,
         etag: Etag::Md5([1; 16]),
@@ -93,7 +94,7 @@ fn versions() {
         check(sample, &VersionEntry::Object(Box::new(version(content))));
     }
     let multipart = VersionRow {
-        null: true,
+        label: VersionLabel::Null,
         etag: Etag::Multipart([2; 16], 300),
         metadata: Metadata::default(),
         checksum: None,
@@ -102,7 +103,7 @@ fn versions() {
     check("manifest", &VersionEntry::Object(Box::new(multipart.clone())));
     let marker = DeleteMarkerRow {
         version: VERSION,
-        null: true,
+        label: VersionLabel::Null,
         creator: USER,
         modified: MODIFIED,
     };

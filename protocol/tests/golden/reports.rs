@@ -10,6 +10,7 @@ use ullage_model::namespace::reports::{
     ReportsCommand, ReportsQuery, ReportsResponse, Schedule, SetConfiguration,
 };
 use ullage_model::namespace::request::{Actor, BucketRef};
+use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{DeleteMarkerRow, VersionEntry};
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{Rejection, ReportsProblem};
@@ -115,7 +116,7 @@ fn queries_and_responses() {
     let cursor = Some(("a/b".to_owned(), Some(VersionName::Null)));
     let marker = DeleteMarkerRow {
         version: VersionId { order: 5, random: 6 },
-        null: false,
+        label: VersionLabel::Generated,
         creator: UserId(4),
         modified: NOW,
     };

@@ -76,6 +76,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("life", "incarnation"),
     ("life_ms", "ttl_ms"),
     ("made", "created"),
+    ("null", "label"),
     ("read_grant", "read_token"),
     ("release_backlog", "garbage_backlog"),
     ("relief", "offload"),
@@ -253,6 +254,8 @@ fn contains(today: &Value, released: &Value) -> bool {
         (Value::String(today), Value::String(released)) => {
             today == released || today == current_name(RENAMED, released)
         }
+        // The field `null` of a version has become a `VersionLabel` with the same encoding.
+        (Value::String(today), Value::Bool(is_null)) => today == if *is_null { "Null" } else { "Generated" },
         // A 128-bit number is read as a float, and serde_json does not round that exactly.
         (Value::Number(today), Value::Number(released)) if released.is_f64() => {
             (today.as_f64().unwrap() / released.as_f64().unwrap() - 1.0).abs() < 1e-12

@@ -41,6 +41,8 @@ pub struct ServiceError {
     pub code: String,
     /// The store's explanation; may be empty.
     pub message: String,
+    /// The region that the store expects in signatures; may be empty.
+    pub region: String,
 }
 
 impl fmt::Display for ServiceError {
@@ -49,6 +51,7 @@ impl fmt::Display for ServiceError {
             status,
             code,
             message,
+            ..
         } = self;
         match (code.is_empty(), message.is_empty()) {
             (true, _) => write!(f, "the store returned {status} without an S3 error code"),

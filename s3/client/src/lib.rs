@@ -1,4 +1,4 @@
-//! The S3 client that replication, backups, `doctor` and `checkout` share, and the signer for all outgoing requests ([`signing`]).
+//! The S3 client that replication, imports, backups, `doctor` and `checkout` share, and the signer for all outgoing requests ([`signing`]).
 //!
 //! Requests use path style and Signature Version 4, and follow the strictest rules of the common stores: every PUT carries
 //! Content-MD5 (Amazon requires a checksum in Object Lock buckets), and every PUT and POST carries Content-Length (Google Cloud
@@ -18,7 +18,7 @@ mod tests;
 pub use error::{Error, ServiceError};
 pub use operations::{ObjectVersion, Upload, UploadedPart};
 pub use request::{Headers, Payload, Request};
-pub use response::{Response, StreamingResponse};
+pub use response::{Response, StreamingResponse, required_text, text};
 
 use futures::future::BoxFuture;
 use http::Method;

@@ -34,8 +34,13 @@ impl StreamingResponse {
                 status,
                 code: String::new(),
                 message: String::new(),
+                region: String::new(),
             },
         )))
+    }
+
+    pub fn headers(&self) -> &HeaderMap {
+        self.inner.headers()
     }
 
     /// Returns the next bytes of the body, or `None` at its end.
@@ -98,18 +103,20 @@ impl Response {
         &self.body
     }
 
-    pub(super) fn document(&self, root: &str) -> Result<Element, Error> {
+    /// Parses the body, which must be an XML document with this root element.
+    pub fn document(&self, root: &str) -> Result<Element, Error> {
         parse(&self.body, root)
             .ok_or_else(|| Error::InvalidResponse(format!("it is not a valid {root} document")))
     }
 }
 
 /// The text of the first child with this name.
-pub(super) fn text<'a>(element: &'a Element, name: &'static str) -> Option<&'a str> {
+pub fn text<'a>(element: &'a Element, name: &'static str) -> Option<&'a str> {
     element.all(name).next().map(|child| child.text.as_str())
 }
 
-pub(super) fn required_text<'a>(element: &'a Element, name: &'static str) -> Result<&'a str, Error> {
+/// Like [`text`], but fails if the child is missing or empty.
+pub fn required_text<'a>(element: &'a Element, name: &'static str) -> Result<&'a str, Error> {
     text(element, name)
         .filter(|text| !text.is_empty())
         .ok_or_else(|| Error::InvalidResponse(format!("{} has no {name}", element.name)))
@@ -129,6 +136,7 @@ impl ServiceError {
             status,
             code: field("Code"),
             message: field("Message"),
+            region: field("Region"),
         })
     }
 }

@@ -15,7 +15,7 @@ use crate::namespace::successor::{ClearedKey, Target};
 use crate::rejection::EditProblem;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
-use crate::store::{Read, StoreError};
+use crate::store::StoreError;
 use serde::{Deserialize, Serialize};
 
 /// Commands that modify existing objects.
@@ -38,9 +38,9 @@ pub(crate) fn decide(
     }
 }
 
-fn unversioned(rows: &dyn Read, actor: Actor, bucket: BucketRef) -> Result<BucketRow, TransitionError> {
-    let row = revalidate::check_bucket(rows, bucket)?;
-    revalidate::check_actor(rows, actor)?;
+fn unversioned(step: &Step<'_>, actor: Actor, bucket: BucketRef) -> Result<BucketRow, TransitionError> {
+    let row = revalidate::check_bucket(step, bucket)?;
+    revalidate::check_actor(step, actor)?;
     if row.versioning != Versioning::Off {
         return Err(EditProblem::Versioned.into());
     }

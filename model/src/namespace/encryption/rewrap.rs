@@ -13,6 +13,7 @@ use super::kms::{self, KmsMaterial};
 use crate::codec::{Versioned, encode_at, versioned};
 use crate::ids::{BlobId, KekId, KmsKeyId};
 use crate::limits::{EXTENTS_PER_PART, KEY_BYTES_MAX};
+use crate::namespace::import::{self, ImportRow};
 use crate::namespace::outbox::TargetRow;
 use crate::namespace::rows::{
     AccessKeyRow, Content, Extent, ManifestPage, NullRow, PartRow, VersionEntry, WrappedKey,
@@ -50,6 +51,8 @@ pub enum Table {
     Parts,
     /// Manifest pages.
     Manifests,
+    /// The sources of imports. From format level 7 on.
+    Imports,
 }
 
 impl Table {
@@ -68,7 +71,8 @@ impl Table {
             Self::Targets => (Column::System, b"Ot", Some(Self::Versions)),
             Self::Versions => (Column::Versions, b"", Some(Self::Parts)),
             Self::Parts => (Column::Uploads, b"p", Some(Self::Manifests)),
-            Self::Manifests => (Column::Manifests, b"p", None),
+            Self::Manifests => (Column::Manifests, b"p", Some(Self::Imports)),
+            Self::Imports => (Column::System, import::keys::IMPORTS, None),
         }
     }
 }
@@ -154,6 +158,9 @@ pub(super) fn progress(rows: &dyn Read) -> Result<Option<RewrapProgress>, StoreE
 
 pub(super) fn page(rows: &dyn Read, kek: KekId, from: &Cursor) -> Result<RewrapPage, StoreError> {
     let (column, prefix, next) = from.table.layout();
+    // Earlier releases do not know the table of imports. It is empty as long as they may be running.
+    let has_imports = !import::all(rows)?.is_empty();
+    let next = next.filter(|table| *table != Table::Imports || has_imports);
     let mut range = KeyRange::prefix(prefix);
     if let Some(after) = from.after.as_ref().filter(|after| after.starts_with(prefix)) {
         range.start = Bound::Excluded(after.clone());
@@ -337,6 +344,12 @@ fn decode(table: Table, key: &[u8], value: &[u8]) -> Result<Box<dyn Row>, StoreE
         Table::Versions => row::<VersionEntry>(table, value, |row, _| match row {
             VersionEntry::Object(version) => of_content(&mut version.content),
             VersionEntry::DeleteMarker(_) => Vec::new(),
+        }),
+        Table::Imports => row::<ImportRow>(table, value, |row, _| {
+            vec![(
+                Subject::Secret(ImportRow::secret_name(&row.name, &row.url)),
+                &mut row.secret,
+            )]
         }),
         Table::Parts => row::<PartRow>(table, value, |row, _| of_extents(&mut row.extents)),
         Table::Manifests => row::<ManifestPage>(table, value, |row, _| of_extents(&mut row.extents)),

@@ -9,7 +9,8 @@ use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lock::Removal;
 use crate::namespace::outbox::{self, Event};
 use crate::namespace::rows::{
-    BucketRow, DeleteMarkerRow, LiveRow, UploadRow, UploadState, VersionEntry, VersionRow, Versioning,
+    BucketRow, DeleteMarkerRow, LiveRow, UploadRow, UploadState, VersionEntry, VersionLabel, VersionRow,
+    Versioning,
 };
 use crate::namespace::successor::Target;
 use crate::namespace::{delete, keys, upload, version};
@@ -113,11 +114,7 @@ fn process_version(
     let is_current = live
         .as_ref()
         .is_some_and(|live| live.version == version_ref.version);
-    let name = if entry.is_null() {
-        VersionName::Null
-    } else {
-        VersionName::Id(version_ref.version)
-    };
+    let name = entry.name();
     // As in S3, permanent removal takes precedence over a transition, and a transition over creating a delete
     // marker.
     let (name, event) = match (entry, class) {
@@ -174,7 +171,7 @@ fn add_delete_marker(
             order: step.at.index,
             random: !current.version.random,
         },
-        null: target.successor_is_null(),
+        label: VersionLabel::null_if(target.successor_is_null()),
         creator: current.creator,
         modified: clock.now.max(current.modified),
     };

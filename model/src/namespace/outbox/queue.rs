@@ -4,8 +4,8 @@ use super::{Event, keys, replica, require};
 use crate::checksum::Etag;
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
-use crate::fat::query;
-use crate::fat::rows::{SessionRow, SessionState};
+use crate::fat;
+use crate::fat::rows::SessionRow;
 use crate::ids::{BucketId, SessionId, TargetId, UserId, VersionName};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::rows::BucketRow;
@@ -171,17 +171,7 @@ pub(super) fn entries(
 
 /// Returns the session that holds a valid claim on the queue.
 pub(super) fn holder(rows: &dyn Read, queue: &QueueRow) -> Result<Option<SessionRow>, StoreError> {
-    let Some(session) = queue.claimed_by else {
-        return Ok(None);
-    };
-    let Some(row) = query::session(rows, session)?.filter(|it| it.state == SessionState::Live) else {
-        return Ok(None);
-    };
-    // After a standalone store is killed, its old session stays live for a while alongside the new one.
-    let is_successor =
-        |it: &SessionRow| it.instance == 0 && it.gateway == row.gateway && it.session > session;
-    let is_superseded = row.instance == 0 && query::sessions(rows)?.iter().any(is_successor);
-    Ok((!is_superseded).then_some(row))
+    fat::session::claim_holder(rows, queue.claimed_by)
 }
 
 pub(super) fn claim(

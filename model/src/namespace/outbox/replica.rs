@@ -166,10 +166,7 @@ pub(super) fn enqueue(
     mut entry: VersionEntry,
     planned: Vec<(TargetId, Transfer)>,
 ) -> Result<(), StoreError> {
-    let name = match &entry {
-        VersionEntry::Object(row) => row.name(),
-        VersionEntry::DeleteMarker(row) => row.name(),
-    };
+    let name = entry.name();
     for (id, transfer) in planned {
         let state = match target::open(step, id)? {
             Some((target, queue)) if queue.waiting < target.queue_limit => ReplicaState::Pending(

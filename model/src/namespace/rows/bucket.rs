@@ -32,7 +32,7 @@ impl Versioning {
         match name {
             VersionName::Null => (self != Self::Off).then_some(name),
             // Real ids exist only if versioning was enabled at some point, even if `self` says otherwise.
-            VersionName::Id(_) => Some(name),
+            VersionName::Id(_) | VersionName::Imported(_) => Some(name),
         }
     }
 }

@@ -8,6 +8,7 @@ use crate::namespace::keys;
 use crate::namespace::list::list;
 use crate::namespace::lookup::{ListReply, ListRequest};
 use crate::namespace::rows::LiveRow;
+use crate::namespace::rows::VersionLabel;
 use crate::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 use bytes::Bytes;
 use proptest::prelude::{ProptestConfig, Strategy, proptest};
@@ -20,7 +21,7 @@ const BUCKET: BucketId = BucketId(0x0100);
 
 fn live(key: &str) -> LiveRow {
     LiveRow {
-        null: true,
+        label: VersionLabel::Null,
         version: VersionId { order: 1, random: 2 },
         bytes: key.len() as u64,
         etag: etag(1),

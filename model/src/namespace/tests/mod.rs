@@ -9,6 +9,7 @@ mod checkouts;
 mod copies;
 mod counter_limits;
 mod garbage_collection;
+mod imports;
 mod levels;
 mod listing;
 mod listing_uploads;

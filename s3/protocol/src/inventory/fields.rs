@@ -9,7 +9,6 @@ use crate::xml::Element;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use ullage_model::checksum::Etag;
-use ullage_model::ids::VersionName;
 use ullage_model::namespace::lifecycle::{BucketLifecycle, Day, Subject};
 use ullage_model::namespace::reports::InventoryEntry;
 use ullage_model::namespace::rows::ObjectEncryption;
@@ -150,7 +149,7 @@ fn text(text: &str) -> Option<Cell> {
 
 fn version_id(item: &InventoryRow<'_>) -> Option<Cell> {
     let version = &item.entry.version;
-    (!version.is_null()).then(|| Cell::Text(VersionName::Id(version.version()).to_string()))
+    (!version.is_null()).then(|| Cell::Text(version.name().to_string()))
 }
 
 fn modified(item: &InventoryRow<'_>) -> Option<Cell> {
