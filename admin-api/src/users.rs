@@ -35,6 +35,18 @@ routes! {
     DeleteAccessKey = DELETE "/v1/keys/{}", Root, path(access_key: String) -> Deleted;
 }
 
+/// The minimum length of a secret key.
+pub const SECRET_BYTES_MIN: usize = 8;
+/// The minimum length of an access key.
+pub const ACCESS_KEY_BYTES_MIN: usize = 3;
+
+/// Returns whether an access key may contain this character. Access keys appear in headers, delimited by slashes, colons and
+/// commas, so only the characters of ordinary names and email addresses are allowed.
+#[must_use]
+pub fn is_access_key_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || "_-.@+".contains(character)
+}
+
 /// A user.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -221,6 +221,15 @@ impl S3 {
         }
     }
 
+    /// Creates a client for the IAM API at the S3 endpoint `address`.
+    #[must_use]
+    pub fn for_iam(address: SocketAddr, credentials: Credentials) -> Self {
+        Self {
+            signer: Arc::new(credentials.signer("us-east-1", "iam")),
+            ..Self::new(address, credentials)
+        }
+    }
+
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address

@@ -300,3 +300,93 @@ async fn rejects_invalid_document_with_error_location() -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn applies_groups_managed_policies_and_boundaries() -> anyhow::Result<()> {
+    let manual = include_str!("../../../docs/operating/administration.md");
+    let mut examples = manual.split("```").filter_map(|it| it.strip_prefix("yaml\n"));
+    let document = examples
+        .find(|it| it.starts_with("managed_policies:"))
+        .context("the manual has no example")?;
+    let store = Standalone::start_default().await?;
+    for bucket in ["sales", "legal"] {
+        store.s3()?.create_bucket(bucket).await?;
+        store.s3()?.put(bucket, "key", Body::Empty).await?;
+    }
+    let all = [
+        "policy read-all made: ",
+        "policy own-team made: ",
+        "group readers made: policies",
+        "user ann@example.com made: groups boundary tags",
+    ];
+    for options in [&["--dry-run"][..], &[]] {
+        assert_eq!(changes(&apply(&store, document, options)?)?, all);
+    }
+    assert_eq!(changes(&apply(&store, document, &[])?)?, [""; 0]);
+    let (access_key, secret_key) = ("ann@example.com".to_owned(), "the-secret-of-ann".to_owned());
+    let ann = S3::new(
+        store.s3_address(),
+        Credentials {
+            access_key,
+            secret_key,
+        },
+    );
+    let reads = async || {
+        anyhow::Ok([
+            ann.get("sales", "key").await?.status(),
+            ann.get("legal", "key").await?.status(),
+        ])
+    };
+    let set = |settings: &str| {
+        apply(
+            &store,
+            &format!("users: [{{access_key: ann@example.com, {settings}}}]"),
+            &[],
+        )
+    };
+    assert!(
+        ann.put("sales", "new", Body::Empty).await.is_err(),
+        "the default policy must be none"
+    );
+
+    for (settings, expected) in [
+        ("boundary: none, policies: [missing]", "no policy \"missing\""),
+        ("boundary: none, groups: [missing]", "no group \"missing\""),
+        ("groups: [a, b, c, d, e, f, g, h, i, j, k]", "limit of 10"),
+        ("tags: {a: x, A: x}", "invalid tag"),
+        ("groups: null", "is empty"),
+    ] {
+        let error = changes(&set(settings)?).expect_err(settings).to_string();
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(reads().await?, [200, 403], "{settings}");
+    }
+
+    // This is the state that an interrupted update leaves.
+    let form = "Action=PutUserPolicy&Version=2010-05-08&UserName=ann@example.com&PolicyName=ullage-apply-in-progress&\
+                PolicyDocument={\"Statement\":{\"Effect\":\"Deny\",\"Action\":\"*\",\"Resource\":\"*\"}}";
+    crate::iam_form::send(&store, form).await?.expect(200)?;
+    assert_eq!(reads().await?, [403, 403]);
+    for (settings, expected) in [
+        ("groups: [readers]", [200, 403]),
+        ("tags: {team: legal}", [403, 200]),
+        ("boundary: none", [200, 200]),
+        ("enabled: false", [403, 403]),
+        ("enabled: true, secret_key: the-secret-of-ann", [200, 200]),
+        ("groups: []", [403, 403]),
+        ("policies: [read-all]", [200, 200]),
+    ] {
+        assert_eq!(changes(&set(settings)?)?.len(), 1, "{settings}");
+        assert_eq!(reads().await?, expected, "{settings}");
+    }
+    // IAM keeps only five versions of a policy.
+    for bucket in ["a", "b", "c", "d", "e", "legal"] {
+        let statement = json!({"effect": "Allow", "action": "s3:GetObject", "resource": format!("arn:aws:s3:::{bucket}/*")});
+        let document = json!({"managed_policies": [{"name": "read-all", "statements": [statement]}]});
+        assert_eq!(
+            changes(&apply(&store, &document.to_string(), &[])?)?,
+            ["policy read-all changed: statements"]
+        );
+    }
+    assert_eq!(reads().await?, [403, 200]);
+    Ok(())
+}

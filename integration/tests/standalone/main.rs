@@ -26,6 +26,7 @@ mod erasure_classes;
 mod file_systems;
 mod first_hour;
 mod full_store;
+mod iam_form;
 mod interrupted_uploads;
 mod keygen;
 mod many_chunks;

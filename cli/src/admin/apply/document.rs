@@ -1,6 +1,7 @@
 //! The format of the document that `ullage admin apply` reads, and the validation that does not need the
 //! store.
 
+use super::iam::{self, Group};
 use super::limits::Limits;
 use super::yaml::{self, Node};
 use crate::{BadConfiguration, text_file};
@@ -10,6 +11,7 @@ use serde_json::{Map, Number, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
+use ullage_admin_api::iam::NO_BOUNDARY;
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::Secret;
 use ullage_model::{text, units};
@@ -19,8 +21,17 @@ const STANDARD_INPUT: &str = "-";
 /// Built-in user policies, which need no policy document.
 const BUILT_IN: [&str; 3] = ["readwrite", "readonly", "none"];
 /// Keys that may be empty, because all their entries may be commented out.
-const HEADINGS: [&str; 7] = [
-    "classes", "policies", "users", "buckets", "quota", "limits", "accounts",
+const HEADINGS: [&str; 10] = [
+    "classes",
+    "policies",
+    "users",
+    "buckets",
+    "quota",
+    "limits",
+    "accounts",
+    "managed_policies",
+    "managedPolicies",
+    "groups",
 ];
 
 /// The desired state of a store. Anything that it omits is left unchanged.
@@ -33,6 +44,11 @@ pub(super) struct Document {
     /// Named policies that users and buckets can refer to.
     #[serde(deserialize_with = "or_empty")]
     pub(super) policies: Vec<NamedPolicy>,
+    /// Policies that are stored as IAM entities, and that users and groups share.
+    #[serde(alias = "managedPolicies", deserialize_with = "or_empty")]
+    pub(super) managed_policies: Vec<NamedPolicy>,
+    #[serde(deserialize_with = "or_empty")]
+    pub(super) groups: Vec<Group>,
     #[serde(deserialize_with = "or_empty")]
     pub(super) users: Vec<User>,
     #[serde(deserialize_with = "or_empty")]
@@ -79,7 +95,7 @@ pub(super) struct Class {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NamedPolicy {
-    name: String,
+    pub(super) name: String,
     /// Statements as in a policy document, except that element names may be lower case or plural.
     statements: Vec<Node>,
 }
@@ -98,6 +114,17 @@ pub(super) struct User {
     secret_key_file: Option<PathBuf>,
     /// The name of a built-in policy, the name of an entry in `policies`, or an inline policy document.
     policy: Option<Node>,
+    /// The names of managed policies.
+    #[serde(default, deserialize_with = "iam::names")]
+    pub(super) policies: Option<BTreeSet<String>>,
+    #[serde(default, deserialize_with = "iam::names")]
+    pub(super) groups: Option<BTreeSet<String>>,
+    /// The name of a managed policy, or `none`.
+    pub(super) boundary: Option<String>,
+    #[serde(default)]
+    pub(super) tags: BTreeMap<String, String>,
+    /// Whether the access key is active.
+    pub(super) enabled: Option<bool>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -177,6 +204,19 @@ impl Document {
             }
             policy.document(self.source.expose())?;
         }
+        // IAM ignores the case of names.
+        let policies = Vec::from_iter(self.managed_policies.iter().map(|it| it.name.to_lowercase()));
+        let groups = Vec::from_iter(self.groups.iter().map(|it| it.name.to_lowercase()));
+        check_unique("managed policy", policies.iter().map(String::as_str))?;
+        check_unique("group", groups.iter().map(String::as_str))?;
+        for policy in &self.managed_policies {
+            if policy.name == NO_BOUNDARY {
+                return Err(format!(
+                    "managed policy {NO_BOUNDARY:?}: this name is reserved; choose another"
+                ));
+            }
+            self.managed_policy(policy)?;
+        }
         for user in &self.users {
             self.user_policy(user)?;
             if user.secret_key.is_some() && user.secret_key_file.is_some() {
@@ -204,6 +244,10 @@ impl Document {
                 )
             }),
         }
+    }
+
+    pub(super) fn managed_policy(&self, policy: &NamedPolicy) -> Result<Value, String> {
+        policy.document(self.source.expose())
     }
 
     /// Returns a bucket's policy document.
@@ -283,6 +327,14 @@ fn canonical_element(name: &str) -> &str {
 impl User {
     pub(super) fn name(&self) -> &str {
         self.name.as_deref().unwrap_or(&self.access_key)
+    }
+
+    pub(super) fn has_iam_settings(&self) -> bool {
+        self.policies.is_some()
+            || self.groups.is_some()
+            || self.boundary.is_some()
+            || self.enabled.is_some()
+            || !self.tags.is_empty()
     }
 
     /// Returns the secret key, if the document specifies one. Fails with `BadConfiguration` if the key file

@@ -2,6 +2,7 @@
 //! deletes. Anything that already matches the document is left unchanged, so the command is idempotent.
 
 mod document;
+mod iam;
 mod limits;
 mod plan;
 mod yaml;
@@ -27,7 +28,7 @@ const CONFLICTS_MAX: u32 = 5;
 /// Options of `ullage admin apply`.
 #[derive(Debug, Args)]
 pub(super) struct Apply {
-    /// A YAML or JSON file with classes, policies, users, buckets and limits (docs/operating/administration.md). Use -
+    /// A YAML or JSON file with classes, policies, groups, users, buckets and limits (docs/operating/administration.md). Use -
     /// for standard input.
     file: PathBuf,
     /// How long to wait for the store to become available. 0 disables waiting.

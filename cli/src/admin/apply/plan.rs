@@ -2,6 +2,7 @@
 //! change.
 
 use super::document::{Bucket, Class, Document, User};
+use super::iam;
 use crate::BadConfiguration;
 use crate::admin::client::{AdminApiError, Client};
 use crate::admin::credentials::Credentials;
@@ -32,7 +33,7 @@ pub(super) struct Change {
 /// A change as the command prints it.
 #[derive(Clone, PartialEq, Serialize)]
 pub(super) struct ChangeDescription {
-    /// `class`, `user`, `bucket`, `account` or `limits`.
+    /// `class`, `policy`, `group`, `user`, `bucket`, `account` or `limits`.
     pub(super) kind: &'static str,
     pub(super) name: String,
     /// `made` (created) or `changed`.
@@ -45,7 +46,7 @@ pub(super) struct ChangeDescription {
 }
 
 impl Change {
-    fn new(
+    pub(super) fn new(
         kind: &'static str,
         name: &str,
         is_new: bool,
@@ -75,6 +76,15 @@ impl Change {
         Self::new(kind, name, false, vec![setting], vec![request])
     }
 
+    /// Combines a change to a user's own policy with one to its IAM settings. The IAM settings may restrict the policy, so they
+    /// are applied first, or immediately after the request that creates the user.
+    fn with_iam_settings(mut self, iam: Self) -> Self {
+        let position = usize::from(self.description.change == "made");
+        self.requests.splice(position..position, iam.requests);
+        self.description.settings.extend(iam.description.settings);
+        self
+    }
+
     pub(super) async fn execute(self, client: &Client) -> anyhow::Result<()> {
         let ChangeDescription { kind, name, .. } = self.description;
         for request in self.requests {
@@ -93,11 +103,16 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
         let existing = classes.iter().find(|existing| existing.name == *name);
         changes.extend(plan_class_change(name, class, existing)?);
     }
+    changes.extend(iam::changes(client, document).await?);
     if !document.users.is_empty() {
         let users = client.call(&ListUsers {}).await?;
         let keys = client.call(&ListAccessKeys {}).await?;
         for user in &document.users {
-            changes.extend(plan_user_change(client, document, user, &users, &keys).await?);
+            let own = plan_user_change(client, document, user, &users, &keys).await?;
+            changes.extend(match (own, iam::user_change(client, user).await?) {
+                (Some(own), Some(iam)) => Some(own.with_iam_settings(iam)),
+                (own, iam) => own.or(iam),
+            });
         }
     }
     for bucket in &document.buckets {
@@ -253,12 +268,17 @@ async fn plan_user_change(
     let (name, access_key) = (user.name(), user.access_key.as_str());
     let policy = document.user_policy(user).map_err(BadConfiguration)?;
     let secret_key = user.secret_key()?;
+    let default_policy = if user.has_iam_settings() {
+        "none"
+    } else {
+        "readwrite"
+    };
     let policy_name = policy
         .as_ref()
-        .map_or("readwrite", |policy| policy.as_str().unwrap_or("document"));
+        .map_or(default_policy, |policy| policy.as_str().unwrap_or("document"));
     let policy_name = policy_name.to_owned();
-    let change = |settings, is_new, request| {
-        let mut change = Change::new("user", name, is_new, settings, vec![request]);
+    let change = |settings, is_new, requests| {
+        let mut change = Change::new("user", name, is_new, settings, requests);
         change.description.policy = Some(policy_name.clone());
         Some(change)
     };
@@ -276,14 +296,24 @@ async fn plan_user_change(
             ))
         })?;
         let settings = policy.iter().map(|_| "policy").collect();
+        // A user must not have its policy before it has its boundary.
+        let (initial, deferred) = match user.has_iam_settings() {
+            true => (
+                None,
+                policy.filter(|policy| policy.as_str() != Some(default_policy)),
+            ),
+            false => (policy, None),
+        };
         let body = NewUser {
             account: None,
             name: name.to_owned(),
             access_key: access_key.to_owned(),
             secret_key,
-            policy: to_raw_value(&policy.unwrap_or_else(|| "readwrite".into()))?,
+            policy: to_raw_value(&initial.unwrap_or_else(|| default_policy.into()))?,
         };
-        return Ok(change(settings, true, CreateUser { body }.encode()?));
+        let mut requests = vec![CreateUser { body }.encode()?];
+        requests.extend(deferred.map(|policy| set_policy(name, &policy)).transpose()?);
+        return Ok(change(settings, true, requests));
     };
     if owner != Some(existing.user) {
         bail!(
@@ -300,11 +330,15 @@ async fn plan_user_change(
     if is_same_policy(&stored.policy, &policy) {
         return Ok(None);
     }
+    Ok(change(vec!["policy"], false, vec![set_policy(name, &policy)?]))
+}
+
+fn set_policy(name: &str, policy: &Value) -> serde_json::Result<EncodedRequest> {
     let body = NewPolicy {
         user: name.to_owned(),
-        policy: to_raw_value(&policy)?,
+        policy: to_raw_value(policy)?,
     };
-    Ok(change(vec!["policy"], false, SetUserPolicy { body }.encode()?))
+    SetUserPolicy { body }.encode()
 }
 
 /// Compares a stored policy with one from the document, in which every scalar is a string.
@@ -325,7 +359,7 @@ fn is_same_policy(stored: &Value, desired: &Value) -> bool {
 }
 
 /// Checks that the access key has this secret. The store never reveals secrets, so this sends a request
-/// signed with it.
+/// signed with it. The secret of an inactive key cannot be checked.
 async fn check_secret(
     client: &Client,
     name: &str,
@@ -342,6 +376,13 @@ async fn check_secret(
         after: Some("~/".to_owned()),
     };
     match client.signing_with(keys).call(&request).await {
+        Err(error)
+            if error
+                .downcast_ref::<AdminApiError>()
+                .is_some_and(|it| it.code == "InvalidAccessKeyId") =>
+        {
+            Ok(())
+        }
         Err(error) if has_status(&error, StatusCode::FORBIDDEN) => bail!(
             "user {name}: the secret key in the document does not match access key {access_key}. Secret \
              keys cannot be changed; create a user with a different name and a new key pair, then \

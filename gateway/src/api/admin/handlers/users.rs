@@ -8,8 +8,9 @@ use crate::api::s3::operations::check_policy_level;
 use http::StatusCode;
 use tracing::info;
 use ullage_admin_api::users::{
-    AccessKey, CreateUser, CreatedUser, DeleteAccessKey, DeleteUser, Deleted, GetUserPolicy, ListAccessKeys,
-    ListUsers, SetUserPolicy, User, UserPolicy as UserPolicyView,
+    ACCESS_KEY_BYTES_MIN, AccessKey, CreateUser, CreatedUser, DeleteAccessKey, DeleteUser, Deleted,
+    GetUserPolicy, ListAccessKeys, ListUsers, SECRET_BYTES_MIN, SetUserPolicy, User,
+    UserPolicy as UserPolicyView, is_access_key_character,
 };
 use ullage_model::ids::AccountId;
 use ullage_model::limits::NAME_BYTES_MAX;
@@ -18,9 +19,6 @@ use ullage_model::namespace::rows::{ROOT_USER, UserPolicy, UserRow};
 use ullage_s3_policy::{Policy, PolicyKind, quote_inexact_numbers};
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_s3_protocol::owners::{ANONYMOUS_NAME, ROOT_NAME};
-
-const SECRET_BYTES_MIN: usize = 8;
-const ACCESS_KEY_BYTES_MIN: usize = 3;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListUsers => list),
@@ -222,15 +220,13 @@ fn reserved_by_system() -> AdminError {
     )
 }
 
-/// Access keys appear in headers, delimited by slashes and commas, so only a few characters are allowed.
 fn check_access_key(access_key: &str) -> Result<()> {
-    let valid = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.');
     let length = (ACCESS_KEY_BYTES_MIN..=ACCESS_KEY_BYTES_MAX).contains(&access_key.len());
-    if length && access_key.bytes().all(valid) {
+    if length && access_key.chars().all(is_access_key_character) {
         return Ok(());
     }
     Err(AdminError::invalid(format!(
-        "an access key must be {ACCESS_KEY_BYTES_MIN} to {ACCESS_KEY_BYTES_MAX} characters long and contain only letters, digits, _, - and ."
+        "an access key must be {ACCESS_KEY_BYTES_MIN} to {ACCESS_KEY_BYTES_MAX} characters long and contain only letters, digits and _-.@+"
     )))
 }
 
@@ -240,7 +236,7 @@ mod tests {
 
     #[test]
     fn accepts_only_access_keys_that_are_safe_in_headers() {
-        for good in ["abc", "AKIA0123", "a.b-c_d"] {
+        for good in ["abc", "AKIA0123", "a.b-c_d", "ann+ci@example.com"] {
             assert!(check_access_key(good).is_ok(), "{good}");
         }
         for bad in ["", "ab", "a/b", "a b", "a,b", "a=b", "äbc", &"a".repeat(129)] {

@@ -1,0 +1,307 @@
+//! Makes the first account's managed policies, groups and users match a desired state.
+//!
+//! Each attachment or membership is a separate command, and a state between two commands can allow more than both the old and the
+//! new one: an Allow may be attached before the Deny that limits it. An update of several permissions therefore runs under an
+//! inline policy that denies everything. If the update is interrupted, that policy stays until the request is repeated.
+
+use crate::api::admin::call::{Call, Handler, handler};
+use crate::api::admin::error::{AdminError, Result};
+use crate::api::audit::{AUDIT, AuditLine};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use tracing::info;
+use ullage_admin_api::iam::{
+    AppliedChanges, ApplyGroup, ApplyManagedPolicy, ApplyUserAccess, DesiredUserAccess, IAM_NAME_BYTES_MAX,
+    NO_BOUNDARY, is_name_character,
+};
+use ullage_model::cluster_time::WallTime;
+use ullage_model::ids::{AccountId, UserId};
+use ullage_model::namespace::identity::quota::{
+    GROUPS_PER_USER, MANAGED_CHARACTERS_MAX, VERSIONS_PER_POLICY,
+};
+use ullage_model::namespace::identity::{
+    Change, Detail, EntityRow, IdentityCommand, Kind, POLICIES_PER_ENTITY, PolicyDetail, PolicyName,
+    PolicyVersion, TAGS_PER_ENTITY,
+};
+use ullage_model::namespace::rows::ROOT_USER;
+use ullage_s3_policy::{Policy, PolicyKind};
+
+const GUARD_NAME: &str = "ullage-apply-in-progress";
+const GUARD_DOCUMENT: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
+const TAG_KEY_CHARACTERS_MAX: usize = 128;
+const TAG_VALUE_CHARACTERS_MAX: usize = 256;
+
+pub(super) const HANDLERS: &[Handler] = &[
+    handler!(ApplyManagedPolicy => policy),
+    handler!(ApplyGroup => group),
+    handler!(ApplyUserAccess => user),
+];
+
+async fn policy(call: &Call, ApplyManagedPolicy { body }: ApplyManagedPolicy) -> Result<AppliedChanges> {
+    check_name(Kind::Policy, &body.name)?;
+    let document = body.document.get().to_owned();
+    let characters = document.chars().filter(|it| !it.is_ascii_whitespace()).count();
+    check_count(characters, MANAGED_CHARACTERS_MAX, "characters in the policy")?;
+    Policy::parse(&document, PolicyKind::Identity)
+        .and_then(|policy| policy.check_keys(PolicyKind::Identity))
+        .map_err(|error| AdminError::invalid(format!("invalid policy: {error}")))?;
+    let created = WallTime(call.now.0);
+    let detail = Detail::Policy(PolicyDetail::new(document.clone(), created));
+    let new = EntityRow::new(ROOT_USER, &body.name, created, detail);
+    let mut update = Update::begin(call, new, body.dry_run).await?;
+    let json = |text: &str| serde_json::from_str::<Value>(text).ok();
+    if let Detail::Policy(stored) = &update.row.detail
+        && stored
+            .versions
+            .get(&stored.default)
+            .and_then(|it| json(&it.document))
+            != json(&document)
+    {
+        let oldest = stored.versions.keys().copied().find(|it| *it != stored.default);
+        let surplus = oldest.filter(|_| stored.versions.len() >= VERSIONS_PER_POLICY);
+        let add = Change::AddVersion {
+            version: PolicyVersion { document, created },
+            as_default: true,
+        };
+        update.add(
+            "statements",
+            surplus.map(Change::DeleteVersion).into_iter().chain([add]),
+        );
+    }
+    update.commit().await
+}
+
+async fn group(call: &Call, ApplyGroup { body }: ApplyGroup) -> Result<AppliedChanges> {
+    check_name(Kind::Group, &body.name)?;
+    let new = EntityRow::new(ROOT_USER, &body.name, WallTime(call.now.0), Detail::Group);
+    let mut update = Update::begin(call, new, body.dry_run).await?;
+    if let Some(names) = &body.policies {
+        update.set_policies(names).await?;
+    }
+    update.commit().await
+}
+
+async fn user(call: &Call, ApplyUserAccess { body }: ApplyUserAccess) -> Result<AppliedChanges> {
+    let mut update = Update::begin(call, EntityRow::bare_user(ROOT_USER, &body.user), body.dry_run).await?;
+    if update.result.created && !body.dry_run {
+        return Err(missing(Kind::User, &body.user));
+    }
+    if let Some(names) = &body.policies {
+        update.set_policies(names).await?;
+    }
+    if let Some(names) = &body.groups {
+        update.set_groups(names).await?;
+    }
+    if let Some(name) = &body.boundary {
+        update.set_boundary(name).await?;
+    }
+    update.set_tags(&body)?;
+    update.set_key_status(&body)?;
+    update.commit().await
+}
+
+/// The changes to one entity. They are all validated before the first one is submitted.
+struct Update<'a> {
+    call: &'a Call,
+    /// The stored entity, or a new one whose ID is a placeholder.
+    row: EntityRow,
+    dry_run: bool,
+    changes: Vec<Change>,
+    result: AppliedChanges,
+}
+
+impl<'a> Update<'a> {
+    async fn begin(call: &'a Call, new: EntityRow, dry_run: bool) -> Result<Self> {
+        if !call.store.has_identities().await? {
+            return Err(AdminError::invalid(
+                "the cluster's format level does not support groups and managed policies; run `ullage admin upgrade finalize`",
+            ));
+        }
+        let stored = call.store.entity(AccountId::FIRST, new.kind(), &new.name).await?;
+        let result = AppliedChanges {
+            created: stored.is_none(),
+            settings: Vec::new(),
+        };
+        Ok(Self {
+            call,
+            row: stored.map_or(new, |it| it.row),
+            dry_run,
+            changes: Vec::new(),
+            result,
+        })
+    }
+
+    fn add(&mut self, setting: &str, changes: impl IntoIterator<Item = Change>) {
+        let before = self.changes.len();
+        self.changes.extend(changes);
+        if self.changes.len() > before && !self.result.settings.iter().any(|it| it == setting) {
+            self.result.settings.push(setting.to_owned());
+        }
+    }
+
+    /// Looks up a policy or a group. In a dry run, a missing one is represented by a row that has only its name.
+    async fn referenced(&self, kind: Kind, name: &str) -> Result<EntityRow> {
+        match self.call.store.entity(AccountId::FIRST, kind, name).await? {
+            Some(entity) => Ok(entity.row),
+            None if self.dry_run => Ok(EntityRow::bare_user(ROOT_USER, name)),
+            None => Err(missing(kind, name)),
+        }
+    }
+
+    async fn set_policies(&mut self, names: &BTreeSet<String>) -> Result<()> {
+        check_count(names.len(), POLICIES_PER_ENTITY, "managed policies")?;
+        let mut desired = BTreeSet::<PolicyName>::new();
+        for name in names {
+            desired.insert(self.referenced(Kind::Policy, name).await?.policy_name());
+        }
+        let stored = self.row.attached.clone();
+        self.add(
+            "policies",
+            stored.difference(&desired).cloned().map(Change::Detach),
+        );
+        self.add(
+            "policies",
+            desired.difference(&stored).cloned().map(Change::Attach),
+        );
+        Ok(())
+    }
+
+    async fn set_groups(&mut self, names: &BTreeSet<String>) -> Result<()> {
+        check_count(names.len(), GROUPS_PER_USER, "groups")?;
+        let mut desired = BTreeSet::new();
+        for name in names {
+            desired.insert(self.referenced(Kind::Group, name).await?.id);
+        }
+        let stored: BTreeSet<UserId> = self.row.groups().collect();
+        self.add("groups", stored.difference(&desired).copied().map(Change::Leave));
+        self.add("groups", desired.difference(&stored).copied().map(Change::Join));
+        Ok(())
+    }
+
+    async fn set_boundary(&mut self, name: &str) -> Result<()> {
+        let desired = match name {
+            NO_BOUNDARY => None,
+            name => Some(self.referenced(Kind::Policy, name).await?.policy_name()),
+        };
+        if desired != self.row.boundary {
+            self.add("boundary", [Change::SetBoundary(desired)]);
+        }
+        Ok(())
+    }
+
+    fn set_tags(&mut self, desired: &DesiredUserAccess) -> Result<()> {
+        let mut keys = BTreeSet::new();
+        for (key, value) in &desired.tags {
+            if !(1..=TAG_KEY_CHARACTERS_MAX).contains(&key.chars().count())
+                || value.chars().count() > TAG_VALUE_CHARACTERS_MAX
+                || key.chars().chain(value.chars()).any(char::is_control)
+                || !keys.insert(key.to_lowercase())
+            {
+                return Err(AdminError::invalid(format!(
+                    "invalid tag {key:?}: use a unique key of 1 to {TAG_KEY_CHARACTERS_MAX} characters and a value of up to \
+                     {TAG_VALUE_CHARACTERS_MAX}, without control characters"
+                )));
+            }
+        }
+        keys.extend(self.row.tags.iter().map(|(key, _)| key.to_lowercase()));
+        check_count(keys.len(), TAGS_PER_ENTITY, "tags")?;
+        let tags = Vec::from_iter(desired.tags.clone());
+        if !tags.iter().all(|tag| self.row.tags.contains(tag)) {
+            self.add("tags", [Change::Tag(tags)]);
+        }
+        Ok(())
+    }
+
+    fn set_key_status(&mut self, desired: &DesiredUserAccess) -> Result<()> {
+        for (key, is_active) in &desired.keys {
+            let was_active = match self.row.keys().find(|(stored, _)| *stored == key) {
+                Some((_, state)) => state.is_active,
+                None if self.dry_run => true,
+                None => {
+                    let message = format!("user {:?} has no access key {key:?}", desired.user);
+                    return Err(AdminError::not_found(message));
+                }
+            };
+            if was_active != *is_active {
+                self.add("enabled", [Change::SetKeyActive(key.clone(), *is_active)]);
+            }
+        }
+        Ok(())
+    }
+
+    async fn commit(mut self) -> Result<AppliedChanges> {
+        let remove_guard = Change::DeleteInline(GUARD_NAME.to_owned());
+        if self.row.inline.contains_key(GUARD_NAME) {
+            self.add("policies", [remove_guard]);
+        } else if self.changes.len() > 1 && self.row.kind() != Kind::Policy {
+            let (name, document) = (GUARD_NAME.to_owned(), GUARD_DOCUMENT.to_owned());
+            self.changes.insert(0, Change::PutInline { name, document });
+            self.changes.push(remove_guard);
+        }
+        if !self.dry_run && (self.result.created || !self.changes.is_empty()) {
+            let line = AuditLine::new(|outcome| {
+                info!(
+                    target: AUDIT,
+                    user = self.call.name,
+                    kind = %self.row.kind(),
+                    of = self.row.name,
+                    settings = self.result.settings.join(","),
+                    outcome,
+                    "IAM entity change"
+                );
+            });
+            line.during(self.submit(), |error: &AdminError| error.code)
+                .await?;
+        }
+        Ok(self.result)
+    }
+
+    async fn submit(&self) -> Result<()> {
+        let (store, actor) = (&self.call.store, self.call.caller.actor);
+        let entity = match self.result.created {
+            true => {
+                store
+                    .create_identity(IdentityCommand::Create(actor, self.row.clone()))
+                    .await?
+            }
+            false => self.row.id,
+        };
+        for change in &self.changes {
+            // Changes to tags and to the boundary raise the revision.
+            let current = store.entity_by_id(entity).await?;
+            let current = current.ok_or_else(|| missing(self.row.kind(), &self.row.name))?;
+            let command = IdentityCommand::Change {
+                actor,
+                entity,
+                revision: current.row.revision,
+                change: change.clone(),
+            };
+            store.change_identities(command).await?;
+        }
+        Ok(())
+    }
+}
+
+fn check_name(kind: Kind, name: &str) -> Result<()> {
+    if (1..=IAM_NAME_BYTES_MAX).contains(&name.len()) && name.chars().all(is_name_character) {
+        return Ok(());
+    }
+    Err(AdminError::invalid(format!(
+        "a {kind} name must be 1 to {IAM_NAME_BYTES_MAX} characters long and contain only letters, digits and _+=,.@-"
+    )))
+}
+
+fn check_count(count: usize, max: usize, counted: &str) -> Result<()> {
+    if count > max {
+        return Err(AdminError::invalid(format!(
+            "{count} {counted} exceed the limit of {max}"
+        )));
+    }
+    Ok(())
+}
+
+fn missing(kind: Kind, name: &str) -> AdminError {
+    AdminError::not_found(format!(
+        "the first account has no {kind} {name:?}; create it first"
+    ))
+}
