@@ -27,7 +27,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("metad", &["model", "protocol", "settings", "transport"]),
     ("vendor-agent", &["model", "protocol", "settings", "transport"]),
     ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client"]),
-    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/client", "metad", "vendor-agent", "gateway"]),
+    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "metad", "vendor-agent", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway", "integration"]),
 ];
