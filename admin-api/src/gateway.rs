@@ -8,7 +8,10 @@ routes! {
     ListPaths = GET "/v1/paths", Root -> Vec<VendorPath>;
 
     /// Returns this gateway's S3 request counters. The difference between two responses gives the rates.
-    GetRates = GET "/v1/rates", Root -> RequestTotals;
+    GetRates = GET "/v1/rates", Root, query(
+        /// Also returns the counters' values during the last hour.
+        history: bool = flag,
+    ) -> RequestTotals;
 
     /// Returns the OpenAPI document of this gateway's release.
     GetOpenApi = GET "/v1/openapi.json", User -> serde_json::Value;
@@ -55,6 +58,25 @@ pub struct RequestTotals {
     /// A random ID that distinguishes this process from other gateways and from earlier runs.
     pub gateway: String,
     /// The time since the process started, in milliseconds.
+    pub uptime_ms: u64,
+    /// The number of requests.
+    pub requests: u64,
+    /// Responses with a status of 500 or above, except 501.
+    pub errors: u64,
+    /// Bytes received from clients.
+    pub received_bytes: u64,
+    /// Bytes sent to clients.
+    pub sent_bytes: u64,
+    /// The counters at intervals of 10 seconds during the last hour, oldest first. Empty unless it was requested.
+    pub history: Vec<RequestSample>,
+}
+
+/// The counters of a gateway's S3 listener at an earlier time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct RequestSample {
+    /// When the sample was taken, in milliseconds since the process started.
     pub uptime_ms: u64,
     /// The number of requests.
     pub requests: u64,

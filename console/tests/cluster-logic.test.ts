@@ -6,7 +6,6 @@ import type { FatChunk, Finding, Status, VendorPlanStatus } from "../src/api-typ
 import { groupEvents, RECENT_S, recentArrows } from "../src/cluster/map/history";
 import { CELLS_MAX, placementOf } from "../src/cluster/map/placement";
 import { commandOf, verdictOf } from "../src/cluster/overview/findings";
-import { addSample, NO_RATES } from "../src/cluster/overview/rates";
 import { timeLeftMs } from "../src/cluster/progress";
 import type { Vendor } from "../src/cluster/types";
 import { conditionOf } from "../src/cluster/vendor";
@@ -60,24 +59,6 @@ test("similar events are grouped, and their arrow disappears when they are old",
   const vendors = [OAK, { ...OAK, vendor: 2, name: "elm" }];
   assert.deepEqual(recentArrows(eventGroups, 0, vendors), [{ from: 1, to: 2 }]);
   assert.deepEqual(recentArrows(eventGroups, RECENT_S, vendors), []);
-});
-
-test("rates are summed over gateways, and ignore restarts and gaps", () => {
-  let rates = NO_RATES;
-  const sample = (gateway: string, at: number, uptime_ms: number, requests: number) => {
-    rates = addSample(
-      rates,
-      { gateway, uptime_ms, requests, errors: 0, received_bytes: 0, sent_bytes: 0 },
-      at,
-    );
-    return rates.points.map((it) => it.requests);
-  };
-  assert.deepEqual(sample("a", 0, 5000, 100), []);
-  assert.deepEqual(sample("b", 1000, 9000, 7000), []);
-  assert.deepEqual(sample("a", 2000, 7000, 120), [10]);
-  assert.deepEqual(sample("b", 3000, 11_000, 7010), [10, 15]);
-  assert.deepEqual(sample("a", 4000, 500, 1), [10, 15]);
-  assert.deepEqual(sample("a", 64_000, 60_500, 900), []);
 });
 
 test("the remaining time counts a drain's bytes once, and is unknown while chunks are waiting", () => {

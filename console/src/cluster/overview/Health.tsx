@@ -98,7 +98,7 @@ function FindingRow({ finding }: { finding: Finding }) {
           <>
             <CopyBlock text={runnableCommand(command, session, location.origin)} label="Copy command" />
             <p class="hint">
-              The command prompts for your secret key. If a proxy forwards only the console, set{" "}
+              The command prompts for the root secret key. If a proxy forwards only the console, set{" "}
               <code>--endpoint</code> to a gateway's admin address.
             </p>
           </>

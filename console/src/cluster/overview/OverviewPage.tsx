@@ -12,6 +12,7 @@ import { SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
+import { ContentsCard } from "./ContentsCard";
 import { Health } from "./Health";
 import { TrafficCard } from "./TrafficCard";
 
@@ -31,6 +32,7 @@ export function OverviewPage() {
       <Loaded resource={resource}>
         {(cluster) => (
           <>
+            <ContentsCard />
             <div class="halves">
               <CapacityCard space={spaceOf(cluster.status)} />
               {cluster.status.chunks && (
@@ -75,6 +77,10 @@ function CapacityCard({ space }: { space: SpaceByState }) {
       </p>
       <SpaceBar space={space} />
       <SpaceLegend space={space} />
+      <p class="hint">
+        Leased space is allocated to gateways in advance, so that uploads can start at once. What they do not
+        use becomes free again.
+      </p>
     </Card>
   );
 }

@@ -1,4 +1,4 @@
-// Charts of S3 traffic since the page was opened.
+// Charts of S3 traffic during the last hour.
 
 import { useRef } from "preact/hooks";
 import { admin } from "../../api/client";
@@ -6,24 +6,34 @@ import { formatCount, formatDuration } from "../../format";
 import { useLoad } from "../../hooks";
 import { Card, Loaded } from "../../ui";
 import { formatSpeed } from "../vendor";
-import { addSample, NO_RATES, type Rates, type Traffic } from "./rates";
+import {
+  addResponse,
+  type Gateway,
+  liveGateways,
+  needsHistory,
+  type Point,
+  pointsOf,
+  type Traffic,
+} from "./rates";
 
 const SAMPLE_MS = 1000;
 
 const formatRate = (rate: number) => `${formatCount(Number(rate.toFixed(rate < 10 ? 1 : 0)))}/s`;
 
 export function TrafficCard() {
-  const history = useRef(NO_RATES);
+  const known = useRef<Gateway[]>([]);
   const rates = useLoad(
     async (signal) => {
-      const counters = await admin("GET", "rates", { signal });
-      history.current = addSample(history.current, counters, performance.now());
-      return history.current;
+      const query = { history: needsHistory(known.current, performance.now()) || undefined };
+      const response = await admin("GET", "rates", { query, signal });
+      const now = performance.now();
+      known.current = addResponse(known.current, response, now);
+      return { gateways: liveGateways(known.current, now), points: pointsOf(known.current, now) };
     },
     [],
     { intervalMs: SAMPLE_MS },
   );
-  const { gateways, points } = rates.data ?? NO_RATES;
+  const { gateways, points } = rates.data ?? { gateways: [], points: [] };
   const source =
     gateways.length > 1 ? `the ${gateways.length} gateways that serve this page` : "this gateway";
   const period = points.length > 1 ? `, in the last ${formatDuration(spanMs(points))}` : "";
@@ -45,7 +55,7 @@ export function TrafficCard() {
 
 interface ChartProps {
   title: string;
-  points: Rates["points"];
+  points: Point[];
   field: keyof Traffic;
   format: (perSecond: number) => string;
 }
@@ -70,6 +80,6 @@ function Chart({ title, points, field, format }: ChartProps) {
   );
 }
 
-function spanMs(points: Rates["points"]): number {
+function spanMs(points: Point[]): number {
   return (points.at(-1)?.at ?? 0) - (points[0]?.at ?? 0);
 }

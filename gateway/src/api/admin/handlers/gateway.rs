@@ -23,8 +23,13 @@ async fn paths(call: &Call, _: ListPaths) -> Result<Vec<VendorPath>> {
     Ok(call.store.paths().into_iter().map(path).collect())
 }
 
-async fn rates(call: &Call, _: GetRates) -> Result<RequestTotals> {
-    Ok(call.counters.totals(&call.shared))
+async fn rates(call: &Call, request: GetRates) -> Result<RequestTotals> {
+    let history = if request.history {
+        call.counters.history()
+    } else {
+        Vec::new()
+    };
+    Ok(call.counters.totals(history))
 }
 
 fn openapi<'a>(_: &'a Call, _: ReceivedRequest<'a>) -> PendingResponse<'a> {
