@@ -1,5 +1,9 @@
 //! The gateway's settings and their validation. The command line combines the file, the environment and the flags.
 
+mod single_sign_on;
+
+pub(crate) use single_sign_on::{RoleArn, SingleSignOn};
+
 use crate::error::Error;
 use crate::limits::UPLOAD_MEMORY_DEFAULT;
 use crate::oidc_files::OidcFiles;
@@ -113,6 +117,29 @@ settings! {
         /// [Kubernetes requires this](../using-s3/iam.md#the-issuer-of-a-kubernetes-cluster).
         #[setting(File, standalone, shown_default = "none")]
         pub oidc_token_file: Option<PathBuf>,
+        /// URL of the OpenID Connect issuer with which people sign in to the console. It must also be in `oidc_issuers`.
+        ///
+        /// See [single sign-on](../operating/single-sign-on.md).
+        #[setting(Text, standalone, value_name = "URL", shown_default = "none")]
+        pub console_oidc_issuer: Option<String>,
+        /// Client ID of the console at that issuer.
+        #[setting(Text, standalone, value_name = "ID", shown_default = "none")]
+        pub console_oidc_client_id: Option<String>,
+        /// File with the console's client secret. It can be replaced at any time.
+        #[setting(File, standalone, shown_default = "none (a public client)")]
+        pub console_oidc_client_secret_file: Option<PathBuf>,
+        /// URL at which browsers reach the console, ending in `/console/`. Register it at the issuer as the redirect URI.
+        #[setting(Text, standalone, value_name = "URL", shown_default = "none")]
+        pub console_oidc_redirect_url: Option<String>,
+        /// Scopes that the console requests in addition to `openid`.
+        #[setting(List, standalone, value_name = "SCOPE,...", shown_default = "`profile,email`")]
+        pub console_oidc_scopes: Vec<String>,
+        /// Claims that give a person the root user's permissions in the console, such as `groups=storage-admins`. One match is enough.
+        #[setting(List, standalone, value_name = "CLAIM=VALUE,...", shown_default = "none")]
+        pub console_oidc_root_claims: Vec<String>,
+        /// Roles for all other people in the console. A person gets the first role whose trust policy accepts their ID token.
+        #[setting(List, standalone, value_name = "ARN,...", shown_default = "none")]
+        pub console_oidc_roles: Vec<String>,
         /// Whether `/metrics/buckets` on the admin port reports what each bucket holds, without authentication.
         ///
         /// Any client that reaches the port can read these [bucket metrics](metrics.md#buckets).
@@ -166,6 +193,7 @@ impl GatewayConfig {
         }
         self.check_website_domain()?;
         self.check_oidc_issuers()?;
+        SingleSignOn::of(self).map_err(Error::Config)?;
         self.check_vendor_port()?;
         if self.access_log_interval_s == 0 {
             return Err(Error::Config(
@@ -247,7 +275,8 @@ impl GatewayConfig {
         }
     }
 
-    /// Returns the files for private OpenID Connect issuers, after checking that they can be used.
+    /// Returns the files for private OpenID Connect issuers, after checking that they and the console's client
+    /// secret can be used.
     ///
     /// # Errors
     /// `Error::Config`, naming the file.
@@ -257,6 +286,9 @@ impl GatewayConfig {
             token: self.oidc_token_file.clone(),
         };
         files.certificates().map_err(Error::Config)?;
+        if let Some(settings) = SingleSignOn::of(self).map_err(Error::Config)? {
+            settings.client_secret().map_err(Error::Config)?;
+        }
         let mut issuers = self
             .oidc_issuers
             .iter()

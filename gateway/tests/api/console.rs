@@ -4,13 +4,19 @@
 use crate::api::access::user;
 use crate::api::client::{Client, TestResponse};
 use crate::api::{ACCESS_KEY, Gateway, SECRET_KEY};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use serde_json::json;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use ullage_admin_api::{Access, Route, routes};
+use ullage_gateway::data::settings::{Parent, Terms, Token};
+use ullage_gateway::environment::{Clock as _, SystemClock};
 use ullage_gateway::kek::Kek;
 use ullage_gateway::proxies::TrustedProxies;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::namespace::rows::ROOT_USER;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 
 const JSON: (&str, &str) = ("content-type", "application/json");
@@ -174,6 +180,64 @@ async fn sign_in_requires_correct_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn single_sign_on_routes_are_public_but_only_for_the_same_origin() {
+    let browser = Browser::new(&Gateway::start().await);
+    let described = browser.request("GET", "sso").await.expect(200);
+    assert_eq!(described.json(), json!({"console_url": null}));
+    let body = r#"{"secret": "a", "code": "b", "state": "c"}"#;
+    for method in ["POST", "PUT"] {
+        browser.send(method, "sso", &[JSON], body).await.expect(404);
+        browser.send(method, "sso", &[FORM], body).await.expect(400);
+        let cross_origin = [JSON, ("sec-fetch-site", "same-site")];
+        browser.send(method, "sso", &cross_origin, body).await.expect(403);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn temporary_credentials_are_a_session_only_if_from_single_sign_on_and_not_expired() {
+    const UNUSED_ISSUER: &str = "http://127.0.0.1:0";
+    let gateway = Gateway::start_with_settings(|settings| {
+        let config = &mut settings.config;
+        config.oidc_issuers = vec![UNUSED_ISSUER.to_owned()];
+        config.console_oidc_issuer = Some(UNUSED_ISSUER.to_owned());
+        config.console_oidc_client_id = Some("ullage".to_owned());
+        config.console_oidc_redirect_url = Some("http://127.0.0.1/console/".to_owned());
+        config.console_oidc_root_claims = vec!["sub=ann".to_owned()];
+    })
+    .await;
+    let settings = json!([UNUSED_ISSUER, "ullage", [["sub", "ann"]], []]);
+    let digest = blake3::hash(settings.to_string().as_bytes()).to_string();
+    let person = json!([{"name": "Ann", "subject": "ann"}, digest]).to_string();
+    let now = SystemClock::default().wall().0;
+    for (fact, expires, status) in [
+        ("ullage-console-person", now + 600_000, 200),
+        ("ullage-console-person", now - 600_000, 401),
+        ("aws:SourceIdentity", now + 600_000, 401),
+    ] {
+        let token = Token {
+            secret: USER_SECRET.to_owned(),
+            issued: WallTime(now),
+            expires: WallTime(expires),
+            terms: Terms {
+                principal: ROOT_USER,
+                parent: Some(Parent::new(ROOT_USER, ACCESS_KEY, SECRET_KEY)),
+                facts: vec![(fact.to_owned(), person.clone())],
+                ..Terms::default()
+            },
+        };
+        let sealed = gateway.store.seal_session_token("ASIA1", &token);
+        let fields = format!("{}.1.{now}.{now}.{sealed}", BASE64.encode("ASIA1"));
+        let key = blake3::derive_key("ullage console cookie 1", USER_SECRET.as_bytes());
+        let mac = BASE64.encode(blake3::keyed_hash(&key, fields.as_bytes()).as_bytes());
+        let browser = Browser {
+            cookie: format!("ullage-session-9001={fields}.{mac}"),
+            ..Browser::new(&gateway)
+        };
+        browser.request("GET", "session").await.expect(status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_route_requires_session_and_every_change_requires_token() {
     let gateway = Gateway::start_upgraded().await;
     let root = Browser::signed_in_as_root(&gateway).await;
@@ -187,6 +251,10 @@ async fn every_route_requires_session_and_every_change_requires_token() {
         ("GET", "/s3"),
         ("DELETE", "/s3?bucket=cellar"),
         ("OPTIONS", "/s3"),
+        ("GET", "/zip?bucket=cellar"),
+        ("GET", "/pdf?bucket=cellar&key=k"),
+        ("DELETE", "/pdf?bucket=cellar&key=k"),
+        ("DELETE", "/sso"),
     ];
     let admin: Vec<_> = routes().map(|route| (route.method, route.path)).collect();
     for (method, path) in admin.iter().chain(&console_routes) {

@@ -1,17 +1,21 @@
 //! Fetches and caches the public keys of OpenID Connect issuers. Only servers that the operator has listed
 //! are ever contacted, whatever URLs appear in tokens, providers or discovery documents. Redirects are not
-//! followed.
+//! followed. `code_flow.rs` obtains ID tokens for the console under the same rules.
 
+mod code_flow;
 mod jwk;
 
+pub(crate) use code_flow::{CodeFlow, FlowError, IdToken};
+
 use crate::oidc_files::{BearerToken, OidcFiles};
+use code_flow::Endpoints;
 use jsonwebtoken::DecodingKey;
 use jwk::{Key, signing_key};
 use reqwest::{Certificate, Url};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::warn;
 
 /// How long keys are cached. A key that its issuer withdraws is still accepted for up to this long.
@@ -19,9 +23,9 @@ const KEY_CACHE_TTL: Duration = Duration::from_secs(600);
 /// Minimum time between two fetches from an issuer. Unauthenticated clients can trigger a fetch by naming an
 /// unknown key.
 const MIN_FETCH_INTERVAL: Duration = Duration::from_secs(30);
-/// The timeout for each of the two documents: the discovery document and the key set.
+/// The timeout for each request to an issuer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum size of each of the two documents.
+/// Maximum size of an issuer's response.
 const DOCUMENT_BYTES_MAX: usize = 512 * 1024;
 /// Maximum number of keys per issuer. Amazon's limit is also 100.
 const KEYS_MAX: usize = 100;
@@ -49,6 +53,7 @@ pub(crate) struct Issuers {
 #[derive(Debug, Default)]
 struct IssuerKeyCache {
     keys: Vec<Key>,
+    endpoints: Option<Endpoints>,
     expires: Duration,
     next_fetch: Duration,
 }
@@ -71,6 +76,18 @@ impl Issuers {
         id: Option<&str>,
         now: Duration,
     ) -> Result<Vec<DecodingKey>, KeysError> {
+        let cache = self.current(issuer, id, now).await?;
+        let matching = cache.keys.iter().filter(|key| has_id(key, id));
+        Ok(matching.map(|(_, key)| key.clone()).collect())
+    }
+
+    /// Returns the issuer's cache, after refreshing it if it has expired or lacks the key `id`.
+    async fn current(
+        &self,
+        issuer: &str,
+        id: Option<&str>,
+        now: Duration,
+    ) -> Result<OwnedMutexGuard<IssuerKeyCache>, KeysError> {
         let Some((url, cache)) = self
             .caches
             .iter()
@@ -79,7 +96,7 @@ impl Issuers {
             return Err(KeysError::NotAllowed(issuer.to_owned()));
         };
         let unreachable = || KeysError::Unreachable(url.clone());
-        let matches_id = |key: &Key| id.is_none() || key.0.as_deref() == id;
+        let matches_id = |key: &Key| has_id(key, id);
         let mut cache = Arc::clone(cache).lock_owned().await;
         if (now >= cache.expires || !cache.keys.iter().any(matches_id)) && now >= cache.next_fetch {
             cache.next_fetch = now + MIN_FETCH_INTERVAL;
@@ -88,7 +105,10 @@ impl Issuers {
             // others would have to wait for the next one.
             let fetch = tokio::spawn(async move {
                 match fetch_keys(&url, &listed, files).await {
-                    Ok(keys) => (cache.keys, cache.expires) = (keys, now + KEY_CACHE_TTL),
+                    Ok(fetched) => {
+                        (cache.keys, cache.endpoints) = fetched;
+                        cache.expires = now + KEY_CACHE_TTL;
+                    }
                     Err(error) => warn!(
                         issuer = url,
                         ?error,
@@ -102,12 +122,7 @@ impl Issuers {
         if now >= cache.expires {
             return Err(unreachable());
         }
-        Ok(cache
-            .keys
-            .iter()
-            .filter(|key| matches_id(key))
-            .map(|(_, key)| key.clone())
-            .collect())
+        Ok(cache)
     }
 
     fn listed(&self) -> Vec<Url> {
@@ -118,8 +133,16 @@ impl Issuers {
     }
 }
 
-/// Fetches the keys using OpenID Connect Discovery 1.0, section 4.
-async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> FetchResult<Vec<Key>> {
+fn has_id(key: &Key, id: Option<&str>) -> bool {
+    id.is_none() || key.0.as_deref() == id
+}
+
+/// Fetches the keys and endpoints using OpenID Connect Discovery 1.0, section 4.
+async fn fetch_keys(
+    issuer: &str,
+    listed: &[Url],
+    files: OidcFiles,
+) -> FetchResult<(Vec<Key>, Option<Endpoints>)> {
     let read = tokio::task::spawn_blocking(move || (files.certificates(), files.bearer_token()));
     let (certificates, token) = read.await?;
     // The token belongs to at most one issuer, so failing to read it must not affect the others.
@@ -152,26 +175,17 @@ async fn fetch_keys(issuer: &str, listed: &[Url], files: OidcFiles) -> FetchResu
     let keys = set["keys"]
         .as_array()
         .ok_or("the response from jwks_uri has no \"keys\" array")?;
-    Ok(keys.iter().filter_map(signing_key).take(KEYS_MAX).collect())
+    let keys = keys.iter().filter_map(signing_key).take(KEYS_MAX).collect();
+    Ok((keys, Endpoints::of(&discovery)))
 }
 
 async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToken>) -> FetchResult<Value> {
-    let mut client = reqwest::Client::builder()
-        .redirect(reqwest::redirect::Policy::none())
-        .timeout(FETCH_TIMEOUT);
     let is_plain = url.scheme() == "http";
-    if is_plain {
-        // Minimal systems have no CA certificates, and a proxy could tamper with keys that are fetched
-        // without TLS.
-        client = client.tls_certs_only([]).no_proxy();
-    } else {
-        client = client.tls_certs_merge(certificates.iter().cloned());
-    }
-    let mut request = client.build()?.get(url);
+    let mut request = client_for(&url, certificates)?.get(url);
     if let Some(token) = token.filter(|_| !is_plain) {
         request = request.bearer_auth(token.text.as_str());
     }
-    let mut response = request.send().await?;
+    let response = request.send().await?;
     if !response.status().is_success() {
         let advice = match response.status().as_u16() {
             401 | 403 => "; if it requires a bearer token, check the setting oidc_token_file",
@@ -179,6 +193,23 @@ async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToke
         };
         return Err(format!("{} returned {}{advice}", response.url(), response.status()).into());
     }
+    Ok(serde_json::from_slice(&read_document(response).await?)?)
+}
+
+fn client_for(url: &Url, certificates: &[Certificate]) -> reqwest::Result<reqwest::Client> {
+    let client = reqwest::Client::builder()
+        .redirect(reqwest::redirect::Policy::none())
+        .timeout(FETCH_TIMEOUT);
+    if url.scheme() == "http" {
+        // Minimal systems have no CA certificates, and a proxy could tamper with keys that are fetched
+        // without TLS.
+        client.tls_certs_only([]).no_proxy().build()
+    } else {
+        client.tls_certs_merge(certificates.iter().cloned()).build()
+    }
+}
+
+async fn read_document(mut response: reqwest::Response) -> FetchResult<Vec<u8>> {
     let mut bytes = Vec::new();
     while let Some(chunk) = response.chunk().await? {
         if bytes.len() + chunk.len() > DOCUMENT_BYTES_MAX {
@@ -186,5 +217,5 @@ async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToke
         }
         bytes.extend_from_slice(&chunk);
     }
-    Ok(serde_json::from_slice(&bytes)?)
+    Ok(bytes)
 }

@@ -11,8 +11,10 @@ use ullage_s3_protocol::Head;
 
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; \
     media-src 'self' blob:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
+    frame-src 'self'; require-trusted-types-for 'script'; trusted-types 'none'";
 const DATA_POLICY: &str = "default-src 'none'; frame-ancestors 'none'; sandbox allow-downloads";
+/// Has no `sandbox`, which disables the PDF viewer in some browsers.
+const PDF_POLICY: &str = "default-src 'none'; form-action 'none'; frame-ancestors 'self'";
 
 /// Rejects requests that the browser marks as coming from another origin. Browsers only send this header over
 /// HTTPS and to loopback addresses. Elsewhere, the token and [`guard_data`] are the only protection.
@@ -79,6 +81,15 @@ pub(super) fn guard_data(method: &Method, headers: &mut HeaderMap) {
             HeaderValue::from_static("attachment"),
         );
     }
+}
+
+/// Sets the security headers for an object that the page shows in a frame. The fixed content type and `nosniff`
+/// ensure that only the browser's PDF viewer interprets the bytes, even if they are HTML. The viewer has no
+/// access to the console's origin.
+pub(super) fn guard_pdf(headers: &mut HeaderMap) {
+    guard(headers, PDF_POLICY, "no-store");
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/pdf"));
+    headers.insert(header::CONTENT_DISPOSITION, HeaderValue::from_static("inline"));
 }
 
 fn guard(headers: &mut HeaderMap, policy: &'static str, caching: &'static str) {

@@ -1,12 +1,12 @@
 //! Presigned URLs for objects. The web page cannot create them because it does not keep the secret key. A
 //! link has the permissions that its creator has when the link is used.
 
+use super::forward::UserSigner;
 use crate::api::admin::error::{AdminError, Result};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use ullage_s3_client::signing;
-use ullage_s3_client::signing::Signer;
 use ullage_s3_protocol::limits::PRESIGNED_SECONDS_MAX;
 use ullage_s3_protocol::percent::{Slash, encode};
 
@@ -23,6 +23,19 @@ pub(super) struct LinkRequest {
     endpoint: Option<String>,
 }
 
+impl LinkRequest {
+    /// Rejects a link that would stop working early because the temporary keys that sign it expire in `ttl_ms`.
+    pub(super) fn require_expiry_within(&self, ttl_ms: u64) -> Result<()> {
+        if self.seconds <= ttl_ms / 1000 {
+            return Ok(());
+        }
+        Err(AdminError::invalid(format!(
+            "a link cannot outlast your role's session, which ends in {} min: choose a shorter time",
+            ttl_ms / 60_000
+        )))
+    }
+}
+
 /// The response body of `POST /console/api/link`.
 #[derive(Serialize)]
 pub(super) struct Link {
@@ -30,7 +43,7 @@ pub(super) struct Link {
 }
 
 /// Creates a presigned URL. Fails with 400 if the request is invalid.
-pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &Signer) -> Result<Link> {
+pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &UserSigner) -> Result<Link> {
     if !(1..=PRESIGNED_SECONDS_MAX).contains(&request.seconds) {
         return Err(AdminError::invalid(
             "a link must be valid for between 1 second and 7 days",
@@ -46,16 +59,23 @@ pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &Sign
     })?;
     let endpoint = request.endpoint.filter(|text| !text.trim().is_empty()).or(s3_url);
     let origin = origin(&endpoint.unwrap_or_default())?;
-    let version = signing::query(request.version_id.iter().map(|id| ("versionId", id.as_str())));
+    let version = request.version_id.as_deref().map(|id| ("versionId", id));
+    let token = signer
+        .session_token
+        .as_deref()
+        .map(|token| ("X-Amz-Security-Token", token));
+    let query = signing::query(version.into_iter().chain(token));
     let url = |slash| {
         format!(
-            "{origin}/{}/{}?{version}",
+            "{origin}/{}/{}?{query}",
             encode(&request.bucket, Slash::Encode),
             encode(&request.key, slash)
         )
     };
-    let signature = signer.presign(&url(Slash::Keep), Duration::from_secs(request.seconds))?;
-    let separator = if version.is_empty() { "" } else { "&" };
+    let signature = signer
+        .keys
+        .presign(&url(Slash::Keep), Duration::from_secs(request.seconds))?;
+    let separator = if query.is_empty() { "" } else { "&" };
     Ok(Link {
         url: format!("{}{separator}{signature}", url(slash)),
     })

@@ -2,14 +2,17 @@
 //! signs each browser request with the keys of the signed-in user and forwards it to S3, IAM or the admin
 //! API. This file defines the order of the checks.
 //!
-//! Every request needs a session, except for the static files (`assets.rs`) and the sign-in request.
+//! Every request needs a session, except for the static files (`assets.rs`) and [`PUBLIC_ROUTES`].
 
+mod archive;
 mod assets;
 mod browser;
 mod forward;
 mod link;
+mod person;
 mod session;
 mod sign_in;
+mod single_sign_on;
 
 use super::AdminApi;
 use super::error::{AdminError, Result};
@@ -20,21 +23,32 @@ use crate::api::io::request_body::{RequestBody, anonymous_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::ServerMetrics;
 use crate::api::s3::pipeline::S3Api;
+use crate::config::SingleSignOn;
 use crate::memory::Budget;
 use crate::proxies::Peer;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use http::request::Parts;
-use http::{Method, Request, Response};
+use http::{Method, Request, Response, StatusCode};
 use hyper::body::Incoming;
 use session::SignedOutSessions;
 use sign_in::ConsoleUser;
 use std::sync::Arc;
+use tokio::sync::Semaphore;
+use tracing::{Instrument as _, Span};
 use ullage_admin_api::{SERVICE, parse_json};
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Head, RequestIds};
 
 /// The path prefix of the routes that the web page calls.
 const API: &str = "/console/api";
+/// The routes under [`API`] that need no session: signing in with keys, and describing, starting and finishing
+/// single sign-on.
+const PUBLIC_ROUTES: [(&str, &str); 4] = [
+    ("POST", "/session"),
+    ("GET", "/sso"),
+    ("POST", "/sso"),
+    ("PUT", "/sso"),
+];
 /// Maximum size of a request body for the console's own routes: enough for a 1024-byte key with every byte
 /// escaped, plus a few names.
 const DOCUMENT_BYTES_MAX: u64 = 8 * 1024;
@@ -49,6 +63,11 @@ pub(crate) struct Console {
     /// Memory budget for request bodies from clients that have not signed in yet.
     anonymous: Budget,
     signed_out: SignedOutSessions,
+    /// A process with invalid settings does not start, so this is an error only if they were not checked.
+    single_sign_on: std::result::Result<Option<SingleSignOn>, String>,
+    /// Limits the token requests to the identity provider.
+    exchanges: Semaphore,
+    archives: Budget,
 }
 
 /// The API that handles a request once it has passed the checks.
@@ -57,16 +76,21 @@ enum ConsoleDestination<'a> {
     S3(Parts),
     /// The admin API, in the same way.
     Admin(Parts),
-    /// The console itself, for this user. `None` for a sign-in request.
+    /// The console itself, for this user. `None` for one of [`PUBLIC_ROUTES`].
     Console(Option<ConsoleUser<'a>>),
 }
 
 impl Api for Console {
     async fn respond(self: Arc<Self>, request: Request<Incoming>, peer: Peer) -> Response<ResponseBody> {
-        if route_of(request.uri()).is_some() {
+        if let Some(route) = route_of(request.uri()) {
+            let is_pdf = route == "/pdf";
             let method = request.method().clone();
             let mut response = self.call(request, peer).await;
-            browser::guard_data(&method, response.headers_mut());
+            if is_pdf {
+                browser::guard_pdf(response.headers_mut());
+            } else {
+                browser::guard_data(&method, response.headers_mut());
+            }
             return response;
         }
         let (parts, incoming) = request.into_parts();
@@ -85,6 +109,9 @@ impl Console {
     pub(crate) fn new(admin: AdminApi, s3: Arc<S3Api>, metrics: Arc<ServerMetrics>) -> Self {
         Self {
             shared: Arc::clone(&admin.shared),
+            single_sign_on: SingleSignOn::of(&admin.shared.config),
+            exchanges: Semaphore::new(single_sign_on::EXCHANGES_MAX),
+            archives: archive::memory(),
             admin: Arc::new(admin),
             s3,
             metrics,
@@ -102,19 +129,22 @@ impl Console {
         Box::pin(async move {
             let (parts, incoming) = request.into_parts();
             match self.admit(&parts).await {
-                Ok(ConsoleDestination::S3(signed)) => {
+                Ok((ConsoleDestination::S3(signed), span)) => {
                     Arc::clone(&self.s3)
                         .respond(Request::from_parts(signed, incoming), peer)
+                        .instrument(span)
                         .await
                 }
-                Ok(ConsoleDestination::Admin(signed)) => {
+                Ok((ConsoleDestination::Admin(signed), span)) => {
                     Arc::clone(&self.admin)
                         .respond(Request::from_parts(signed, incoming), peer)
+                        .instrument(span)
                         .await
                 }
-                Ok(ConsoleDestination::Console(user)) => {
+                Ok((ConsoleDestination::Console(user), span)) => {
                     let mut body = self.body(&parts, incoming);
-                    let response = into_response(self.perform(&parts, &mut body, user, peer).await);
+                    let result = Box::pin(self.perform(&parts, &mut body, user, peer));
+                    let response = into_response(result.instrument(span).await);
                     finish_response(&parts, body, response).await
                 }
                 Err(error) => {
@@ -124,22 +154,26 @@ impl Console {
         })
     }
 
-    /// Checks the request's origin, session and CSRF token. Does not read the body.
-    async fn admit(&self, parts: &Parts) -> Result<ConsoleDestination<'_>> {
+    /// Checks the request's origin, session and CSRF token. Does not read the body. Also returns the span
+    /// for the request's audit records.
+    async fn admit(&self, parts: &Parts) -> Result<(ConsoleDestination<'_>, Span)> {
         let head = Head::parse(parts, &self.admin.endpoint)?;
         let route = route_of(&parts.uri).unwrap_or_default();
         browser::require_same_origin(&head)?;
-        if route == "/session" && parts.method == Method::POST {
-            browser::require_json(&head)?;
-            return Ok(ConsoleDestination::Console(None));
+        if PUBLIC_ROUTES.contains(&(parts.method.as_str(), route)) {
+            if parts.method != Method::GET {
+                browser::require_json(&head)?;
+            }
+            return Ok((ConsoleDestination::Console(None), Span::none()));
         }
         let user = self.signed_in(&head).await?;
         // Downloads and previews cannot send the token, and a freshly loaded page does not have it yet.
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
-        if !(is_read && matches!(route, "/s3" | "/session")) {
+        if !(is_read && matches!(route, "/s3" | "/pdf" | "/zip" | "/session")) {
             user.require_token(&head)?;
         }
-        Ok(if route == "/s3" {
+        let span = user.audit_span();
+        let destination = if route == "/s3" || (is_read && route == "/pdf") {
             let target = forward::s3_target(&head)?;
             // Do not use the console's host name, which could be mistaken for that of a bucket or a website.
             ConsoleDestination::S3(forward::signed(
@@ -150,6 +184,10 @@ impl Console {
                 None,
             )?)
         } else if route.starts_with("/v1/") {
+            if user.is_role() {
+                let message = "this page is not available to roles: sign in with a user's access key";
+                return Err(AdminError::new(StatusCode::FORBIDDEN, "AccessDenied", message));
+            }
             let target = forward::target(route, &head, &[]);
             ConsoleDestination::Admin(forward::signed(
                 &head,
@@ -160,7 +198,8 @@ impl Console {
             )?)
         } else {
             ConsoleDestination::Console(Some(user))
-        })
+        };
+        Ok((destination, span))
     }
 
     async fn perform(
@@ -171,17 +210,29 @@ impl Console {
         peer: Peer,
     ) -> Result<Response<ResponseBody>> {
         let head = Head::parse(parts, &self.admin.endpoint)?;
+        let route = (parts.method.as_str(), route_of(&parts.uri).unwrap_or_default());
         let Some(user) = user else {
-            let keys = document(&head, body, DOCUMENT_BYTES_MAX, &self.anonymous).await?;
-            return self.sign_in(&head, &parse_json(&keys)?, peer).await;
+            let document = document(&head, body, DOCUMENT_BYTES_MAX, &self.anonymous).await?;
+            return match route {
+                ("POST", "/session") => self.sign_in(&head, &parse_json(&document)?, peer).await,
+                ("GET", "/sso") => self.describe_sso(),
+                ("POST", "/sso") => self.start_sso().await,
+                ("PUT", "/sso") => Box::pin(self.finish_sso(&head, &parse_json(&document)?, peer)).await,
+                _ => Err(AdminError::not_found("no such API route")),
+            };
         };
         let memory = &self.admin.documents;
-        match (parts.method.as_str(), route_of(&parts.uri).unwrap_or_default()) {
+        match route {
             ("GET", "/session") => self.show(&head, &user),
             ("PUT", "/session") => self.renew(&head, user, peer),
             ("DELETE", "/session") => self.sign_out(&head, &user, peer),
+            ("GET", "/zip") => Box::pin(self.archive(&head, &user, peer)).await,
             ("POST", "/link") => {
-                let link_request = parse_json(&document(&head, body, DOCUMENT_BYTES_MAX, memory).await?)?;
+                let link_request: link::LinkRequest =
+                    parse_json(&document(&head, body, DOCUMENT_BYTES_MAX, memory).await?)?;
+                if user.is_role() {
+                    link_request.require_expiry_within(user.credentials_ttl_ms(self.shared.clock.wall()))?;
+                }
                 let link = link::create(
                     link_request,
                     self.shared.s3.url(head.host()),
@@ -206,21 +257,26 @@ impl Console {
         peer: Peer,
     ) -> Result<Response<ResponseBody>> {
         let signed = forward::signed(head, head.host(), "/", &self.signer(user, "iam"), Some(&form))?;
-        let iam_request = iam::IncomingIamRequest {
-            shared: &self.shared,
-            store: self.shared.store().ok_or_else(AdminError::starting)?,
-            metrics: &self.metrics,
-            head: &Head::parse(&signed, &self.admin.endpoint)?,
-            peer,
-            request_id: self.shared.random.number(),
-            memory: &self.admin.documents,
-        };
+        let signed_head = Head::parse(&signed, &self.admin.endpoint)?;
+        let iam_request = self.iam_request(&signed_head, peer)?;
         let ids = RequestIds {
             request_id: format!("{:016X}", iam_request.request_id),
             host_id: String::new(),
         };
         let reply = iam_request.respond_to_form(form).await;
         Ok(reply.into_http(head.method(), &ids).map(ResponseBody::whole))
+    }
+
+    fn iam_request<'a>(&'a self, head: &'a Head<'a>, peer: Peer) -> Result<iam::IncomingIamRequest<'a>> {
+        Ok(iam::IncomingIamRequest {
+            shared: &self.shared,
+            store: self.shared.store().ok_or_else(AdminError::starting)?,
+            metrics: &self.metrics,
+            head,
+            peer,
+            request_id: self.shared.random.number(),
+            memory: &self.admin.documents,
+        })
     }
 }
 

@@ -1,6 +1,6 @@
 //! Console sessions. The whole session is stored in its cookie, authenticated by a MAC that is keyed with the
 //! user's secret key. Every gateway in the cluster therefore accepts it, and it ends when its access key
-//! becomes invalid.
+//! becomes invalid. After single sign-on, the keys are temporary ones (`person.rs`).
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 const IDLE_TIMEOUT_MS: u64 = 30 * 60 * 1000;
 /// A session expires this long after it began. This limit and [`IDLE_TIMEOUT_MS`] are from NIST SP 800-63B
 /// (revision 3), section 4.2.3.
-const LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
+pub(super) const LIFETIME_MS: u64 = 12 * 60 * 60 * 1000;
 /// Maximum number of signed-out sessions that a gateway remembers. The oldest is evicted first.
 const SIGNED_OUT_MAX: usize = 100_000;
 
@@ -22,6 +22,8 @@ const SIGNED_OUT_MAX: usize = 100_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Session {
     pub(super) access_key: String,
+    /// The sealed token of the access key, if that is temporary.
+    pub(super) session_token: Option<String>,
     id: u64,
     began_ms: u64,
     renewed_ms: u64,
@@ -32,6 +34,7 @@ impl Session {
     pub(super) fn begin(access_key: &str, id: u64, now: WallTime) -> Self {
         Self {
             access_key: access_key.to_owned(),
+            session_token: None,
             id,
             began_ms: now.0,
             renewed_ms: now.0,
@@ -51,26 +54,31 @@ impl Session {
         end.saturating_sub(now.0)
     }
 
-    /// Returns the cookie's value: `KEY.ID.START_TIME.RENEWAL_TIME.MAC`.
+    /// Returns the cookie's value: `KEY.ID.START_TIME.RENEWAL_TIME[.SESSION_TOKEN].MAC`.
     pub(super) fn cookie(&self, secret: &str) -> String {
-        let fields = format!(
+        let mut fields = format!(
             "{}.{}.{}.{}",
             BASE64.encode(&self.access_key),
             self.id,
             self.began_ms,
             self.renewed_ms
         );
+        if let Some(token) = &self.session_token {
+            fields = format!("{fields}.{token}");
+        }
         format!("{fields}.{}", mac("ullage console cookie 1", secret, &fields))
     }
 
     /// The inverse of [`Session::cookie`]. Does not verify the MAC.
     pub(super) fn parse(cookie: &str) -> Option<Self> {
-        let mut fields = cookie.split('.');
+        let (fields, _mac) = cookie.rsplit_once('.')?;
+        let mut fields = fields.split('.');
         Some(Self {
             access_key: String::from_utf8(BASE64.decode(fields.next()?).ok()?).ok()?,
             id: fields.next()?.parse().ok()?,
             began_ms: fields.next()?.parse().ok()?,
             renewed_ms: fields.next()?.parse().ok()?,
+            session_token: fields.next().map(str::to_owned),
         })
     }
 

@@ -1,6 +1,8 @@
 //! Signing in and out, and authenticating a request by its session cookie.
 
 use super::Console;
+use super::forward::UserSigner;
+use super::person::{Federation, Person};
 use super::session::{Session, constant_time_eq};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::response::{JSON, buffered_response, json};
@@ -12,7 +14,9 @@ use crate::proxies::Peer;
 use http::uri::Authority;
 use http::{HeaderValue, Response, StatusCode, header};
 use serde::{Deserialize, Serialize};
-use tracing::info;
+use std::sync::Arc;
+use tracing::{Span, info};
+use ullage_model::cluster_time::WallTime;
 use ullage_s3_client::signing::Signer;
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_s3_protocol::time::UnixMs;
@@ -34,7 +38,10 @@ pub(super) struct Keys {
 struct SessionView<'a> {
     user: &'a str,
     access_key: &'a str,
-    /// Whether these are the store's root keys.
+    /// Present after single sign-on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    person: Option<&'a Person>,
+    /// Whether the session has the permissions of the store's root keys.
     root: bool,
     token: String,
     expires_in_seconds: u64,
@@ -47,13 +54,15 @@ struct SessionView<'a> {
 pub(super) struct ConsoleUser<'a> {
     session: Session,
     identity: Identity<'a>,
+    /// `None` for a user who signed in with keys.
+    federation: Option<Box<Federation>>,
 }
 
 impl ConsoleUser<'_> {
     pub(super) fn require_token(&self, head: &Head<'_>) -> Result<()> {
         if constant_time_eq(
             head.header(TOKEN)?.unwrap_or_default(),
-            &self.session.token(self.identity.secret()),
+            &self.session.token(self.cookie_secret()),
         ) {
             return Ok(());
         }
@@ -61,8 +70,41 @@ impl ConsoleUser<'_> {
         Err(AdminError::new(StatusCode::FORBIDDEN, "InvalidToken", message))
     }
 
-    fn audit(&self, peer: Peer, event: &str) {
-        info!(target: AUDIT, user = self.identity.name(), access_key = self.session.access_key, address = %peer.address, "{event}");
+    pub(super) fn is_role(&self) -> bool {
+        self.person().is_some_and(|person| person.role.is_some())
+    }
+
+    /// Returns the time until the credentials from single sign-on expire, which renewal does not extend.
+    pub(super) fn credentials_ttl_ms(&self, now: WallTime) -> u64 {
+        self.federation
+            .as_ref()
+            .map_or(u64::MAX, |it| it.token.expires.0.saturating_sub(now.0))
+    }
+
+    pub(super) fn audit_span(&self) -> Span {
+        self.person().map_or_else(Span::none, Person::audit_span)
+    }
+
+    fn person(&self) -> Option<&Person> {
+        self.federation.as_ref().map(|it| &it.person)
+    }
+
+    fn cookie_secret(&self) -> &str {
+        self.federation
+            .as_ref()
+            .map_or(self.identity.secret(), |it| &it.token.secret)
+    }
+
+    /// Returns the access key with which the user's requests are signed.
+    fn access_key(&self) -> &str {
+        match &self.identity {
+            Identity::Root(keys) => &keys.access_key,
+            Identity::User(user) => &user.access_key,
+        }
+    }
+
+    pub(super) fn audit(&self, peer: Peer, event: &str) {
+        info!(target: AUDIT, user = self.identity.name(), access_key = self.access_key(), address = %peer.address, "{event}");
     }
 }
 
@@ -76,16 +118,35 @@ impl Console {
             && let Some(session) = Session::parse(cookie)
             && session.remaining_ms(self.shared.clock.wall()) > 0
             && !self.signed_out.contains(&session)
-            && let Some(identity) = self.key_owner(&session.access_key).await?
-            && session.is_authentic(cookie, identity.secret())
+            && let Some(user) = self.user_of(session).await?
+            && user.session.is_authentic(cookie, user.cookie_secret())
         {
-            return Ok(ConsoleUser { session, identity });
+            return Ok(user);
         }
         Err(AdminError::new(
             StatusCode::UNAUTHORIZED,
             "NoSession",
             "not signed in, or the session has expired: sign in again",
         ))
+    }
+
+    /// Looks up the owner of the session's credentials. Does not authenticate the session.
+    pub(super) async fn user_of(&self, session: Session) -> Result<Option<ConsoleUser<'_>>> {
+        let owner = match &session.session_token {
+            Some(sealed) => {
+                let owner = self.token_owner(&session.access_key, sealed).await?;
+                owner.map(|(identity, federation)| (identity, Some(Box::new(federation))))
+            }
+            None => self
+                .key_owner(&session.access_key)
+                .await?
+                .map(|identity| (identity, None)),
+        };
+        Ok(owner.map(|(identity, federation)| ConsoleUser {
+            session,
+            identity,
+            federation,
+        }))
     }
 
     /// Starts a session. An unknown access key and a wrong secret key fail with the same 403 error.
@@ -111,7 +172,11 @@ impl Console {
             ));
         };
         let session = Session::begin(access_key, self.shared.random.number(), self.shared.clock.wall());
-        let user = ConsoleUser { session, identity };
+        let user = ConsoleUser {
+            session,
+            identity,
+            federation: None,
+        };
         user.audit(peer, "signed in to the console");
         self.renew(head, user, peer)
     }
@@ -127,17 +192,20 @@ impl Console {
             self.show(head, &user)?,
             head,
             peer,
-            Some(&user.session.cookie(user.identity.secret())),
+            Some(&user.session.cookie(user.cookie_secret())),
         )
     }
 
     pub(super) fn show(&self, head: &Head<'_>, user: &ConsoleUser<'_>) -> Result<Response<ResponseBody>> {
+        let now = self.shared.clock.wall();
+        let remaining_ms = user.session.remaining_ms(now).min(user.credentials_ttl_ms(now));
         let view = SessionView {
             user: user.identity.name(),
-            access_key: &user.session.access_key,
+            access_key: user.access_key(),
+            person: user.person(),
             root: user.identity.caller().is_root(),
-            token: user.session.token(user.identity.secret()),
-            expires_in_seconds: user.session.remaining_ms(self.shared.clock.wall()).div_ceil(1000),
+            token: user.session.token(user.cookie_secret()),
+            expires_in_seconds: remaining_ms.div_ceil(1000),
             region: &self.shared.config.region,
             s3_url: self.shared.s3.url(head.host()),
             version: env!("CARGO_PKG_VERSION"),
@@ -162,15 +230,18 @@ impl Console {
     }
 
     /// Returns a signer for `service` that uses the user's keys.
-    pub(super) fn signer(&self, user: &ConsoleUser<'_>, service: &str) -> Signer {
-        let now = UnixMs(self.shared.clock.wall().0);
-        Signer::new(
-            &user.session.access_key,
+    pub(super) fn signer(&self, user: &ConsoleUser<'_>, service: &str) -> UserSigner {
+        let clock = Arc::clone(&self.shared.clock);
+        let keys = Signer::new(
+            user.access_key(),
             user.identity.secret(),
             &self.shared.config.region,
             service,
-        )
-        .with_clock(move || now)
+        );
+        UserSigner {
+            keys: keys.with_clock(move || UnixMs(clock.wall().0)),
+            session_token: user.session.session_token.clone().filter(|_| user.is_role()),
+        }
     }
 
     async fn key_owner(&self, access_key: &str) -> Result<Option<Identity<'_>>> {
