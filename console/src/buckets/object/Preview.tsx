@@ -1,8 +1,9 @@
 // Previews an object without executing its content. HTML is shown as source, and SVG is shown in an <img>, which
-// disables scripts.
+// disables scripts. A PDF is shown by the browser's own viewer, which is isolated from the console.
 
 import { useMemo, useState } from "preact/hooks";
 import { s3, s3Url } from "../../api/client";
+import { queryString } from "../../api/http";
 import { formatBytes } from "../../format";
 import { useLoad } from "../../hooks";
 import { Button, Card, Empty, Loaded, SelectField, visibleName } from "../../ui";
@@ -10,6 +11,7 @@ import { nameOf } from "../paths";
 import type { ObjectName } from "../s3/objects";
 import { decode, ENCODINGS, type Excerpt, guessEncoding } from "./encoding";
 
+const PDF = "application/pdf";
 const TEXT_BYTES_MAX = 128 * 1024;
 /** Larger images are loaded only on request. */
 const IMAGE_BYTES_MAX = 32 * 1024 * 1024;
@@ -31,6 +33,7 @@ const MEDIA_TYPES: [RegExp, string][] = [
   [/\.(og[ga]|opus)$/i, "audio/ogg"],
   [/\.(mp4|m4v|mov)$/i, "video/mp4"],
   [/\.(webm|mkv)$/i, "video/webm"],
+  [/\.pdf$/i, PDF],
 ];
 
 interface Props {
@@ -45,11 +48,13 @@ export function Preview(props: Props) {
   // Media that fails to load may be text. For example, browsers assign video/mp2t to TypeScript files.
   const [failed, setFailed] = useState(false);
   const type =
-    /^(image|audio|video)\/[\w.+-]+/.exec(headers.get("content-type")?.toLowerCase() ?? "")?.[0] ??
-    MEDIA_TYPES.find(([name]) => name.test(object.key))?.[1];
+    /^(image|audio|video)\/[\w.+-]+|^application\/pdf\b/.exec(
+      headers.get("content-type")?.toLowerCase() ?? "",
+    )?.[0] ?? MEDIA_TYPES.find(([name]) => name.test(object.key))?.[1];
   const content = () => {
     if (bytes === 0) return <Empty icon="file" title="This object is empty" />;
     if (!type || failed) return <TextPreview {...props} />;
+    if (type === PDF) return <PdfPreview {...props} />;
     // S3 ignores `etag`. It prevents the browser from showing a cached image after the key is overwritten.
     const src = s3Url({ ...object, "response-content-type": type, etag: headers.get("etag") ?? "" });
     const media = { class: "object-media", src, onError: () => setFailed(true) };
@@ -67,6 +72,34 @@ export function Preview(props: Props) {
   return <Card title="Preview">{content()}</Card>;
 }
 
+/** Waits for a click, because the viewer downloads the whole object and may run the document's form scripts. */
+function PdfPreview({ object, headers }: Props) {
+  const [shown, setShown] = useState(false);
+  const title = `PDF document (${formatBytes(headers.get("content-length") ?? 0)})`;
+  if (!navigator.pdfViewerEnabled) {
+    return (
+      <Empty icon="file" title={title}>
+        This browser has no PDF viewer. Download the object to open it.
+      </Empty>
+    );
+  }
+  if (!shown)
+    return (
+      <Empty
+        icon="file"
+        title={title}
+        action={<Button onClick={() => setShown(true)}>Load preview</Button>}
+      />
+    );
+  return (
+    <iframe
+      title={visibleName(nameOf(object.key))}
+      src={`api/pdf${queryString({ ...object })}#navpanes=0&view=FitH`}
+      style={{ width: "100%", height: "75vh", border: 0 }}
+    />
+  );
+}
+
 function TextPreview(props: Props) {
   const excerpt = useLoad((signal) => readExcerpt(props, signal), []);
   return (
@@ -77,11 +110,7 @@ function TextPreview(props: Props) {
 }
 
 function Text({ excerpt, type }: { excerpt: Excerpt; type: string }) {
-  // A PDF can start with valid text, but is not useful as a text preview.
-  const guess = useMemo(
-    () => (type === "application/pdf" ? undefined : guessEncoding(excerpt, type)),
-    [excerpt, type],
-  );
+  const guess = useMemo(() => guessEncoding(excerpt, type), [excerpt, type]);
   const [encoding, setEncoding] = useState(guess);
   if (!encoding) {
     return (
