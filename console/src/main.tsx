@@ -7,8 +7,9 @@ import "./styles/forms.css";
 import { render } from "preact";
 import { watchSession } from "./api/session";
 import { App } from "./app/App";
+import { finishSso } from "./app/sso";
 import { applyTheme } from "./app/ThemeSwitch";
 
 applyTheme();
-watchSession();
+finishSso().then(watchSession);
 render(<App />, document.getElementById("app") ?? document.body);

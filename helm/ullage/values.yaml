@@ -315,6 +315,8 @@ ingress:
   tls: []
 
 console:
+  # -- Existing Secret whose key `client-secret` holds the client secret for single sign-on. The other `console_oidc_*` settings go in `gateway.config`
+  oidcClientSecret: ""
   ingress:
     # -- Create an Ingress for the web console (only the path /console of the admin port)
     enabled: false

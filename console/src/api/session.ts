@@ -7,6 +7,8 @@ import { errorOf, send } from "./http";
 export interface Session {
   user: string;
   access_key: string;
+  /** Present after single sign-on. `role` is an ARN, or null if the person has the root user's permissions. */
+  person?: { name: string; subject: string; role: string | null };
   /** True only for the root user of the whole store, not for an account's root user. */
   root: boolean;
   token: string;
@@ -125,7 +127,7 @@ async function parseSession(response: Response): Promise<Session> {
 
 function activate(session: Session): void {
   const previous = sessionState.value.session;
-  if (previous && previous.access_key !== session.access_key) {
+  if (previous && identityOf(previous) !== identityOf(session)) {
     // A different user must not see or resume the previous user's work.
     sessionEnded(previous.token);
     reloadAtHome();
@@ -137,6 +139,11 @@ function activate(session: Session): void {
     () => checkSession().catch(() => sessionEnded(session.token)),
     (session.expires_in_seconds + 1) * 1000,
   );
+}
+
+/** A person's temporary access key changes with each sign-in. */
+function identityOf({ person, access_key }: Session): string {
+  return JSON.stringify(person ? [person.subject, person.role] : access_key);
 }
 
 function reloadAtHome(): void {

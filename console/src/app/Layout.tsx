@@ -10,7 +10,7 @@ import { SECTIONS, type Section, useListedSections } from "./sections";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function Layout() {
-  const { root, token } = useSession();
+  const { root, token, person } = useSession();
   const { path } = useRoute();
   const listed = useListedSections();
   const current = path.length ? SECTIONS.find((section) => section.path === path[0]) : listed[0];
@@ -27,7 +27,9 @@ export function Layout() {
     <div class="layout">
       <Sidebar sections={listed} current={current} onSkip={() => main.current?.focus()} />
       <main ref={main} tabIndex={-1} class="page">
-        {current && (root || current.nonRootAccess !== "denied") ? (
+        {current &&
+        (root || current.nonRootAccess !== "denied") &&
+        !(person?.role && current.deniedToRoles) ? (
           <Content key={current.path} section={current} />
         ) : (
           <UnavailablePage section={current} />
@@ -86,8 +88,9 @@ function Sidebar({
       <div class="signed-in">
         <div>
           <strong>
-            <Name value={session.user} />
+            <Name value={session.person?.name ?? session.user} />
           </strong>
+          {session.person && <p class="hint">as {session.person.role?.split("/").at(-1) ?? "root"}</p>}
           <p class="hint">Ullage {session.version}</p>
         </div>
         <ThemeSwitch />
@@ -121,7 +124,9 @@ function UnavailablePage({ section }: { section?: Section }) {
       <Card>
         {section ? (
           <Empty icon="lock" title="Access denied" action={home}>
-            Only the root user can view this page.
+            {section.deniedToRoles
+              ? "This page is not available to roles."
+              : "Only the root user can view this page."}
           </Empty>
         ) : (
           <Empty icon="search" title="This URL does not match any page" action={home} />

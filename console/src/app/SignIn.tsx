@@ -2,10 +2,11 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Session, signIn } from "../api/session";
 import { useAction } from "../hooks";
 import { Button, ErrorNotice, Notice, TextField } from "../ui";
+import { SingleSignOn } from "./SingleSignOn";
 import { ThemeSwitch } from "./ThemeSwitch";
 
 export function SignIn({ ended, startError }: { ended?: Session; startError: unknown }) {
-  const [accessKey, setAccessKey] = useState(ended?.access_key ?? "");
+  const [accessKey, setAccessKey] = useState(ended && !ended.person ? ended.access_key : "");
   const [secretKey, setSecretKey] = useState("");
   const { busy, error, run } = useAction();
   const form = useRef<HTMLFormElement>(null);
@@ -24,13 +25,17 @@ export function SignIn({ ended, startError }: { ended?: Session; startError: unk
         </div>
         <h1>Sign in to Ullage</h1>
         {ended && (
-          <Notice>Your session has ended. Sign in with the same key to continue where you left off.</Notice>
+          <Notice>
+            Your session has ended. Sign in with the same {ended.person ? "account" : "key"} to continue where
+            you left off.
+          </Notice>
         )}
         {!isSecureContext && (
           <Notice tone="warn">
             This connection is not encrypted. Sign in only on a network that you trust.
           </Notice>
         )}
+        {!startError && <SingleSignOn resuming={Boolean(ended?.person)} />}
         <TextField
           label="Access key"
           name="username"

@@ -24,6 +24,8 @@ interface Options {
   otherOrigins?: string[];
   /** Connects to the store through LAN_HOST. */
   lan?: boolean;
+  /** Keeps the target's URL, by not adding the proxy for ULLAGE_CONSOLE_DEV. */
+  direct?: boolean;
 }
 
 /**
@@ -37,9 +39,10 @@ export async function visit(
   options: Options = {},
 ): Promise<void> {
   const context = await newContext();
-  const proxy = process.env.ULLAGE_CONSOLE_DEV
-    ? await startProxy(target.adminUrl, 0, () => (devBundle ??= bundle({ minify: false })))
-    : undefined;
+  const proxy =
+    process.env.ULLAGE_CONSOLE_DEV && !options.direct
+      ? await startProxy(target.adminUrl, 0, () => (devBundle ??= bundle({ minify: false })))
+      : undefined;
   const url = new URL(`/console/${route}`, proxy?.url ?? target.adminUrl);
   if (options.lan) url.hostname = LAN_HOST;
   const problems = await collectProblems(context, [url.origin, ...(options.otherOrigins ?? [])]);

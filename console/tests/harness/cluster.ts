@@ -75,6 +75,10 @@ export class Cluster implements Target {
     return this.awaitReady(name, spawn("sh", ["-c", script, BINARY], { env }), adminAddress);
   }
 
+  logOf(name: string): string {
+    return this.services.get(name)?.log ?? assert.fail(`there is no service ${name}`);
+  }
+
   async kill(name: string): Promise<void> {
     const service = this.services.get(name) ?? assert.fail(`there is no service ${name}`);
     service.child.kill("SIGKILL");
@@ -106,17 +110,23 @@ export class Cluster implements Target {
       "raft-election-max-ms": "8000",
     };
     await Promise.all(nodes.map((node) => this.run(node.listen, "metad", { ...node, ...shared })));
-    const gateway = this.newHost();
+    const gateway = await this.startGateway("gateway");
     this.s3Url = `http://${gateway.listen}`;
     this.adminUrl = `http://${gateway["admin-listen"]}`;
-    await this.run("gateway", "gateway", {
+  }
+
+  async startGateway(name: string, flags: Record<string, string> = {}): Promise<Host> {
+    const gateway = this.newHost();
+    await this.run(name, "gateway", {
       ...gateway,
       metad: this.metad,
       "cluster-secret-file": "secret",
       "kek-file": "kek",
       "root-access-key": this.accessKey,
       "root-secret-key": this.secretKey,
+      ...flags,
     });
+    return gateway;
   }
 
   private async startVendor({ capacity = "1GiB", ...vendor }: VendorOptions): Promise<void> {

@@ -39,6 +39,7 @@ ingress:
   hosts: [s3.example.com, "*.s3.example.com"]
   tls: [{secretName: s3-tls, hosts: [s3.example.com]}]
 console:
+  oidcClientSecret: console-oidc
   ingress:
     enabled: true
     className: nginx

@@ -9,6 +9,10 @@
 {{- $_ := list $url $config.oidc_issuers | compact | join "," | set $config "oidc_issuers" }}
 {{- $config = merge $config (dict "oidc_ca_file" "/etc/ullage/issuer/ca.crt" "oidc_token_file" "/etc/ullage/issuer/token") }}
 {{- end }}
+{{- $clientSecret := (.Values.console).oidcClientSecret }}
+{{- if $clientSecret }}
+{{- $_ := set $config "console_oidc_client_secret_file" "/etc/ullage/console/client-secret" }}
+{{- end }}
 {{- /* Outside vendors address each gateway by its own name, which only a StatefulSet keeps. */}}
 {{- $published := (.Values.outsideVendors).enabled }}
 apiVersion: apps/v1
@@ -95,6 +99,9 @@ spec:
             {{- if $clusterIssuer }}
             - {name: cluster-issuer, mountPath: /etc/ullage/issuer, readOnly: true}
             {{- end }}
+            {{- if $clientSecret }}
+            - {name: console-oidc, mountPath: /etc/ullage/console, readOnly: true}
+            {{- end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         # Holds the gateway's identity, which must survive a container restart but not the Pod.
@@ -110,5 +117,8 @@ spec:
             sources:
               - serviceAccountToken: {path: token}
               - configMap: {name: kube-root-ca.crt, items: [{key: ca.crt, path: ca.crt}]}
+        {{- end }}
+        {{- if $clientSecret }}
+        - {name: console-oidc, secret: {secretName: {{ $clientSecret | quote }}, defaultMode: 0440}}
         {{- end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
