@@ -15,7 +15,7 @@ import {
   openObject,
   texts,
 } from "./buckets/steps";
-import { checkAppearance, eventually, s3, startStore, tryS3, visit } from "./harness";
+import { checkAppearance, createUser, eventually, s3, startStore, tryS3, visit } from "./harness";
 import { previewAppearance } from "./harness/appearance";
 import { expectError, follow, press, see } from "./harness/steps";
 
@@ -25,19 +25,19 @@ after(store.stop);
 const header = async (path: string, name: string) =>
   (await tryS3(store, "HEAD", path)).headers.get(`x-amz-${name}`);
 
-test("tags are edited, and locks apply to the version that the page shows", async () => {
+test("tags and locks apply to the version that the page shows", async () => {
   await s3(store, "PUT", "/vault", { headers: { "x-amz-bucket-object-lock-enabled": "true" } });
   await s3(store, "PUT", "/vault/deed", { body: "deed", headers: { "x-amz-tagging": "a=1&b=2" } });
   const shown = `/vault/deed?versionId=${await header("/vault/deed", "version-id")}`;
   await visit(store, "#/buckets/vault/object?key=deed", async (page) => {
     await press(page, "Edit tags");
+    await s3(store, "PUT", "/vault/deed", { body: "newer", headers: { "x-amz-tagging": "a=1&b=2" } });
     await press(page, "Remove tag 1");
     await complete(page, "Save", { "Value 1": "3" });
     assert.deepEqual(texts(await s3(store, "GET", `${shown}&tagging`), "Tag"), [
       "<Key>b</Key><Value>3</Value>",
     ]);
     await see(page, "b: 3");
-    await s3(store, "PUT", "/vault/deed", { body: "newer" });
     for (const [verb, status] of [
       ["Place", "ON"],
       ["Remove", "OFF"],
@@ -117,6 +117,63 @@ test("a copy gets the destination's KMS key and keeps it, and consent to replace
     await complete(page, "Copy", { "Destination bucket": "from" });
     assert.equal(await header("/from/new", "server-side-encryption"), "aws:kms");
     assert.deepEqual(await keysOf(store, "from"), ["file", "new"]);
+  });
+});
+
+test("a copy or rename warns that suspended versioning replaces null versions", async () => {
+  await createBucket(store, "paused", ["file"]);
+  for (const status of ["Enabled", "Suspended"]) {
+    await configure(
+      store,
+      "/paused?versioning",
+      `<VersioningConfiguration><Status>${status}</Status></VersioningConfiguration>`,
+    );
+    if (status === "Enabled") await s3(store, "PUT", "/paused/file", { body: "newer" });
+  }
+  await visit(store, "#/buckets/paused/object?key=file", async (page) => {
+    await press(page, "Copy");
+    await see(page, /Versioning is suspended.*“null” version of the new key/);
+    await complete(page, "Cancel");
+    await press(page, "Rename");
+    await see(page, /Versioning is suspended.*“null” version of both the old and the new key/);
+    assert.equal(await s3(store, "GET", "/paused/file?versionId=null"), "file");
+    await complete(page, "Rename", { "New key": "moved" });
+    assert.equal(await header("/paused/file?versionId=null", "delete-marker"), "true");
+  });
+});
+
+test("a copy shows the destination's default retention, or what the user may not check", async () => {
+  await createBucket(store, "drafts", ["file"]);
+  await s3(store, "PUT", "/records", { headers: { "x-amz-bucket-object-lock-enabled": "true" } });
+  await configure(
+    store,
+    "/records?object-lock",
+    "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>" +
+      "<Mode>COMPLIANCE</Mode><Years>7</Years></DefaultRetention></Rule></ObjectLockConfiguration>",
+  );
+  await visit(store, "#/buckets/drafts/object?key=file", async (page) => {
+    await press(page, "Copy");
+    await page.getByLabel("Destination bucket").fill("missing");
+    await see(page, "bucket does not exist");
+    await page.getByLabel("Destination bucket").fill("records");
+    await see(page, "locked for 7 years, in compliance mode");
+    assert.ok(await page.getByRole("dialog").getByRole("button", { name: "Copy" }).isDisabled());
+    await complete(page, "Copy", { "to confirm": "compliance" });
+    assert.equal(await header("/records/file", "object-lock-mode"), "COMPLIANCE");
+  });
+  const clerk = await createUser(store, "clerk", {
+    Statement: [
+      { Effect: "Allow", Action: "s3:*", Resource: "arn:aws:s3:::drafts*" },
+      { Effect: "Allow", Action: "s3:PutObject", Resource: "arn:aws:s3:::records/*" },
+    ],
+  });
+  await visit(clerk, "#/buckets/drafts/object?key=file", async (page) => {
+    await press(page, "Copy");
+    await page.getByLabel("Destination bucket").fill("records");
+    for (const text of ["Public status unknown", "The copy may be locked", "If it is suspended"])
+      await see(page, text);
+    await complete(page, "Copy", { "New key": "second" });
+    assert.deepEqual(await keysOf(store, "records"), ["file", "second"]);
   });
 });
 

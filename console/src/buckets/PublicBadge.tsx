@@ -34,10 +34,17 @@ export function usePublicCause(bucket: string): Resource<string> {
   return cause;
 }
 
-/** Renders nothing for a private or missing bucket, or one that the user may not list. */
-export function PublicBadge({ bucket, label = "Public" }: { bucket: string; label?: string }) {
+interface Props {
+  bucket: string;
+  label?: string;
+  /** Shows the status as unknown, instead of nothing, if the user may not list the bucket. */
+  showDenied?: boolean;
+}
+
+/** Renders nothing for a private or missing bucket. */
+export function PublicBadge({ bucket, label = "Public", showDenied }: Props) {
   const { data: cause, error } = usePublicCause(bucket);
-  if (error && !hasStatus(error, 400, 403, 404))
+  if (error && !hasStatus(error, 400, 404) && (showDenied || !hasStatus(error, 403)))
     return <Badge title={messageOf(error)}>Public status unknown</Badge>;
   if (!cause) return null;
   return (

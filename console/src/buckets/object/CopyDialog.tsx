@@ -3,13 +3,15 @@
 import { useState } from "preact/hooks";
 import { useLoad } from "../../hooks";
 import { navigate } from "../../router";
-import { Checkbox, ErrorNotice, FormDialog, TextField, toast } from "../../ui";
+import { Checkbox, Confirm, ErrorNotice, TextField, toast } from "../../ui";
 import { PublicBadge } from "../PublicBadge";
 import { objectHref } from "../paths";
 import { listBuckets } from "../s3/buckets";
 import { copyObject, DestinationExists, renameObject } from "../s3/copy";
 import { ignoreStatus } from "../s3/errors";
+import { retention } from "../s3/lock";
 import type { ObjectName } from "../s3/objects";
+import { CopyWarnings, loadProtection } from "./CopyWarnings";
 
 interface Props {
   verb: "Copy" | "Rename";
@@ -28,6 +30,12 @@ export function CopyDialog({ verb, source, head, onClose }: Props) {
     isCopy && head.get("x-amz-server-side-encryption") !== "aws:kms",
   );
   const { bucket, key } = destination;
+  // The result is null while the name is not that of a bucket, which is normal during typing.
+  const protection = useLoad(
+    async (signal) => (bucket && (await ignoreStatus([400, 404], loadProtection(bucket, signal)))) || null,
+    [bucket],
+  );
+  const compliance = retention(protection.data?.lock ?? undefined).mode === "COMPLIANCE";
   const edit = (change: Partial<ObjectName>) => {
     setDestination({ ...destination, ...change });
     setReplace(undefined);
@@ -51,11 +59,12 @@ export function CopyDialog({ verb, source, head, onClose }: Props) {
     navigate(objectHref(bucket, key), { replace: !isCopy });
   };
   return (
-    <FormDialog
+    <Confirm
       title={`${verb} this object`}
       action={verb}
-      danger={replace}
-      disabled={bucket === source.bucket && key === source.key}
+      danger={replace || compliance || protection.data?.versioning === "suspended"}
+      confirmText={compliance ? "compliance" : undefined}
+      disabled={!protection.data || (bucket === source.bucket && key === source.key)}
       onSubmit={submit}
       onClose={onClose}
     >
@@ -78,10 +87,13 @@ export function CopyDialog({ verb, source, head, onClose }: Props) {
       {(isCopy || head.has("x-amz-version-id")) && (
         <p class="muted">
           {!isCopy &&
-            "In a versioned bucket, the object is copied and then deleted. Earlier versions stay under the old key. "}
-          The copy keeps the metadata, tags and class, but not the ACL or object lock.
+            "In a versioned bucket, the object is copied and then deleted. Versions that were created while versioning was enabled stay under the old key. "}
+          The copy keeps the metadata, tags and class, but not the original's ACL, retention or legal hold.
         </p>
       )}
+      {bucket && protection.data === null && <p class="muted">The destination bucket does not exist.</p>}
+      {protection.data && <CopyWarnings {...protection.data} isCopy={isCopy} />}
+      <ErrorNotice error={protection.error} retry={protection.reload} />
       {replace !== undefined && (
         <Checkbox
           label="Replace the existing object"
@@ -90,7 +102,7 @@ export function CopyDialog({ verb, source, head, onClose }: Props) {
           onChange={setReplace}
         />
       )}
-    </FormDialog>
+    </Confirm>
   );
 }
 
@@ -100,7 +112,7 @@ function BucketField({ value, onChange }: { value: string; onChange: (bucket: st
     <>
       <TextField
         label="Destination bucket"
-        hint={value && <PublicBadge bucket={value} label="Public bucket" />}
+        hint={value && <PublicBadge bucket={value} label="Public bucket" showDenied />}
         suggestions={buckets.data?.map((it) => it.name)}
         required
         value={value}

@@ -85,7 +85,10 @@ export function ObjectPage({ object }: { object: ObjectName }) {
                 <Details object={object} headers={headers} />
               </div>
               <div class="bucket-cards">
-                <ObjectTags key={`${shownVersion}/${headers.get("last-modified")}`} object={object} />
+                <ObjectTags
+                  key={`${shownVersion}/${headers.get("last-modified")}`}
+                  object={{ bucket, key, versionId: shownVersion ?? versionId }}
+                />
                 {shownVersion && (
                   <ObjectLock key={shownVersion} version={{ bucket, key, versionId: shownVersion }} />
                 )}

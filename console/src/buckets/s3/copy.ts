@@ -1,6 +1,8 @@
 // Copies and renames an object on the server. A copy in the same class and with the same type of encryption shares
 // the source's data, so it has no size limit. Every request is conditional: the source must still be the object
 // that the user saw, and the destination must not exist unless the user has agreed to replace it.
+// These conditions cover only current versions. While versioning is suspended, a copy or a delete also replaces an
+// older null version, so the caller must warn the user.
 
 import { s3, s3Xml } from "../../api/client";
 import { ApiError } from "../../api/http";

@@ -3,11 +3,11 @@
 import { useState } from "preact/hooks";
 import { s3 } from "../../api/client";
 import { requireUnchanged } from "../../api/unchanged";
-import { plural } from "../../format";
 import { useLoad } from "../../hooks";
 import { Badge, Button, Confirm, FormDialog, Loaded, Notice, SelectField } from "../../ui";
 import { getVersioning, setVersioning, type Versioning } from "../s3/buckets";
-import { readDocument, withChecksum, XmlNode } from "../s3/document";
+import { withChecksum, XmlNode } from "../s3/document";
+import { describeLock, RETENTION, readLock, retention } from "../s3/lock";
 import { NumberField } from "./NumberField";
 import { SettingCard } from "./SettingCard";
 
@@ -29,7 +29,6 @@ const MODES = [
   ["GOVERNANCE", "Governance: users with permission can bypass it"],
   ["COMPLIANCE", "Compliance: no user can bypass it"],
 ] as const;
-const RETENTION = "Rule/DefaultRetention";
 
 export function VersioningBadge({ versioning }: { versioning: Versioning }) {
   return <Badge tone={VERSIONING[versioning].tone}>{VERSIONING[versioning].label}</Badge>;
@@ -81,7 +80,7 @@ export function Protection({ bucket }: { bucket: string }) {
           {(current) =>
             current ? (
               <p>
-                <Badge tone="good">Enabled</Badge> {describe(current)}
+                <Badge tone="good">Enabled</Badge> {describeLock(current)}
               </p>
             ) : (
               <p>
@@ -113,22 +112,6 @@ export function Protection({ bucket }: { bucket: string }) {
       )}
     </>
   );
-}
-
-function readLock(bucket: string, signal?: AbortSignal): Promise<XmlNode | null> {
-  return readDocument({ bucket, "object-lock": "" }, signal);
-}
-
-function retention(lock: XmlNode | undefined) {
-  const get = (name: string) => lock?.get(`${RETENTION}/${name}`) ?? "";
-  const unit = get("Years") ? "Years" : "Days";
-  return { mode: get("Mode"), unit, period: get(unit) };
-}
-
-function describe(lock: XmlNode): string {
-  const { mode, unit, period } = retention(lock);
-  if (!mode) return "There is no default retention. Retention is set per object.";
-  return `New versions are locked for ${plural(Number(period), unit === "Days" ? "day" : "year")}, in ${mode.toLowerCase()} mode.`;
 }
 
 function LockDialog({
