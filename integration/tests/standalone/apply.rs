@@ -371,7 +371,7 @@ async fn applies_groups_managed_policies_and_boundaries() -> anyhow::Result<()> 
         ("tags: {team: legal}", [403, 200]),
         ("boundary: none", [200, 200]),
         ("enabled: false", [403, 403]),
-        ("enabled: true, secret_key: the-secret-of-ann", [200, 200]),
+        ("enabled: true", [200, 200]),
         ("groups: []", [403, 403]),
         ("policies: [read-all]", [200, 200]),
     ] {
@@ -388,5 +388,69 @@ async fn applies_groups_managed_policies_and_boundaries() -> anyhow::Result<()> 
         );
     }
     assert_eq!(reads().await?, [403, 200]);
+    Ok(())
+}
+
+/// Applies these settings to the user `ann`, together with a managed policy `all` that allows everything.
+fn apply_to_ann(store: &Standalone, settings: &str) -> anyhow::Result<Vec<String>> {
+    let all = "{name: all, statements: [{effect: Allow, action: 's3:*', resource: '*'}]}";
+    let document = format!("managed_policies: [{all}]\nusers: [{{access_key: ann, {settings}}}]");
+    changes(&apply(store, &document, &[])?)
+}
+
+async fn ann_can_read(store: &Standalone) -> anyhow::Result<bool> {
+    let keys = Credentials {
+        access_key: "ann".to_owned(),
+        secret_key: "first-secret".to_owned(),
+    };
+    Ok(S3::new(store.s3_address(), keys)
+        .get("sales", "key")
+        .await?
+        .status()
+        == 200)
+}
+
+async fn store_with_object() -> anyhow::Result<Standalone> {
+    let store = Standalone::start_default().await?;
+    store.s3()?.create_bucket("sales").await?;
+    store.s3()?.put("sales", "key", Body::Empty).await?;
+    Ok(store)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_secret_does_not_activate_old_secret() -> anyhow::Result<()> {
+    let store = store_with_object().await?;
+    let inactive = "secret_key: first-secret, policies: [all], enabled: false";
+    apply_to_ann(&store, inactive)?;
+    assert_eq!(apply_to_ann(&store, inactive)?, [""; 0]);
+    let result = apply_to_ann(&store, "secret_key: second-secret, enabled: true");
+    assert!(!ann_can_read(&store).await?);
+    let error = result.expect_err("the secret differs").to_string();
+    assert!(error.contains("cannot be verified"), "{error}");
+    apply_to_ann(&store, "enabled: true")?;
+    assert!(ann_can_read(&store).await?);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_run_does_not_grant_permissions_without_expiry() -> anyhow::Result<()> {
+    let store = store_with_object().await?;
+    let expiring = |operator: &str| {
+        let condition = json!({operator: {"aws:CurrentTime": "2200-01-01T00:00:00Z"}});
+        let deny = json!({"Effect": "Deny", "Action": "s3:*", "Resource": "*", "Condition": condition});
+        apply_to_ann(
+            &store,
+            &format!("secret_key: first-secret, policies: [all], policy: {{Statement: [{deny}]}}"),
+        )
+    };
+    for user in ["new user", "existing user"] {
+        // The gateway rejects this operator, which stops the run at the request that sets the expiry.
+        let error = expiring("Unknown").expect_err(user).to_string();
+        assert!(error.contains("invalid policy"), "{error}");
+        assert!(!ann_can_read(&store).await?, "{user}");
+        assert_eq!(expiring("DateGreaterThan")?, ["user ann changed: policy"]);
+        assert!(ann_can_read(&store).await?, "{user}");
+        apply_to_ann(&store, "policies: [], policy: none")?;
+    }
     Ok(())
 }

@@ -6,11 +6,11 @@ use super::iam;
 use crate::BadConfiguration;
 use crate::admin::client::{AdminApiError, Client};
 use crate::admin::credentials::Credentials;
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use reqwest::StatusCode;
 use serde::Serialize;
-use serde_json::Value;
 use serde_json::value::to_raw_value;
+use serde_json::{Value, json};
 use ullage_admin_api::buckets::{
     BucketDetails, BucketQuota, BucketSettingsUpdate, GetBucket, SetBucket, SetBucketQuota, VersioningUpdate,
 };
@@ -76,13 +76,17 @@ impl Change {
         Self::new(kind, name, false, vec![setting], vec![request])
     }
 
-    /// Combines a change to a user's own policy with one to its IAM settings. The IAM settings may restrict the policy, so they
-    /// are applied first, or immediately after the request that creates the user.
-    fn with_iam_settings(mut self, iam: Self) -> Self {
-        let position = usize::from(self.description.change == "made");
-        self.requests.splice(position..position, iam.requests);
+    /// Combines a change to a user's own policy with one to its IAM settings. Each may restrict the other, as a boundary or an
+    /// expiry date does, so neither order is safe. The first request therefore leaves the user without access, and the policy is
+    /// set last. For a new user, that first request is the one that creates it.
+    fn with_iam_settings(mut self, iam: Self) -> serde_json::Result<Self> {
+        if self.description.change != "made" {
+            self.requests
+                .insert(0, set_policy(&self.description.name, &in_progress_policy())?);
+        }
+        self.requests.splice(1..1, iam.requests);
         self.description.settings.extend(iam.description.settings);
-        self
+        Ok(self)
     }
 
     pub(super) async fn execute(self, client: &Client) -> anyhow::Result<()> {
@@ -110,7 +114,7 @@ pub(super) async fn changes(client: &Client, document: &Document) -> anyhow::Res
         for user in &document.users {
             let own = plan_user_change(client, document, user, &users, &keys).await?;
             changes.extend(match (own, iam::user_change(client, user).await?) {
-                (Some(own), Some(iam)) => Some(own.with_iam_settings(iam)),
+                (Some(own), Some(iam)) => Some(own.with_iam_settings(iam)?),
                 (own, iam) => own.or(iam),
             });
         }
@@ -296,12 +300,9 @@ async fn plan_user_change(
             ))
         })?;
         let settings = policy.iter().map(|_| "policy").collect();
-        // A user must not have its policy before it has its boundary.
-        let (initial, deferred) = match user.has_iam_settings() {
-            true => (
-                None,
-                policy.filter(|policy| policy.as_str() != Some(default_policy)),
-            ),
+        // A user's policy and its IAM settings must take effect together.
+        let (initial, deferred) = match user.has_iam_settings() && policy_name != default_policy {
+            true => (Some(in_progress_policy()), policy),
             false => (policy, None),
         };
         let body = NewUser {
@@ -322,7 +323,7 @@ async fn plan_user_change(
         );
     }
     if let Some(secret_key) = secret_key {
-        check_secret(client, name, access_key, secret_key).await?;
+        check_secret(client, user, secret_key).await?;
     }
     let Some(policy) = policy else { return Ok(None) };
     let user = name.to_owned();
@@ -331,6 +332,11 @@ async fn plan_user_change(
         return Ok(None);
     }
     Ok(change(vec!["policy"], false, vec![set_policy(name, &policy)?]))
+}
+
+/// Returns the policy that a user has until both its IAM settings and its own policy have been set.
+fn in_progress_policy() -> Value {
+    json!({"Statement": {"Sid": "UllageApplyInProgress", "Effect": "Deny", "Action": "*", "Resource": "*"}})
 }
 
 fn set_policy(name: &str, policy: &Value) -> serde_json::Result<EncodedRequest> {
@@ -359,13 +365,10 @@ fn is_same_policy(stored: &Value, desired: &Value) -> bool {
 }
 
 /// Checks that the access key has this secret. The store never reveals secrets, so this sends a request
-/// signed with it. The secret of an inactive key cannot be checked.
-async fn check_secret(
-    client: &Client,
-    name: &str,
-    access_key: &str,
-    secret_key: String,
-) -> anyhow::Result<()> {
+/// signed with it. The secret of an inactive key cannot be checked, so such a key must stay inactive: the
+/// document may hold the replacement for a secret that has leaked.
+async fn check_secret(client: &Client, user: &User, secret_key: String) -> anyhow::Result<()> {
+    let (name, access_key) = (user.name(), user.access_key.as_str());
     let keys = Credentials {
         access_key: access_key.to_owned(),
         secret_key,
@@ -381,6 +384,12 @@ async fn check_secret(
                 .downcast_ref::<AdminApiError>()
                 .is_some_and(|it| it.code == "InvalidAccessKeyId") =>
         {
+            ensure!(
+                user.enabled != Some(true),
+                "user {name}: access key {access_key} is inactive, so the secret key in the document cannot be \
+                 verified. If the secret is new, first delete the user with `ullage admin user delete`. To \
+                 activate the key with its old secret, omit the secret key from the document"
+            );
             Ok(())
         }
         Err(error) if has_status(&error, StatusCode::FORBIDDEN) => bail!(
