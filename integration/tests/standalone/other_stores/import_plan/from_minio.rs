@@ -205,6 +205,7 @@ async fn keys_get_the_same_decisions_as_in_minio() -> anyhow::Result<()> {
     plan.apply(&store)?;
     plan.assert_notes(&[
         ("policy consoleAdmin", "admin:*, kms:*"),
+        ("policy conditions-boundary", "trusted_proxies"),
         ("policy unknown-allow-boundary", "jwt:sub"),
         ("policy unknown-deny-boundary", "ldap:user"),
         ("user unknown-deny", "no access"),

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 pub(super) const USER_TAG: &str = "minio-user";
 pub(super) const USER_KEY: &str = "aws:PrincipalTag/minio-user";
 pub(super) const EXISTING_TAG_KEY: &str = "s3:ExistingObjectTag";
+/// MinIO takes this from any client's forwarding headers. Ullage accepts them only from `trusted_proxies`.
+pub(super) const SOURCE_IP_KEY: &str = "aws:SourceIp";
 /// In MinIO, both hold the user's name.
 const NAME_KEYS: [&str; 2] = ["aws:username", "aws:userid"];
 /// If a request lacks one of these, it is empty in MinIO but absent in Ullage.
 const EMPTY_BY_DEFAULT: [&str; 3] = ["aws:Referer", "aws:UserAgent", "s3:versionid"];
 const SAME: &[&str] = &[
-    "aws:SourceIp",
+    SOURCE_IP_KEY,
     "aws:SecureTransport",
     "aws:CurrentTime",
     "aws:EpochTime",

@@ -7,7 +7,7 @@
 //! Each statement therefore becomes one for bucket actions and one for object actions, with different resources.
 
 use super::actions::{BUCKETS, OBJECTS, Selection};
-use super::conditions::{self, EXISTING_TAG_KEY, USER_KEY};
+use super::conditions::{self, EXISTING_TAG_KEY, SOURCE_IP_KEY, USER_KEY};
 use crate::admin::import::plan::statement::{self, ARN_PREFIX, Effect, Statement};
 use serde::Deserialize;
 use serde_json::Value;
@@ -71,6 +71,13 @@ pub(super) fn translate(document: &Value) -> Result<Translated, String> {
         notes.push(format!(
             "These actions have no equivalent, and are not granted: {}.",
             Vec::from_iter(omitted).join(", ")
+        ));
+    }
+    let mut tested = statements.iter().flat_map(|it| it.condition.values());
+    if tested.any(|keys| keys.contains_key(SOURCE_IP_KEY)) {
+        notes.push(format!(
+            "It tests {SOURCE_IP_KEY}, which MinIO takes from X-Forwarded-For. If clients connect through a proxy, add it \
+             to the gateways' trusted_proxies. Otherwise the policy sees the proxy's address, and may allow more."
         ));
     }
     // A user who gets this policy later may lack the tag, and would escape a restriction that depends on it.
