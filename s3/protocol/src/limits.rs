@@ -43,8 +43,8 @@ pub const DELETE_KEYS_MAX: usize = 1000;
 /// Maximum accepted length of an upload ID.
 pub const UPLOAD_ID_BYTES_MAX: usize = 1024;
 
-/// Maximum accepted length of a version ID. No valid ID is longer.
-pub const VERSION_ID_BYTES_MAX: usize = 32;
+/// Maximum accepted length of a version ID. Imported versions have the longer IDs of other stores.
+pub const VERSION_ID_BYTES_MAX: usize = 128;
 
 /// Maximum size of a CreateBucket body, in bytes.
 pub const CREATE_BUCKET_BODY_MAX: u64 = TAGGING_BODY_MAX;
