@@ -31,6 +31,7 @@ mod gateway;
 mod graceful_shutdown;
 mod health_docs;
 mod identities;
+mod import;
 mod join_key;
 mod kek_rotation;
 mod leader;

@@ -2,6 +2,11 @@
 //! restrictions and faults of other services.
 
 mod backups;
+mod garage;
+mod import;
+mod import_plan;
+mod mc;
+mod migration_guide;
 mod minio;
 pub mod proxy;
 mod queues;

@@ -1,0 +1,125 @@
+//! An import in a cluster. The other tests of imports are in standalone/other_stores/import.
+
+use anyhow::{Context as _, ensure};
+use ullage_admin_api::imports::{GetImport, NewImport, StartImport};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::nodes::Nodes;
+use ullage_integration::s3::{Request, S3, elements};
+use ullage_integration::settle;
+use ullage_integration::standalone::{Options, Standalone};
+
+const BUCKET: &str = "imported";
+const KEYS: u64 = 40;
+/// At this rate the first pass takes 16 seconds.
+const RATE: &str = "500kB/s";
+const VERSION_BYTES: u64 = 100_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_node_continues_the_import_of_a_killed_node() -> anyhow::Result<()> {
+    let source = Standalone::start(Options::single()).await?;
+    let (original, credentials) = (source.s3()?, source.credentials()?);
+    fill(&original).await?;
+    let mut nodes = Nodes::plan(3, None)?;
+    nodes.start(3).await?;
+    let body = NewImport {
+        url: format!("http://{}", source.s3_address()),
+        access_key: credentials.access_key,
+        secret: credentials.secret_key,
+        limit: Some(RATE.to_owned()),
+        ..NewImport::default()
+    };
+    let status = GetImport {
+        name: "old".to_owned(),
+    };
+    nodes
+        .admin(0)
+        .call(&StartImport {
+            name: status.name.clone(),
+            body,
+        })
+        .await?;
+    let (gateway, checkpoint) = settle::until(settle::deadline(), async || {
+        let import = nodes.admin(0).call(&status).await?;
+        let checked = import.pass.as_ref().map_or(0, |pass| pass.checked_versions);
+        ensure!(checked > 0, "{import:?}");
+        Ok((import.gateway.context("no gateway runs the import")?, checked))
+    })
+    .await?;
+    let killed = nodes
+        .machines
+        .iter()
+        .position(|it| gateway.starts_with(&format!("{}:", it.ip)));
+    let killed = killed.with_context(|| format!("no node has the gateway {gateway}"))?;
+    nodes.machines[killed].daemon.kill()?;
+
+    let (admin, copy) = (nodes.admin((killed + 1) % 3), nodes.s3((killed + 2) % 3));
+    let pass = settle::until(settle::deadline(), async || {
+        let import = admin.call(&status).await?;
+        ensure!(
+            import.gateway.as_ref().is_some_and(|it| *it != gateway),
+            "{import:?}"
+        );
+        import.pass.context("the import has no pass")
+    })
+    .await?;
+    ensure!(
+        pass.number == 1 && pass.checked_versions >= checkpoint,
+        "{pass:?}"
+    );
+    let write = Request::object("PUT", BUCKET, "new");
+    copy.send(&write, Body::Empty).await?.expect(403)?;
+
+    admin.run(&["import", "resume", "old", "--rate", "none"])?;
+    let first = settle::until(settle::deadline(), async || {
+        let import = admin.call(&status).await?;
+        import.last_copy.clone().with_context(|| format!("{import:?}"))
+    })
+    .await?;
+    assert_eq!((first.checked_versions, first.problems), (2 * KEYS, 0));
+    assert_same_versions(&original, &copy).await?;
+    admin.run(&["import", "finish", "old"])?;
+    copy.send(&write, Body::Empty).await?.expect(200)?;
+    Ok(())
+}
+
+async fn fill(s3: &S3) -> anyhow::Result<()> {
+    s3.create_bucket(BUCKET).await?;
+    let versioning = "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    let request = Request::object("PUT", BUCKET, "").query(&[("versioning", "")]);
+    s3.send(&request, Body::Bytes(versioning.as_bytes()))
+        .await?
+        .expect(200)?;
+    for number in 0..2 * KEYS {
+        let key = format!("{:02}", number / 2);
+        s3.put(
+            BUCKET,
+            &key,
+            Body::Content(Content::new(number, &key, VERSION_BYTES)),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+async fn assert_same_versions(original: &S3, copy: &S3) -> anyhow::Result<()> {
+    let read_both = async |request: &Request<'_>| {
+        let expected = original.send(request, Body::Empty).await?.expect(200)?;
+        let actual = copy.send(request, Body::Empty).await?.expect(200)?;
+        anyhow::Ok((expected.body, actual.body))
+    };
+    let (expected, actual) =
+        read_both(&Request::object("GET", BUCKET, "").query(&[("versions", "")])).await?;
+    for name in ["Key", "VersionId", "LastModified", "ETag"] {
+        assert_eq!(elements(&actual, name), elements(&expected, name));
+    }
+    for (key, id) in elements(&expected, "Key")
+        .iter()
+        .zip(elements(&expected, "VersionId"))
+    {
+        let query = [("versionId", id.as_str())];
+        let (expected, actual) = read_both(&Request::object("GET", BUCKET, key).query(&query)).await?;
+        ensure!(expected == actual, "version {id} of {key} has other data");
+    }
+    Ok(())
+}

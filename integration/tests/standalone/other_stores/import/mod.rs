@@ -1,0 +1,179 @@
+//! Imports from MinIO, Garage and another Ullage store, as docs/operating/import.md describes them.
+//!
+//! Each test starts a source and a store, and runs a boto3 script from this directory against them. A script that
+//! needs a process killed or restarted prints the action, and waits for a line on its standard input.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Command, Stdio};
+
+use anyhow::{Context as _, bail, ensure};
+use ullage_integration::clients::{self, Client, repository};
+use ullage_integration::daemon::binary;
+use ullage_integration::layout;
+use ullage_integration::s3::S3;
+use ullage_integration::standalone::{Options, Standalone};
+
+use super::garage::Garage;
+use super::minio::Minio;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keeps_versions_attributes_and_settings_of_minio() -> anyhow::Result<()> {
+    from_minio("from_minio.py", Options::default()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn detects_the_region_of_garage_and_keeps_its_small_parts() -> anyhow::Result<()> {
+    let Some(garage) = Garage::start_in_region("from_garage.py", "garage").await? else {
+        return Ok(());
+    };
+    run("from_garage.py", Options::single(), &garage.s3, None).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn keeps_acls_and_settings_of_ullage_and_reports_the_rest() -> anyhow::Result<()> {
+    let source = Standalone::start(Options::single()).await?;
+    run(
+        "from_ullage.py",
+        Options::single(),
+        &source.s3()?,
+        Some(Source::Ullage(&source)),
+    )
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_version_ids_work_in_requests_after_read_only_ends() -> anyhow::Result<()> {
+    from_minio("version_ids.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imported_versions_cause_no_events_and_expire_only_after_finish() -> anyhow::Result<()> {
+    let options = Options {
+        arguments: vec!["--lifecycle-day-ms=500ms".to_owned()],
+        ..Options::single()
+    };
+    from_minio("side_effects.py", options).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passes_catch_up_with_the_differences_that_verify_finds() -> anyhow::Result<()> {
+    from_minio("catching_up.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn can_be_limited_paused_cancelled_and_removed() -> anyhow::Result<()> {
+    from_minio("controls.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn survives_crashes_outages_and_key_changes() -> anyhow::Result<()> {
+    from_minio("outages.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn waits_for_space_in_a_full_store() -> anyhow::Result<()> {
+    let options = Options {
+        device_capacity: Some(256 << 20),
+        ..Options::single()
+    };
+    from_minio("full_store.py", options).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_unreadable_versions_and_imports_them_later_in_order() -> anyhow::Result<()> {
+    from_minio("problems.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn warns_about_unusual_version_ids_etags_and_parts() -> anyhow::Result<()> {
+    from_minio("unusual_source.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_a_key_with_too_many_versions() -> anyhow::Result<()> {
+    from_minio("long_history.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "writes more than 5 GiB"]
+async fn splits_an_object_that_is_too_large_for_one_part() -> anyhow::Result<()> {
+    from_minio("huge_object.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejects_bad_input_and_buckets_that_are_in_use() -> anyhow::Result<()> {
+    from_minio("bad_input.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn requires_format_level_7() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let archive = repository().join("integration/tests/released/18f8af2/data.tar.gz");
+    let mut tar = Command::new("tar");
+    tar.args(["--no-same-owner", "-xzf"]).arg(archive);
+    ensure!(tar.current_dir(&directory).status()?.success(), "{tar:?} failed");
+    let options = Options::default().at(&directory.path().join("data"));
+    from_minio("format_level.py", options).await
+}
+
+/// A source that the script controls by other means than S3.
+enum Source<'a> {
+    Minio(&'a mut Minio),
+    Ullage(&'a Standalone),
+}
+
+async fn from_minio(script: &str, options: Options) -> anyhow::Result<()> {
+    let Some(mut minio) = Minio::start_empty(script).await? else {
+        return Ok(());
+    };
+    let s3 = S3::new(minio.address, minio.s3.credentials().clone());
+    run(script, options, &s3, Some(Source::Minio(&mut minio))).await
+}
+
+async fn run(script: &str, options: Options, s3: &S3, mut source: Option<Source<'_>>) -> anyhow::Result<()> {
+    let mut store = Standalone::start(options).await?;
+    let Some(python) = Client::for_standalone(script, "python", &store)? else {
+        return Ok(());
+    };
+    let Some(mc) = clients::find("mc") else {
+        clients::skip(script, "mc is not installed");
+        return Ok(());
+    };
+    let (directory, tests) = (tempfile::tempdir()?, repository().join("integration/tests"));
+    let errors = directory.path().join("stderr");
+    let mut command = python.command(directory.path(), &["-B"]);
+    command
+        .arg(tests.join("standalone/other_stores/import").join(script))
+        .env("PYTHONPATH", tests.join("clients/features"))
+        .env("MC", mc)
+        .env("ULLAGE_BIN", binary()?)
+        .env("STORE_DATA", store.data())
+        .env("STORE_KEK", layout::kek(store.data()))
+        .env("SOURCE_ADDRESS", s3.address().to_string())
+        .env("SOURCE_ACCESS_KEY", &s3.credentials().access_key)
+        .env("SOURCE_SECRET_KEY", &s3.credentials().secret_key);
+    if let Some(Source::Ullage(source)) = &source {
+        command.env("SOURCE_DATA", source.data());
+    }
+    command.stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut child = command.stderr(std::fs::File::create(&errors)?).spawn()?;
+    let mut input = child.stdin.take().context("the script has no input")?;
+    let output = child.stdout.take().context("the script has no output")?;
+    for action in BufReader::new(output).lines() {
+        match (action?.as_str(), &mut source) {
+            ("kill store", _) => store.kill()?,
+            ("stop store", _) => store.stop().await?,
+            ("restart store", _) => store.restart().await?,
+            ("kill source", Some(Source::Minio(minio))) => minio.kill()?,
+            ("restart source", Some(Source::Minio(minio))) => minio.restart().await?,
+            (other, _) => bail!("{script} requested an unknown action: {other}"),
+        }
+        writeln!(input)?;
+    }
+    ensure!(child.wait()?.success(), "{}", std::fs::read_to_string(errors)?);
+    ensure!(
+        !store.log()?.contains(&s3.credentials().secret_key),
+        "the log contains the source's secret"
+    );
+    Ok(())
+}
