@@ -27,7 +27,7 @@ pub struct Finding {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct FindingSubject {
-    /// `cluster`, `vendor`, `device`, `metadata_node`, `class` or `target`.
+    /// `cluster`, `vendor`, `device`, `metadata_node`, `class`, `target` or `import`.
     pub kind: String,
     /// The subject's name. It is the vendor's name for a device, and empty for the cluster.
     pub name: String,

@@ -22,6 +22,8 @@ mod format;
 pub mod gateway;
 pub mod health;
 pub mod history;
+pub mod iam;
+pub mod imports;
 pub mod members;
 pub mod moves;
 mod parse;

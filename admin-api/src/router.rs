@@ -26,8 +26,10 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("reservations", crate::reservations::ROUTES),
     ("accounts", crate::accounts::ROUTES),
     ("users", crate::users::ROUTES),
+    ("users", crate::iam::ROUTES),
     ("buckets", crate::buckets::ROUTES),
     ("targets", crate::targets::ROUTES),
+    ("imports", crate::imports::ROUTES),
 ];
 
 /// Why no route serves a request.

@@ -96,6 +96,8 @@ pub enum Commands {
     },
     /// Start Ullage, MinIO, SeaweedFS and Garage on loopback, and compare them in single-node, replicated and erasure-coded setups.
     Peers(crate::peers::Options),
+    /// Compare an import from MinIO with `rclone sync`, or measure the memory of a large import.
+    Import(crate::peers::import::Options),
     /// Measure commits and linearizable reads on three metadata nodes, and compare with three etcd nodes.
     Commits {
         /// Data directory for both clusters.

@@ -174,6 +174,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             Ok(())
         }
         Commands::Peers(options) => peers::run(&options),
+        Commands::Import(options) => runtime(2)?.block_on(peers::import::run(&options)),
         Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),
         Commands::Disk { directory, output } => {

@@ -51,6 +51,14 @@ export interface AccountUsage {
   quota_bytes: number | null;
 }
 
+/** What a request changed, or would change in a dry run. */
+export interface AppliedChanges {
+  /** Whether the entity did not exist before. */
+  created: boolean;
+  /** The settings that differed: `statements`, `policies`, `groups`, `boundary`, `tags` or `enabled`. */
+  settings: string[];
+}
+
 /** The price to approve. */
 export interface Approval {
   /** The price that the vendor has requested. Required if the vendor has raised its requested price. */
@@ -349,6 +357,44 @@ export interface DeletedClass {
   name: string;
 }
 
+/** The desired state of a group. */
+export interface DesiredGroup {
+  /** Whether to only report what would change. The policies do not have to exist yet. */
+  dry_run?: boolean;
+  /** The group's name. */
+  name: string;
+  /** The names of all its managed policies. If omitted, they are left unchanged. */
+  policies?: string[] | null;
+}
+
+/** The desired state of a managed policy. */
+export interface DesiredManagedPolicy {
+  /** The policy document as an object. */
+  document: unknown;
+  /** Whether to only report what would change. */
+  dry_run?: boolean;
+  /** The policy's name. */
+  name: string;
+}
+
+/** The desired IAM settings of an existing user. Omitted settings are left unchanged. */
+export interface DesiredUserAccess {
+  /** The name of the managed policy that is its permissions boundary, or `none`. */
+  boundary?: string | null;
+  /** Whether to only report what would change. The user, policies and groups do not have to exist yet. */
+  dry_run?: boolean;
+  /** The names of all its groups. */
+  groups?: string[] | null;
+  /** Whether each of these access keys is active. */
+  keys?: Record<string, boolean>;
+  /** The names of all its managed policies. */
+  policies?: string[] | null;
+  /** Tags to add or replace. */
+  tags?: Record<string, string>;
+  /** The user's name. */
+  user: string;
+}
+
 /** A storage device of a vendor. */
 export interface Device {
   /** The bytes that it stores plus `free`. */
@@ -609,7 +655,7 @@ export interface Finding {
 export interface FindingSubject {
   /** The device's number, for a device. */
   device?: number | null;
-  /** `cluster`, `vendor`, `device`, `metadata_node`, `class` or `target`. */
+  /** `cluster`, `vendor`, `device`, `metadata_node`, `class`, `target` or `import`. */
   kind: string;
   /** The subject's name. It is the vendor's name for a device, and empty for the cluster. */
   name: string;
@@ -641,6 +687,98 @@ export interface HistoryEntry {
   reason: string;
   /** The name of the vendor that gained a copy, or empty. */
   to: string;
+}
+
+/** An import from another store. */
+export interface Import {
+  /** The access key at the source. */
+  access_key: string;
+  /** The selected buckets. Empty if all buckets are imported. */
+  buckets: string[];
+  /** Why it cannot proceed at the moment. It is retried automatically. */
+  error: string | null;
+  /** The gateway that is working on it. */
+  gateway: string | null;
+  /** The last complete `verify` or `final` pass. */
+  last_check: ImportPass | null;
+  /** The last complete `copy` or `final` pass. */
+  last_copy: ImportPass | null;
+  /** The rate limit, or null for no limit. */
+  limit_bytes_per_second: number | null;
+  /** The name that the operator chose. */
+  name: string;
+  /** The pass that is running or due. */
+  pass: ImportPass | null;
+  /** Whether its buckets reject writes, as they do until it is finished or cancelled. */
+  read_only: boolean;
+  /** `copying` (the first pass), `following` (later passes), `paused`, `verifying`, `finishing`, `cancelling`, `finished` or `cancelled`. */
+  state: string;
+  /** The source's S3 endpoint. */
+  url: string;
+  /** The number of versions that were imported with a warning. */
+  warnings: number;
+}
+
+/** Changes to an import. Omitted fields keep their values. */
+export interface ImportChange {
+  /** The access key at the source. */
+  access_key?: string | null;
+  /** The rate limit, such as `50MiB/s`, or `none`. */
+  limit?: string | null;
+  /** The secret key at the source. */
+  secret?: string | null;
+}
+
+/** One pass over the source's buckets. Counts of versions include delete markers. */
+export interface ImportPass {
+  /** The bucket in progress. Null before the pass has started and after it has ended. */
+  bucket: string | null;
+  /** Their size, plus the bytes that were read from the versions in progress. */
+  checked_bytes: number;
+  /** The source's versions that are done, whether or not they had to be copied. */
+  checked_versions: number;
+  /** Their size. */
+  copied_bytes: number;
+  /** The versions that this pass has copied. */
+  copied_versions: number;
+  /** The versions that this pass has deleted, because the source no longer has them. */
+  deleted_versions: number;
+  /** The time spent on the pass. */
+  elapsed_ms: number;
+  /** When the pass ended, in RFC 3339 format. */
+  ended: string | null;
+  /** `copy`, `verify`, `final` or `cancel`. */
+  kind: string;
+  /** Passes are numbered from 1. */
+  number: number;
+  /** The versions and settings that could not be imported or, in a `verify` pass, that differ. */
+  problems: number;
+  /** The estimated time left, or null if it is unknown. */
+  remaining_s: number | null;
+  /** The estimated size of those versions. */
+  total_bytes: number | null;
+  /** The estimated number of versions at the source, or null while they are being counted. */
+  total_versions: number | null;
+}
+
+/** A version or bucket that differs from the source. */
+export interface ImportProblem {
+  /** The bucket's name. */
+  bucket: string;
+  /** The object's key, or null if the entry concerns the bucket. */
+  key: string | null;
+  /** What differs, and why. */
+  reason: string;
+  /** The version ID, if the entry concerns one version. */
+  version_id: string | null;
+}
+
+/** A page of an import's problems or warnings. */
+export interface ImportProblems {
+  /** The cursor of the next page, if there is one. */
+  next: string | null;
+  /** The entries of this page. */
+  problems: ImportProblem[];
 }
 
 /** The progress of inventory reports. Each queue is counted up to 1,000. */
@@ -924,6 +1062,24 @@ export interface NewAccount {
   secret_key: string;
 }
 
+/** An import to start. */
+export interface NewImport {
+  /** The access key at the source. */
+  access_key: string;
+  /** The buckets to import. The default is all buckets, including those that are created later. */
+  buckets?: string[];
+  /** The CA certificates to trust instead of the system's, in PEM. */
+  ca?: string | null;
+  /** The rate limit, such as `50MiB/s`. */
+  limit?: string | null;
+  /** The source's region. By default it is detected. */
+  region?: string | null;
+  /** The secret key at the source. */
+  secret: string;
+  /** The source's S3 endpoint: `http://` or `https://`, without a path. */
+  url: string;
+}
+
 /** The conditions of an invitation. */
 export interface NewInvitation {
   /** The token's TTL in milliseconds. */
@@ -1177,12 +1333,28 @@ export interface Replication {
   targets: Record<string, Target>;
 }
 
+/** The counters of a gateway's S3 listener at an earlier time. */
+export interface RequestSample {
+  /** Responses with a status of 500 or above, except 501. */
+  errors: number;
+  /** Bytes received from clients. */
+  received_bytes: number;
+  /** The number of requests. */
+  requests: number;
+  /** Bytes sent to clients. */
+  sent_bytes: number;
+  /** When the sample was taken, in milliseconds since the process started. */
+  uptime_ms: number;
+}
+
 /** The counters of a gateway's S3 listener since the process started. */
 export interface RequestTotals {
   /** Responses with a status of 500 or above, except 501. */
   errors: number;
   /** A random ID that distinguishes this process from other gateways and from earlier runs. */
   gateway: string;
+  /** The counters at intervals of 10 seconds during the last hour, oldest first. Empty unless it was requested. */
+  history: RequestSample[];
   /** Bytes received from clients. */
   received_bytes: number;
   /** The number of requests. */
@@ -1926,6 +2098,71 @@ export interface Routes {
     };
     response: PlacementExplanation;
   };
+  /** Creates a group if it does not exist, and sets its managed policies */
+  "PUT /v1/iam/group": {
+    body: DesiredGroup;
+    response: AppliedChanges;
+  };
+  /** Creates a managed policy, or gives it a new default version */
+  "PUT /v1/iam/policy": {
+    body: DesiredManagedPolicy;
+    response: AppliedChanges;
+  };
+  /** Sets a user's managed policies, groups, permissions boundary, tags and key status */
+  "PUT /v1/iam/user": {
+    body: DesiredUserAccess;
+    response: AppliedChanges;
+  };
+  /** Lists all imports from other stores */
+  "GET /v1/imports": {
+    response: Import[];
+  };
+  /** Deletes the record, report and source keys of an import that has ended */
+  "DELETE /v1/imports/{name}": {
+    response: Import;
+  };
+  /** Returns the state of an import */
+  "GET /v1/imports/{name}": {
+    response: Import;
+  };
+  /** Checks that a source can be read, and starts importing it */
+  "PUT /v1/imports/{name}": {
+    body: NewImport;
+    response: Import;
+  };
+  /** Ends an import without a final pass, and keeps what it has copied */
+  "POST /v1/imports/{name}/cancel": {
+    response: Import;
+  };
+  /** Starts the final pass of an import, after which its buckets accept writes */
+  "POST /v1/imports/{name}/finish": {
+    query: {
+      accept_problems?: boolean;
+    };
+    response: Import;
+  };
+  /** Pauses an import */
+  "POST /v1/imports/{name}/pause": {
+    response: Import;
+  };
+  /** Lists what an import could not copy, the differences that it found, or its warnings */
+  "GET /v1/imports/{name}/problems": {
+    query: {
+      pass?: number;
+      warnings?: boolean;
+      after?: string;
+    };
+    response: ImportProblems;
+  };
+  /** Resumes an import, optionally with another rate limit or other keys */
+  "POST /v1/imports/{name}/resume": {
+    body?: ImportChange;
+    response: Import;
+  };
+  /** Starts a pass that compares an import's buckets with the source */
+  "POST /v1/imports/{name}/verify": {
+    response: Import;
+  };
   /** Creates a token with which one vendor can join the cluster */
   "POST /v1/invitations": {
     body: NewInvitation;
@@ -2004,6 +2241,9 @@ export interface Routes {
   };
   /** Returns this gateway's S3 request counters */
   "GET /v1/rates": {
+    query: {
+      history?: boolean;
+    };
     response: RequestTotals;
   };
   /** Returns the state of rebalancing */

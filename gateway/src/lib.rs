@@ -4,6 +4,7 @@
 //! other services. Background work is in `workers`, between [`api`] and [`data`].
 
 pub mod api;
+mod background_md5;
 pub mod cluster;
 pub mod config;
 pub mod data;

@@ -153,6 +153,7 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
         Rejection::Limit(problem) => problem.into(),
         Rejection::Lock(problem) => problem.into(),
         Rejection::Edit(problem) => problem.into(),
+        Rejection::Import(problem) => S3Error::new(ErrorCode::AccessDenied, format!("Access denied: {problem}.")),
         Rejection::Reason(reason) => from_rejection(&reason.render()),
         Rejection::StaleSettings => s3_error(Error::StaleSettings),
         Rejection::Cluster(_)

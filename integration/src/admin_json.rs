@@ -113,7 +113,7 @@ pub struct Finding {
 /// The component that a finding refers to.
 #[derive(Clone, Debug, Deserialize)]
 pub struct Subject {
-    /// `cluster`, `vendor`, `device`, `metadata_node`, `class` or `target`.
+    /// `cluster`, `vendor`, `device`, `metadata_node`, `class`, `target` or `import`.
     pub kind: String,
     /// For a device, the name of its vendor.
     pub name: String,

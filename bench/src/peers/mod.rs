@@ -7,6 +7,7 @@
 mod aws_cli;
 mod chart;
 mod disk_limit;
+pub mod import;
 mod results;
 mod rows;
 mod stores;
@@ -30,7 +31,7 @@ use ullage_integration::process::visit_files;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Directory for the stores' data. It needs about 40 GiB of free space.
+    /// Directory for the stores' data. It needs about 40 GiB of free space for three rounds.
     #[arg(long)]
     directory: PathBuf,
     /// Directory with the programs minio, weed and garage.

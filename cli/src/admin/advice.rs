@@ -65,6 +65,7 @@ fn not_found_remedy(error: &anyhow::Error, command: &Command) -> Option<&'static
         }
         Command::Key(KeyCommand::Delete { .. }) => "`ullage admin key list` shows the access keys",
         Command::Class(_) => "`ullage admin class list` shows the classes",
+        Command::Import(_) => "`ullage admin import status` shows the imports",
         Command::Target(_) => "`ullage admin target list` shows the targets",
         Command::Metad(_) => "`ullage admin metad list` shows the nodes",
         Command::Vendor(_) => "`ullage admin vendor list --all` shows the vendors",

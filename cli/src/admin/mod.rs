@@ -20,6 +20,7 @@ mod fat;
 mod fat_summary;
 mod findings;
 mod http;
+mod import;
 mod interrupt;
 mod members;
 mod move_controls;
@@ -185,6 +186,9 @@ enum Command {
     /// Show bucket usage and set bucket quotas.
     #[command(subcommand)]
     Bucket(BucketCommand),
+    /// Import buckets, users and keys from MinIO or another S3 store.
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Manage targets: the destinations for buckets' event notifications and replication.
     #[command(subcommand)]
     Target(targets::TargetCommand),
@@ -246,6 +250,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         let client = Client::new(&endpoint, &region, keys)?;
         return runtime.block_on(overview::run(&client, &options, credentials.err()));
     };
+    if let Command::Import(import::ImportCommand::Plan(arguments)) = command {
+        // It needs neither a store nor credentials.
+        return runtime.block_on(import::plan::run(arguments, out));
+    }
     let client = Client::new(&endpoint, &region, credentials?)?;
     let result = runtime.block_on(dispatch(&client, command, out));
     result.map_err(|error| advice::with_advice(explain_credential_source(error, &options), command))
@@ -306,6 +314,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Account(command) => accounts::run(client, command, out).await,
         Command::User(command) => users::run(client, command, out).await,
         Command::Key(command) => users::keys(client, command, out).await,
+        Command::Import(command) => import::run(client, command, out).await,
         Command::Target(command) => targets::run(client, command, out).await,
         Command::Replication(command) => targets::replication(client, command, out).await,
         Command::Bucket(command) => buckets::run(client, command, out).await,

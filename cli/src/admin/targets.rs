@@ -164,8 +164,8 @@ impl NewTarget {
             },
             url: self.url.clone(),
             account: self.account.clone(),
-            secret: read("--secret-file", self.secret_file.as_deref())?,
-            ca: read("--ca", self.ca.as_deref())?,
+            secret: read_flag_file("--secret-file", self.secret_file.as_deref())?,
+            ca: read_flag_file("--ca", self.ca.as_deref())?,
             queue_limit: self.queue_limit,
             replace: self.replace,
             subject: self.subject.clone(),
@@ -181,7 +181,7 @@ impl NewTarget {
 }
 
 /// Returns the file's contents without surrounding whitespace, or `None` if no file is given.
-fn read(flag: &str, file: Option<&Path>) -> Result<Option<String>, BadConfiguration> {
+pub(super) fn read_flag_file(flag: &str, file: Option<&Path>) -> Result<Option<String>, BadConfiguration> {
     let Some(file) = file else { return Ok(None) };
     let text = text_file::read(file)
         .map_err(|error| BadConfiguration(format!("{flag} {}: {error}", file.display())))?;

@@ -14,6 +14,7 @@
 //! Once a session has ended, it is never used again. The keeper opens a new one, and requests that still hold
 //! the old one fail or register again.
 
+pub(crate) mod importing;
 pub(crate) mod origin;
 mod reserve;
 
@@ -313,7 +314,7 @@ impl Session {
     /// A rejection, or `OutcomeUnknown` if the outcome could not be determined in time. After any other
     /// error, the command has definitely not been applied.
     pub async fn submit(&self, command: SessionCommand) -> Result<Reply, Error> {
-        let command = origin::attach(command, &*self.context.clock);
+        let command = origin::attach(importing::attach(command), &*self.context.clock);
         let began = self.context.clock.monotonic();
         for _ in 0..ABANDONED_RETRIES {
             let sequence = self.sequences.take(&self.wake).await;

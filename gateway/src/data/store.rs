@@ -28,6 +28,7 @@ pub mod edit;
 pub mod encryption;
 pub mod grants;
 pub mod identity;
+mod imports;
 mod ledgers;
 pub mod lifecycle;
 pub mod lock;
@@ -81,6 +82,7 @@ use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::BucketId;
@@ -111,6 +113,7 @@ pub struct StoreParts {
 pub struct Store {
     engine: Arc<Engine>,
     background: Arc<Background>,
+    import_changes: Arc<Notify>,
 }
 
 #[derive(Debug)]
@@ -175,6 +178,7 @@ impl Store {
             Ok(Self {
                 engine,
                 background: Arc::new(Background(Mutex::new(tasks))),
+                import_changes: Arc::default(),
             })
         })
     }

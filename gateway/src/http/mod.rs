@@ -24,8 +24,8 @@ use crate::error::Error;
 use crate::memory::Budget;
 use crate::oidc_files::OidcFiles;
 use crate::workers::context::WorkerContext;
-use crate::workers::outbox;
 use crate::workers::reports::{self, Reports};
+use crate::workers::{import, outbox};
 use futures::future::BoxFuture;
 use graceful_shutdown::ShutdownSignals;
 use listener::ListenerOptions;
@@ -152,6 +152,7 @@ pub fn run(
         // Background tasks. They are aborted, wherever they are, once the listeners have stopped.
         let mut background = JoinSet::new();
         background.spawn(outbox::run_workers(&workers, &parts.registry)?);
+        background.spawn(import::run_workers(Arc::clone(&workers)));
         let requests_ended = CancellationToken::new();
         let reporting = reports::run_workers(workers, Arc::clone(&shared.reports), requests_ended.clone());
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));

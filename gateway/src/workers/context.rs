@@ -3,6 +3,7 @@
 
 use crate::data::settings::Bucket;
 use crate::data::store::Store;
+use crate::data::store::encryption::Sealing;
 use crate::environment::{Clock, Randomness};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_s3_protocol::Result;
 use ullage_s3_protocol::delivery::Destination;
+use ullage_s3_protocol::sse::RequestedEncryption;
 
 /// The delays between retries while the store is failing, in seconds. Together they outlast a leader
 /// election.
@@ -36,6 +38,16 @@ pub(crate) trait Host: Send + Sync {
         destination: &'a Destination,
         file: &'a File,
     ) -> BoxFuture<'a, Result<()>>;
+
+    /// Executes an S3 request as the root user, and discards the response.
+    fn send_as_root(&self, request: http::Request<Bytes>) -> BoxFuture<'_, Result<()>>;
+
+    /// Chooses the keys of an object that the root user stores in `bucket`.
+    fn sealing<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+        requested: &'a RequestedEncryption,
+    ) -> BoxFuture<'a, Result<Sealing>>;
 }
 
 /// A file that a worker stores as an object.

@@ -20,16 +20,21 @@ pub(crate) enum Failure {
 impl Failure {
     /// Creates a temporary failure whose text includes the whole source chain of `error`.
     pub(super) fn temporary(error: impl std::error::Error) -> Self {
-        let mut text = error.to_string();
-        let mut source = error.source();
-        while let Some(cause) = source {
-            if !text.contains(&cause.to_string()) {
-                text = format!("{text}: {cause}");
-            }
-            source = cause.source();
-        }
-        Self::Temporary(text)
+        Self::Temporary(with_causes(&error))
     }
+}
+
+/// Returns the text of `error` and of its source chain.
+pub(super) fn with_causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        if !text.contains(&cause.to_string()) {
+            text = format!("{text}: {cause}");
+        }
+        source = cause.source();
+    }
+    text
 }
 
 impl From<Error> for Failure {

@@ -22,7 +22,16 @@ pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
         Endpoint::Nats { .. } => ["nats", "tls"],
         Endpoint::Webhook | Endpoint::S3 { .. } => ["http", "https"],
     };
-    let url = Url::parse(&target.url)
+    parse_url(&target.url, schemes, target.endpoint == Endpoint::Webhook)
+}
+
+/// Parses and validates the URL of an import's source.
+pub(crate) fn store_url(text: &str) -> Result<Url, String> {
+    parse_url(text, ["http", "https"], false)
+}
+
+fn parse_url(text: &str, schemes: [&str; 2], may_have_path: bool) -> Result<Url, String> {
+    let url = Url::parse(text)
         .ok()
         .filter(|url| schemes.contains(&url.scheme()) && !host(url).is_empty());
     let url = url.ok_or_else(|| {
@@ -37,7 +46,7 @@ pub(crate) fn url(target: &TargetRow) -> Result<Url, String> {
                 .to_owned(),
         );
     }
-    if target.endpoint != Endpoint::Webhook && (url.path().len() > 1 || url.query().is_some()) {
+    if !may_have_path && (url.path().len() > 1 || url.query().is_some()) {
         return Err("the URL must not have a path or query".to_owned());
     }
     if host(&url).parse().is_ok_and(is_forbidden) {

@@ -199,9 +199,9 @@ fn from_status(error: ServiceError) -> ServiceError {
         _ => return error,
     };
     ServiceError {
-        status: error.status,
         code: code.to_owned(),
         message: message.to_owned(),
+        ..error
     }
 }
 

@@ -144,7 +144,9 @@ impl From<Error> for AdminError {
 fn status_of(rejection: &Rejection) -> StatusCode {
     match rejection {
         Rejection::Identity(IdentityProblem::Missing(_)) => StatusCode::NOT_FOUND,
-        Rejection::UserExists(_) | Rejection::Identity(_) | Rejection::Admin(_) => StatusCode::CONFLICT,
+        Rejection::UserExists(_) | Rejection::Identity(_) | Rejection::Admin(_) | Rejection::Import(_) => {
+            StatusCode::CONFLICT
+        }
         Rejection::NoSuchUser
         | Rejection::NoSuchAccessKey
         | Rejection::NoSuchBucket

@@ -1,6 +1,5 @@
 //! Reading request bodies and sending response bodies, for all three APIs.
 
-mod background_md5;
 pub(crate) mod form;
 pub(crate) mod late;
 pub(crate) mod request_body;

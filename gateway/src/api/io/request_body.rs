@@ -1,19 +1,19 @@
 //! Request bodies. They are read on demand, decoded and verified by the protocol layer, and discarded if they
 //! are not needed. Streamed bodies are buffered only one read at a time.
 
-use super::background_md5::BackgroundMd5;
 use super::response_body::ResponseBody;
 use crate::api::limits::{
     ANONYMOUS_MEMORY, DOCUMENT_IDLE_TIMEOUT, DOCUMENT_MEMORY, DRAIN_BYTES_AFTER, DRAIN_BYTES_BEFORE,
     DRAIN_WAIT_AFTER, DRAIN_WAIT_BEFORE,
 };
+use crate::background_md5::BackgroundMd5;
 use crate::limits::BODY_BYTES_PER_S_MIN;
 use crate::memory::{Budget, Reservation};
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
 use http_body::Body as _;
-use http_body_util::BodyExt as _;
+use http_body_util::{BodyExt as _, Either, Full};
 use hyper::body::Incoming;
 use prometheus::IntCounter;
 use std::time::Duration;
@@ -23,8 +23,8 @@ use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Resu
 
 #[derive(Debug)]
 pub(crate) struct RequestBody {
-    incoming: Incoming,
-    received: IntCounter,
+    incoming: Either<Incoming, Full<Bytes>>,
+    received: Option<IntCounter>,
     /// The client waits for `100 Continue` before it sends the body.
     expects_continue: bool,
     /// There is no body, so `100 Continue` is never sent.
@@ -92,9 +92,21 @@ impl RequestBody {
             .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
         Self {
             empty: incoming.is_end_stream(),
-            incoming,
-            received,
+            incoming: Either::Left(incoming),
+            received: Some(received),
             expects_continue,
+            started: false,
+            broken: false,
+        }
+    }
+
+    /// Creates the body of a request that the gateway sends to itself.
+    pub(crate) fn in_memory(bytes: Bytes) -> Self {
+        Self {
+            empty: bytes.is_empty(),
+            incoming: Either::Right(Full::new(bytes)),
+            received: None,
+            expects_continue: false,
             started: false,
             broken: false,
         }
@@ -118,7 +130,9 @@ impl RequestBody {
                 Some(Ok(frame)) => {
                     // S3 does not use HTTP trailers.
                     if let Ok(data) = frame.into_data() {
-                        self.received.inc_by(data.len() as u64);
+                        if let Some(received) = &self.received {
+                            received.inc_by(data.len() as u64);
+                        }
                         return Ok(Some(data));
                     }
                 }

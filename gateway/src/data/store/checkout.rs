@@ -38,7 +38,7 @@ pub struct Offer {
 }
 
 impl Offer {
-    /// Returns the version's name as clients see it.
+    /// Returns a name by which the version can be looked up.
     #[must_use]
     pub fn name(&self) -> VersionName {
         match self.null {

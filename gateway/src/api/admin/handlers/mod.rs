@@ -9,6 +9,8 @@ mod explain;
 mod fat;
 mod gateway;
 mod history;
+mod iam;
+mod imports;
 mod members;
 mod moves;
 mod objects;
@@ -44,6 +46,8 @@ const FAMILIES: &[&[Handler]] = &[
     fat::HANDLERS,
     gateway::HANDLERS,
     history::HANDLERS,
+    iam::HANDLERS,
+    imports::HANDLERS,
     members::HANDLERS,
     moves::HANDLERS,
     prices::HANDLERS,

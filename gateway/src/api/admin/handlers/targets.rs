@@ -49,15 +49,9 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
         queue_limit: new.queue_limit.unwrap_or(QUEUE_LIMIT_DEFAULT),
     };
     outbound::url(&row).map_err(AdminError::invalid)?;
-    if let Some(pem) = &row.authorities
-        && !Certificate::from_pem_bundle(pem.as_bytes()).is_ok_and(|found| !found.is_empty())
-    {
-        return Err(AdminError::invalid("`ca` does not contain a PEM certificate"));
-    }
+    check_ca(row.authorities.as_deref())?;
     if let Some(secret) = &new.secret {
-        if secret.is_empty() || secret.contains(char::is_control) {
-            return Err(AdminError::invalid("the secret must be a single non-empty line"));
-        }
+        check_secret(secret)?;
         row.secret = Some(call.store.seal_target_secret(&row, secret));
     }
     call.store
@@ -67,6 +61,22 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
         })
         .await?;
     Ok(view(call, &configured(call, &name).await?))
+}
+
+pub(super) fn check_ca(pem: Option<&str>) -> Result<()> {
+    if let Some(pem) = pem
+        && !Certificate::from_pem_bundle(pem.as_bytes()).is_ok_and(|found| !found.is_empty())
+    {
+        return Err(AdminError::invalid("`ca` does not contain a PEM certificate"));
+    }
+    Ok(())
+}
+
+pub(super) fn check_secret(secret: &str) -> Result<()> {
+    if secret.is_empty() || secret.contains(char::is_control) {
+        return Err(AdminError::invalid("the secret must be a single non-empty line"));
+    }
+    Ok(())
 }
 
 async fn remove(call: &Call, RemoveTarget { name, force }: RemoveTarget) -> Result<TargetView> {

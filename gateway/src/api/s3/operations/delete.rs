@@ -187,7 +187,11 @@ async fn delete(call: &Call<'_>, bucket: &str, object: &ObjectToDelete) -> Resul
         error => write_error(error, &object.condition.tags),
     })?;
     Ok(DeletedVersion {
-        version_id: format_version_id(deleted.version),
+        // The reply cannot spell the ID of an imported version that no longer exists.
+        version_id: object
+            .version_id
+            .clone()
+            .or_else(|| format_version_id(deleted.version)),
         delete_marker: deleted.delete_marker,
     })
 }

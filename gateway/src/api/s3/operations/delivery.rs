@@ -4,7 +4,7 @@
 
 use super::internal_request::{self, InternalRequestContext};
 use super::write::{PUT_OBJECT, store_object};
-use super::{encryption, object_options};
+use super::{encryption, object_options, root_request};
 use crate::api::context::ApiContext;
 use crate::api::io::request_body::ByteSource;
 use crate::api::s3::call::Call;
@@ -13,6 +13,7 @@ use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
 use crate::data::settings::Bucket;
 use crate::data::store::Store;
+use crate::data::store::encryption::Sealing;
 use crate::proxies::Peer;
 use crate::workers::context::{File, Host, with_retries};
 use bytes::Bytes;
@@ -24,6 +25,7 @@ use ullage_s3_policy::Action;
 use ullage_s3_protocol::delivery::Destination;
 use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
 use ullage_s3_protocol::requests::write::PutObject;
+use ullage_s3_protocol::sse::RequestedEncryption;
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Endpoint, ErrorCode, Head, Result};
 
 /// A file is passed to the data path in slices of this size, as if it came from a socket.
@@ -85,9 +87,44 @@ impl WorkerHost {
             level: CachedFormatLevel::default(),
         }
     }
+
+    fn context<'a>(
+        &'a self,
+        (progress, authorization): &'a RequestState,
+    ) -> Result<InternalRequestContext<'a>> {
+        Ok(InternalRequestContext {
+            shared: &self.shared,
+            store: self.shared.store().ok_or(ErrorCode::ServiceUnavailable)?,
+            level: &self.level,
+            peer: Peer {
+                address: Ipv4Addr::UNSPECIFIED.into(),
+                tls_version: None,
+                is_secure: true,
+            },
+            request_id: self.shared.random.number(),
+            progress,
+            authorization,
+        })
+    }
 }
 
+type RequestState = (Progress, Authorization);
+
 impl Host for WorkerHost {
+    fn send_as_root(&self, request: http::Request<Bytes>) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move { root_request::send(self.context(&RequestState::default())?, request).await })
+    }
+
+    fn sealing<'a>(
+        &'a self,
+        bucket: &'a Bucket,
+        requested: &'a RequestedEncryption,
+    ) -> BoxFuture<'a, Result<Sealing>> {
+        Box::pin(async move {
+            root_request::sealing(self.context(&RequestState::default())?, bucket, requested).await
+        })
+    }
+
     fn serving(&self) -> Option<&Arc<Store>> {
         self.shared.serving()
     }
@@ -115,20 +152,8 @@ async fn put(host: &WorkerHost, source: &Bucket, destination: &Destination, file
     let head = Head::parse(&parts, &Endpoint::default())?;
     let request = PutObject::read(&head)?;
     let plan = BodyPlan::new(&head, &Authenticated::anonymous(&head)?, BodyUse::Object)?;
-    let shared = &*host.shared;
-    let origin = InternalRequestContext {
-        shared,
-        store: shared.store().ok_or(ErrorCode::ServiceUnavailable)?,
-        level: &host.level,
-        peer: Peer {
-            address: Ipv4Addr::UNSPECIFIED.into(),
-            tls_version: None,
-            is_secure: true,
-        },
-        request_id: shared.random.number(),
-        progress: &Progress::default(),
-        authorization: &Authorization::default(),
-    };
+    let state = RequestState::default();
+    let origin = host.context(&state)?;
     let needs = RequiredPermissions::of_object(Action::PutObject, &request.bucket, &request.key);
     let call = Call {
         expected_owner: destination.account.clone(),

@@ -40,6 +40,7 @@ pub(crate) mod request_payment;
 mod requested_acl;
 mod reservations;
 mod resource_tags;
+mod root_request;
 pub(crate) mod select;
 mod stored_only;
 mod tagging;

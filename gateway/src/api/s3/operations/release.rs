@@ -109,9 +109,11 @@ pub(super) async fn offer(
 ) -> Result<()> {
     check_may_release(call, names, (bucket.versioning, &version.name().to_string())).await?;
     let user = call.caller.actor.user;
-    let (id, sealed) = call
-        .store
-        .offer(user, names.1, (bucket.bucket, version.version, version.null));
+    let (id, sealed) = call.store.offer(
+        user,
+        names.1,
+        (bucket.bucket, version.version, version.label.is_null()),
+    );
     let token = format!("{id}.{}", URL_SAFE_NO_PAD.encode(sealed));
     reply.add_release_offer(&token, cheapest_algorithm(version).as_str());
     Ok(())

@@ -45,7 +45,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
     Operation {
         support: Yes(
-            "Enabled and Suspended; MFA delete returns 501. A version ID is 32 hexadecimal digits. An \
+            "Enabled and Suspended; MFA delete returns 501. A version ID is 32 hexadecimal digits, unless it was imported. An \
              object written while versioning is off or suspended has the version ID `null`, and each key \
              has at most one such version",
         ),

@@ -16,7 +16,7 @@ static SLOTS: LazyLock<Semaphore> = LazyLock::new(|| {
 
 /// The hashing of one body, which has at most one job at a time.
 #[derive(Debug, Default)]
-pub(super) struct BackgroundMd5 {
+pub(crate) struct BackgroundMd5 {
     job: Option<JoinHandle<()>>,
 }
 
@@ -25,7 +25,7 @@ impl BackgroundMd5 {
     ///
     /// # Errors
     /// InternalError if the previous job failed, because the digest would then be wrong.
-    pub(super) async fn submit(&mut self, backlog: Backlog) -> Result<()> {
+    pub(crate) async fn submit(&mut self, backlog: Backlog) -> Result<()> {
         if let Some(job) = self.job.take() {
             job.await.map_err(|_| ErrorCode::InternalError)?;
         }

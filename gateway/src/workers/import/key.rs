@@ -1,0 +1,205 @@
+//! Makes the versions of one key equal to the source's, or reports how they differ.
+//!
+//! A new version always becomes the newest of its key. Versions are therefore copied oldest first. If one is copied
+//! late, for example after it was restored from an archive, the newer ones are out of order and are copied again.
+
+use super::bucket::BucketImport;
+use super::copy;
+use super::failure::{Failure, Result};
+use super::listing::{History, VERSIONS_PER_KEY_MAX, Version};
+use super::metadata::{SourceObject, TagsAndLock, difference};
+use crate::data::get::ObjectName;
+use crate::data::settings::bucket_ref;
+use crate::data::store::DeleteRequest;
+use http::Method;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::AtomicU64;
+use ullage_model::ids::VersionName;
+use ullage_model::namespace::import::{Amount, ImportCommand, PassKind, ReportEntry};
+use ullage_model::namespace::request::{Actor, Conditions};
+
+#[derive(Default)]
+pub(super) struct KeyOutcome {
+    pub(super) problems: Vec<ReportEntry>,
+    /// The bytes that were read from the source, including those of failed attempts.
+    pub(super) bytes_read: u64,
+}
+
+/// Returns whether the listings of a key agree.
+pub(super) fn is_in_sync(source: &History, local: &History) -> bool {
+    let mut pairs = source.versions.iter().zip(&local.versions);
+    source.omitted == 0
+        && source.versions.len() == local.versions.len()
+        && pairs.all(|(source, local)| source.identity() == local.identity() && source.has_copy(local))
+}
+
+pub(super) async fn reconcile(
+    bucket: &BucketImport,
+    source: &History,
+    local: &History,
+) -> Result<KeyOutcome> {
+    let (key, read) = (source.key.as_str(), AtomicU64::new(0));
+    let mut problems = Vec::new();
+    if source.omitted > 0 {
+        let reason = format!(
+            "its oldest {} versions exceed the limit of {VERSIONS_PER_KEY_MAX} imported versions per key",
+            source.omitted
+        );
+        problems.push(ReportEntry::new(&bucket.name, key, "", &reason));
+    }
+    let mut record = |version: &Version, result: Result<()>| match result {
+        // A source that is in use changes all the time, and the next pass catches up.
+        Err(Failure::Changed) if bucket.job.kind == PassKind::Copy => Ok(()),
+        Err(failure @ (Failure::Changed | Failure::UnreadablePart | Failure::Problem(_))) => {
+            problems.push(ReportEntry::new(
+                &bucket.name,
+                key,
+                &version.id,
+                &failure.to_string(),
+            ));
+            Ok(())
+        }
+        result => result,
+    };
+    let listed: BTreeSet<VersionName> = source.versions.iter().map(Version::name).collect();
+    let mut copies = BTreeMap::new();
+    for (position, version) in local.versions.iter().enumerate() {
+        let name = version.name();
+        if listed.contains(&name) {
+            copies.insert(name, (position, version));
+        } else {
+            record(
+                version,
+                remove_unlisted(SourceObject { bucket, key, version }).await,
+            )?;
+        }
+    }
+    // A copy is in order if it is at this position or later.
+    let mut next_position = 0;
+    for version in &source.versions {
+        let object = SourceObject { bucket, key, version };
+        let result = match copies.get(&version.name()) {
+            Some((position, copy)) if *position >= next_position && version.has_copy(copy) => {
+                next_position = position + 1;
+                bucket
+                    .job
+                    .with_retries(&bucket.name, || compare_metadata(object))
+                    .await
+            }
+            Some(_) if bucket.job.is_verification() => {
+                differs("its size, ETag, date or order differs from the source")
+            }
+            None if bucket.job.is_verification() => differs("it is missing from this store"),
+            copy => import(object, copy.is_some(), &read)
+                .await
+                .inspect(|()| next_position = usize::MAX),
+        };
+        record(version, result)?;
+    }
+    Ok(KeyOutcome {
+        problems,
+        bytes_read: read.into_inner(),
+    })
+}
+
+fn differs(reason: &str) -> Result<()> {
+    Err(Failure::Problem(reason.to_owned()))
+}
+
+async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) -> Result<()> {
+    let job = &object.bucket.job;
+    // A `null` version replaces its predecessor atomically.
+    if has_old_copy && object.version.name() != VersionName::Null {
+        job.with_retries(&object.bucket.name, || delete(object)).await?;
+    }
+    copy::version(object, read).await?;
+    job.tracker.update(|progress| {
+        progress.copied += Amount {
+            versions: 1,
+            bytes: object.version.bytes,
+        }
+    });
+    Ok(())
+}
+
+/// Deletes a version that the source does not list. A degraded store may omit versions from a listing, so the source
+/// must confirm that the version is gone.
+async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
+    let job = &object.bucket.job;
+    if job.is_verification() {
+        return differs("the source does not have it");
+    }
+    let remove = || async {
+        match job
+            .source
+            .client
+            .call(&object.request(Method::HEAD))
+            .await
+            .map_err(Failure::from)
+        {
+            // The source rejects an ID that the import had to replace as malformed.
+            Err(failure) if matches!(failure.status(), Some(400 | 404)) => delete(object).await,
+            // Status 405 means that the delete marker exists.
+            Err(failure) if failure.status() != Some(405) => Err(failure),
+            _ => Err(Failure::Changed),
+        }
+    };
+    job.with_retries(&object.bucket.name, remove).await?;
+    job.tracker.update(|progress| progress.deleted += 1);
+    Ok(())
+}
+
+async fn delete(object: SourceObject<'_>) -> Result<()> {
+    let local = object.bucket.local().await?;
+    let request = DeleteRequest {
+        actor: Actor::ROOT,
+        bucket: bucket_ref(&local),
+        key: object.key.to_owned(),
+        version: Some(object.version.name()),
+        conditions: Conditions::default(),
+    };
+    object.bucket.job.store.delete(request).await?;
+    Ok(())
+}
+
+/// Updates or reports the attributes that can change without a new version.
+async fn compare_metadata(object: SourceObject<'_>) -> Result<()> {
+    let SourceObject { bucket, key, version } = object;
+    if version.is_delete_marker || !bucket.compares_metadata() {
+        return Ok(());
+    }
+    let (job, local) = (&bucket.job, bucket.local().await?);
+    let name = ObjectName {
+        bucket: local.bucket,
+        key: key.to_owned(),
+        version: Some(version.name()),
+        request_id: 0,
+    };
+    let Some(copy) = job.store.head(&local, &name).await?.found() else {
+        return differs("it is missing from this store");
+    };
+    if version.tags_and_lock.as_deref() == Some(&TagsAndLock::of(&copy.version.metadata)) {
+        return Ok(());
+    }
+    let response = object.open(Method::HEAD, None).await?;
+    let (metadata, _) = object.metadata(&Method::HEAD, response.headers()).await?;
+    match difference(&metadata, &copy.version.metadata) {
+        None => {}
+        Some(attribute) if job.is_verification() => {
+            differs(&format!("it differs from the source in its {attribute}"))?
+        }
+        Some(_) => {
+            let (run, now) = (job.run, job.shared.clock.wall());
+            let command = ImportCommand::SetMetadata {
+                run,
+                bucket: name.bucket,
+                key: name.key,
+                version: version.name(),
+                metadata,
+                now,
+            };
+            job.store.change_import(command).await?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,246 @@
+//! Copies a bucket's settings through this gateway's own S3 handlers.
+//!
+//! Two stores spell the same setting differently, so their documents cannot be compared. The import instead records a
+//! digest of each document that it has copied. Nothing else can change the bucket, so the setting is current as long
+//! as the source returns the same document. A setting that the import did not copy is left as the operator set it.
+
+use super::acl;
+use super::failure::{Failure, Result};
+use super::job::Job;
+use crate::data::settings::bucket_ref;
+use bytes::Bytes;
+use http::Method;
+use serde_json::Value;
+use ullage_model::namespace::import::{ImportCommand, ImportedBucket, JobState, ReportEntry};
+use ullage_model::namespace::outbox::ConfigurationKind;
+use ullage_model::namespace::request::Actor;
+use ullage_model::namespace::rows::{BucketDocumentKind, CannedAcl, Versioning};
+use ullage_s3_client::text;
+use ullage_s3_protocol::acl::ACL_HEADER;
+use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
+use ullage_s3_protocol::lifecycle;
+use ullage_s3_protocol::sse::RequestedEncryption;
+
+/// A subresource of a bucket, and the root element of its document.
+type Setting = (&'static str, &'static str);
+
+const LIFECYCLE: Setting = ("lifecycle", "LifecycleConfiguration");
+/// Object lock needs versioning, and the public access block may reject the ACL and the policy.
+const SETTINGS: [Setting; 16] = [
+    ("versioning", "VersioningConfiguration"),
+    ("object-lock", "ObjectLockConfiguration"),
+    ("acl", acl::ROOT),
+    ("ownershipControls", "OwnershipControls"),
+    ("tagging", "Tagging"),
+    ("cors", "CORSConfiguration"),
+    ("website", "WebsiteConfiguration"),
+    ("encryption", "ServerSideEncryptionConfiguration"),
+    ("requestPayment", "RequestPaymentConfiguration"),
+    ("policy", ""),
+    ("publicAccessBlock", "PublicAccessBlockConfiguration"),
+    LIFECYCLE,
+    ("notification", "NotificationConfiguration"),
+    ("replication", "ReplicationConfiguration"),
+    ("logging", "BucketLoggingStatus"),
+    ("inventory", "ListInventoryConfigurationsResult"),
+];
+/// Recorded before a setting is changed, so that a crash cannot leave a copied setting without a record.
+const UNKNOWN_DIGEST: [u8; 32] = [0; 32];
+
+pub(super) struct Settings<'a> {
+    pub(super) job: &'a Job,
+    pub(super) bucket: &'a ImportedBucket,
+}
+
+impl Settings<'_> {
+    /// Copies or compares all settings, and returns the problems. Lifecycle rules are only validated, because they
+    /// would expire old versions that the next pass then copies again.
+    pub(super) async fn reconcile(&self) -> Result<Vec<ReportEntry>> {
+        let mut problems = Vec::new();
+        for setting in SETTINGS {
+            problems.extend(
+                self.attempt(setting, self.job.state == JobState::Finished)
+                    .await?,
+            );
+        }
+        Ok(problems)
+    }
+
+    /// Returns the problem, unless [`Settings::reconcile`] has already reported it.
+    pub(super) async fn enable_lifecycle(&self) -> Result<Option<ReportEntry>> {
+        self.attempt(LIFECYCLE, true).await
+    }
+
+    async fn attempt(&self, setting: Setting, with_lifecycle: bool) -> Result<Option<ReportEntry>> {
+        let name = &self.bucket.name;
+        match self
+            .job
+            .with_retries(name, || self.reconcile_one(setting, with_lifecycle))
+            .await
+        {
+            Err(Failure::Problem(reason)) => Ok(Some(ReportEntry::new(
+                name,
+                "",
+                "",
+                &format!("bucket setting `{}`: {reason}", setting.0),
+            ))),
+            result => result.map(|()| None),
+        }
+    }
+
+    async fn reconcile_one(&self, (name, root): Setting, with_lifecycle: bool) -> Result<()> {
+        let (job, bucket) = (self.job, self.bucket.name.as_str());
+        let mut document = match name {
+            "versioning" => return self.versioning().await,
+            "policy" => {
+                let policy = job.source.setting(bucket, name).await?;
+                return self
+                    .apply(name, policy.map(|it| canonical_policy(it.body())).transpose()?)
+                    .await;
+            }
+            _ => match job.source.document(bucket, name, root).await? {
+                Some(document) => document,
+                None => return self.apply(name, None).await,
+            },
+        };
+        match name {
+            "inventory" if text(&document, "InventoryConfiguration").is_none() => Ok(()),
+            "notification" | "replication" | "logging" | "inventory" => self.check_replaced(name).await,
+            "acl" => {
+                let (canned, drops_grants) = acl::translate(&document);
+                self.apply(
+                    name,
+                    (canned != CannedAcl::Private).then(|| acl::header_value(canned).to_owned()),
+                )
+                .await?;
+                require(!drops_grants, acl::GRANTS_DROPPED)
+            }
+            "lifecycle" => {
+                // MinIO adds the date of the last change.
+                document.children.retain(|child| child.name == "Rule");
+                let rules = document.to_document();
+                match lifecycle::read::rules(rules.as_bytes()) {
+                    Ok(_) => self.apply(name, with_lifecycle.then_some(rules)).await,
+                    Err(_) if with_lifecycle && !job.is_verification() => Ok(()),
+                    Err(error) => Err(error.into()),
+                }
+            }
+            "tagging" => {
+                // MinIO returns tags in random order.
+                for set in &mut document.children {
+                    set.children.sort_by(|a, b| text(a, "Key").cmp(&text(b, "Key")));
+                }
+                self.apply(name, Some(document.to_document())).await
+            }
+            "encryption" => {
+                self.apply(name, Some(document.to_document())).await?;
+                // Without the default KMS key, every upload would fail after the import.
+                let local = job.store.settings_cache().bucket(bucket).await?;
+                job.seal(&local, &RequestedEncryption::default()).await.map(drop)
+            }
+            _ => self.apply(name, Some(document.to_document())).await,
+        }
+    }
+
+    async fn versioning(&self) -> Result<()> {
+        let (job, name) = (self.job, &self.bucket.name);
+        let (versioning, has_exceptions) = job.source.versioning(name).await?;
+        let local = job.store.settings_cache().bucket(name).await?;
+        if versioning != local.versioning && versioning != Versioning::Off {
+            require(!job.is_verification(), "it differs from the source")?;
+            job.store
+                .set_versioning(Actor::ROOT, bucket_ref(&local), versioning)
+                .await?;
+        }
+        require(
+            !has_exceptions,
+            "excluded prefixes are not supported, so all keys will be versioned",
+        )
+    }
+
+    /// Checks that the operator has replaced a setting that names targets or accounts of the source.
+    async fn check_replaced(&self, name: &str) -> Result<()> {
+        let (store, id) = (&self.job.store, self.bucket.bucket);
+        let local = store.settings_cache().bucket(&self.bucket.name).await?;
+        let is_replaced = match name {
+            "notification" => local.features.notifies,
+            "replication" => store
+                .outbox_configuration(id, ConfigurationKind::Replication)
+                .await?
+                .is_some(),
+            "logging" => local.document(BucketDocumentKind::Logging).is_some(),
+            _ => false,
+        };
+        require(
+            is_replaced,
+            "it refers to destinations of the source and is not imported; configure it again after finishing",
+        )
+    }
+
+    /// Sets the setting to `value`, or removes the value that was copied earlier.
+    async fn apply(&self, name: &str, value: Option<String>) -> Result<()> {
+        let digest = value
+            .as_ref()
+            .map(|value| *blake3::hash(value.as_bytes()).as_bytes());
+        if digest.as_ref() == self.bucket.settings.get(name) {
+            return Ok(());
+        }
+        require(!self.job.is_verification(), "it differs from the source")?;
+        let request = http::Request::builder()
+            .uri(format!("/{}?{name}", self.bucket.name))
+            .header("host", "localhost");
+        let request = match (name, value) {
+            ("acl", value) => request
+                .method(Method::PUT)
+                .header(ACL_HEADER, value.as_deref().unwrap_or("private"))
+                .header("content-length", 0)
+                .body(Bytes::new()),
+            (_, None) => request.method(Method::DELETE).body(Bytes::new()),
+            (_, Some(document)) => request
+                .method(Method::PUT)
+                .header("content-length", document.len())
+                .header(
+                    "content-md5",
+                    Checksum::of(ChecksumAlgorithm::Md5, document.as_bytes()).to_base64(),
+                )
+                .body(document.into()),
+        };
+        let request = request.map_err(|error| Failure::Problem(error.to_string()))?;
+        self.record(name, Some(UNKNOWN_DIGEST)).await?;
+        self.job.shared.host.send_as_root(request).await?;
+        self.record(name, digest).await
+    }
+
+    async fn record(&self, name: &str, digest: Option<[u8; 32]>) -> Result<()> {
+        let command = ImportCommand::RecordSetting {
+            run: self.job.run,
+            bucket: self.bucket.bucket,
+            name: name.to_owned(),
+            digest,
+        };
+        self.job.store.change_import(command).await?;
+        Ok(())
+    }
+}
+
+fn require(condition: bool, problem: &str) -> Result<()> {
+    condition
+        .then_some(())
+        .ok_or_else(|| Failure::Problem(problem.to_owned()))
+}
+
+/// Sorts a policy's lists of actions, resources and values, which MinIO returns in random order.
+fn canonical_policy(document: &[u8]) -> Result<String> {
+    fn sort(value: &mut Value) {
+        match value {
+            Value::Object(fields) => fields.values_mut().for_each(sort),
+            Value::Array(items) if items.iter().any(Value::is_object) => items.iter_mut().for_each(sort),
+            Value::Array(items) => items.sort_by_cached_key(Value::to_string),
+            _ => {}
+        }
+    }
+    let mut policy = serde_json::from_slice(document)
+        .map_err(|error| Failure::Problem(format!("it is not JSON: {error}")))?;
+    sort(&mut policy);
+    Ok(policy.to_string())
+}
