@@ -34,7 +34,7 @@ routes! {
 
     /// Starts the final pass of an import, after which its buckets accept writes.
     FinishImport = POST "/v1/imports/{}/finish", Root, path(name: String), query(
-        /// Finishes even if some versions or settings cannot be imported.
+        /// Finishes despite the problems that the last copy or final pass has reported. A new problem still prevents it.
         accept_problems: bool = strict_flag,
     ) -> Import;
 

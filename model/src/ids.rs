@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 pub use account::AccountId;
-pub use imported::ImportedVersionId;
+pub use imported::{ImportedVersionId, REPLACED_ID_PREFIX};
 
 /// The number of low bits of an id that hold the replicated counter. The remaining bits hold the epoch.
 pub const COUNTER_BITS: u32 = 48;

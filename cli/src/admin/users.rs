@@ -78,7 +78,11 @@ pub(super) async fn run(client: &Client, command: &UserCommand, out: Printer) ->
                     ("POLICY", |user| user.policy.cell()),
                 ],
             );
-            out.table(&users.json, &table)
+            out.table(&users.json, &table)?;
+            if !out.is_json() && !table.is_empty() {
+                eprintln!("POLICY excludes IAM policies and groups, which the console and `aws iam` show.");
+            }
+            Ok(())
         }
         UserCommand::Policy { name, policy } => {
             let user = name.clone();

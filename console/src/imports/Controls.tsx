@@ -93,7 +93,7 @@ function FinishDialog({ job: { name }, reload, onClose }: Props & { onClose: () 
       </p>
       <Checkbox
         label="Accept problems"
-        hint="Finishes even if some versions or settings cannot be imported."
+        hint="Finishes despite the problems that have already been reported, but not despite new ones."
         value={accept}
         onChange={setAccept}
       />

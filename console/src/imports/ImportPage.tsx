@@ -17,7 +17,7 @@ const STATES: Record<string, string> = {
   paused: "Nothing is being copied. The imported buckets are still read-only.",
   verifying: "The imported buckets are being compared with the source.",
   finishing: "The final pass is running. Do not write to the source.",
-  finished: "The imported buckets accept writes. Applications can now use this store.",
+  finished: "The imported buckets accept writes. Later changes at the source are not copied.",
   cancelling: "The import is stopping.",
   cancelled: "The buckets keep what was copied and accept writes, but they may be incomplete.",
 };

@@ -40,6 +40,7 @@ impl SingleSignOn {
     pub(crate) fn of(config: &GatewayConfig) -> Result<Option<Self>, String> {
         let root_claims = entries(&config.console_oidc_root_claims).map(root_claim);
         let root_claims = root_claims.collect::<Result<Vec<_>, _>>()?;
+        check_not_split(&root_claims)?;
         let roles = entries(&config.console_oidc_roles).map(role_arn);
         let roles = roles.collect::<Result<Vec<_>, _>>()?;
         let admits_nobody = root_claims.is_empty() && roles.is_empty();
@@ -132,6 +133,22 @@ fn root_claim(entry: &str) -> Result<(String, String), String> {
         })
 }
 
+/// Flags and variables are split at commas, which would turn each part of an LDAP DN into a rule of its own.
+fn check_not_split(claims: &[(String, String)]) -> Result<(), String> {
+    let is_dn_attribute =
+        |name: &str| ["c", "cn", "dc", "l", "o", "ou", "st"].contains(&&*name.to_ascii_lowercase());
+    match claims
+        .windows(2)
+        .find(|pair| pair[0].1.contains('=') && is_dn_attribute(&pair[1].0))
+    {
+        Some(pair) => Err(format!(
+            "console_oidc_root_claims: {:?} looks like an LDAP DN that was split at its commas: set it in the TOML file, or have the provider send plain group names",
+            pair[0].1
+        )),
+        None => Ok(()),
+    }
+}
+
 fn role_arn(entry: &str) -> Result<RoleArn, String> {
     let parse = || {
         let (account, path) = entry.strip_prefix("arn:aws:iam::")?.split_once(":role/")?;
@@ -158,4 +175,16 @@ fn check_redirect_url(text: &str) -> Result<(), String> {
     Err(format!(
         "console_oidc_redirect_url: {text:?} is invalid: use the console's URL with its final slash, such as https://ullage.example.com/console/"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{check_not_split, root_claim};
+
+    #[test]
+    fn rejects_a_distinguished_name_that_was_split_into_rules() {
+        let check = |entries: [&str; 2]| check_not_split(&entries.map(|entry| root_claim(entry).unwrap()));
+        assert!(check(["groups=cn=admins", "OU=IT"]).is_err());
+        assert!(check(["groups=cn=admins,ou=IT", "groups=cn=ops,ou=IT"]).is_ok());
+    }
 }

@@ -8,6 +8,8 @@ use super::VersionId;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The start of an ID that stands in for one that cannot be kept.
+pub const REPLACED_ID_PREFIX: &str = "imported-";
 /// Shorter texts are rejected as malformed. No known store issues them.
 const BYTES_MIN: usize = 16;
 /// Enough for Amazon S3, MinIO and Ceph. The text is stored inline, so that version names remain `Copy`.
@@ -28,7 +30,7 @@ impl ImportedVersionId {
     #[must_use]
     pub fn new(text: &str) -> Self {
         if text.len() > BYTES_MAX || !is_well_formed(text) {
-            return Self::new(&format!("imported-{}", hash(text)));
+            return Self::new(&format!("{REPLACED_ID_PREFIX}{}", hash(text)));
         }
         let mut bytes = [0; BYTES_MAX];
         bytes[..text.len()].copy_from_slice(text.as_bytes());

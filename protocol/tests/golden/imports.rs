@@ -62,6 +62,7 @@ fn progress() -> Progress {
         copied: amount(15),
         deleted: 17,
         elapsed_ms: 18,
+        has_new_problems: true,
     }
 }
 
@@ -172,6 +173,15 @@ fn commands_and_queries() {
             ImportCommand::Fail {
                 run,
                 error: "error".into(),
+            },
+        ),
+        (
+            "newest",
+            ImportCommand::MakeNewest {
+                run,
+                bucket,
+                key: "key".into(),
+                version: VersionName::Null,
             },
         ),
         ("end", ImportCommand::EndPass { run, now }),

@@ -64,7 +64,7 @@ pub(super) enum ImportCommand {
     Finish {
         /// The import's name.
         name: String,
-        /// Finish even if some versions or settings cannot be imported.
+        /// Finish despite the problems that have already been reported. A new problem still prevents it.
         #[arg(long)]
         accept_problems: bool,
     },
@@ -194,6 +194,7 @@ async fn finish(client: &Client, name: &str, accept_problems: bool, out: Printer
         })
         .await?;
     if current.typed.state == "finished" {
+        eprintln!("The import was already finished, so no pass was made.");
         return show::one(client, &current, out).await;
     }
     let started = client
@@ -204,6 +205,10 @@ async fn finish(client: &Client, name: &str, accept_problems: bool, out: Printer
         .await?;
     let (import, problems) = checked(client, started, "final", "Final pass").await?;
     show::one(client, &import, out).await?;
+    ensure!(
+        !(import.typed.read_only && accept_problems),
+        "the import is not finished, because its final pass found a problem that no earlier pass had reported. Review the list, and repeat the command to accept it"
+    );
     ensure!(
         !import.typed.read_only,
         "the import is not finished, because its final pass had {}. Remove the causes and run `ullage admin import finish {name}`, or add --accept-problems to finish without these versions and settings",

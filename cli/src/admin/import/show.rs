@@ -122,10 +122,15 @@ pub(super) fn progress(import: &Import) -> String {
     }
     let Some(pass) = import.pass.as_ref().filter(|pass| pass.bucket.is_some()) else {
         return match latest(import).and_then(|pass| Some((pass, pass.ended.as_ref()?))) {
+            Some((pass, ended)) if pass.kind == "verify" => format!(
+                "the verification at {ended} found {}",
+                count(pass.problems, "difference")
+            ),
             Some((pass, ended)) => format!(
                 "the last pass ended at {ended} with {}",
                 count(pass.problems, "problem")
             ),
+            None if import.state == "copying" => "the first pass is starting".to_owned(),
             None => "no pass is complete".to_owned(),
         };
     };
@@ -162,6 +167,7 @@ fn pass_table(import: &Import) -> Table {
         .collect();
     passes.sort_by_key(|pass| pass.number);
     passes.dedup();
+    passes.retain(|pass| pass.number == 1 || pass.bucket.is_some() || pass.ended.is_some());
     Table::rows(
         &passes,
         &[
@@ -172,7 +178,7 @@ fn pass_table(import: &Import) -> Table {
             ("COPIED", |it| it.copied_versions.cell()),
             ("DELETED", |it| it.deleted_versions.cell()),
             ("PROBLEMS", |it| it.problems.cell()),
-            ("TIME", |it| Cell::with_unit(it.elapsed_ms, Unit::Milliseconds)),
+            ("TIME ms", |it| Cell::with_unit(it.elapsed_ms, Unit::Milliseconds)),
             ("ENDED", |it| it.ended.cell()),
         ],
     )

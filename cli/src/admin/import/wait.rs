@@ -41,7 +41,9 @@ pub(super) async fn until(
                 "the store is not responding".to_owned()
             }
             Err(error) => {
-                return Err(error.context("stopped waiting for the import, which continues in the background"));
+                return Err(
+                    error.context("stopped waiting for the import, which continues in the background")
+                );
             }
         };
         progress.set_position_with_note(0, &note);

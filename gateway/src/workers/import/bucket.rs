@@ -1,7 +1,7 @@
 //! One bucket's part of a pass: finds out what the source supports, merges the two listings, and runs a bounded
 //! number of keys concurrently. Keys finish in any order, but the cursor passes them in key order.
 
-use super::acl;
+use super::activity::Activity;
 use super::copy::PARTS_IN_FLIGHT;
 use super::failure::{Failure, Result};
 use super::job::Job;
@@ -14,6 +14,7 @@ use http::Method;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::import::{Amount, Cursor, Progress};
 use ullage_model::namespace::rows::{ObjectOwnership, Versioning};
 use ullage_s3_client::Request;
@@ -35,6 +36,8 @@ pub(super) struct BucketImport {
     pub(super) job: Arc<Job>,
     pub(super) name: String,
     pub(super) is_versioned: bool,
+    /// The creation date of the source's bucket, if it is later than that of its copy.
+    pub(super) recreated: Option<WallTime>,
     /// Whether the source's objects can have tags, ACLs and locks.
     pub(super) has_tags: bool,
     pub(super) has_acls: bool,
@@ -52,7 +55,7 @@ struct StartedKey {
 
 impl BucketImport {
     /// Call this after the bucket's settings have been copied.
-    pub(super) async fn probe(job: &Arc<Job>, name: &str) -> Result<Self> {
+    pub(super) async fn probe(job: &Arc<Job>, name: &str, created: Option<WallTime>) -> Result<Self> {
         let local = job.store.settings_cache().bucket(name).await?;
         let is_versioned = job.source.versioning(name).await?.0 != Versioning::Off;
         let has_lock = local.features.lock.is_some();
@@ -60,12 +63,11 @@ impl BucketImport {
             supports(job, name, "retention").await?;
             supports(job, name, "legal-hold").await?;
         }
-        let document = match job.source.document(name, "acl", acl::ROOT).await {
+        let may_be_minio = match job.source.may_be_minio(name).await {
             // That has been reported with the bucket's settings.
-            Err(failure) if failure.status() == Some(403) => None,
-            document => document?,
+            Err(failure) if failure.status() == Some(403) => false,
+            result => result?,
         };
-        let may_be_minio = document.as_ref().is_some_and(|it| acl::owner(it).is_none());
         let may_have_acls = !may_be_minio && local.access.ownership != ObjectOwnership::BucketOwnerEnforced;
         Ok(Self {
             job: Arc::clone(job),
@@ -74,6 +76,7 @@ impl BucketImport {
             has_tags: supports(job, name, "tagging").await?,
             has_acls: may_have_acls && supports(job, name, "acl").await?,
             has_lock,
+            recreated: created.filter(|created| *created > local.created),
             may_be_minio,
         })
     }
@@ -87,7 +90,7 @@ impl BucketImport {
     }
 
     /// Processes the keys after `after`.
-    pub(super) async fn run(self: Arc<Self>, after: Option<String>) -> Result<()> {
+    pub(super) async fn run(self: Arc<Self>, after: Option<String>) -> Result<Activity> {
         let (sender, receiver) = mpsc::channel(KEYS_AHEAD_MAX);
         // If a listing fails, the keys that have started still finish.
         let listing = async { Ok(Box::pin(self.start_keys(after, sender)).await) };
@@ -99,13 +102,14 @@ impl BucketImport {
         self: &Arc<Self>,
         after: Option<String>,
         started: mpsc::Sender<StartedKey>,
-    ) -> Result<()> {
+    ) -> Result<Activity> {
         let (job, local) = (&*self.job, self.local().await?);
         let side = Side::Source {
             bucket: &self.name,
             is_versioned: self.is_versioned,
             with_metadata: self.may_be_minio && self.compares_metadata(),
         };
+        let mut activity = Activity::new(&self.name, self.is_versioned, after.clone());
         let mut theirs = Listing::new(job, side, after.clone());
         let mut ours = Listing::new(job, Side::Local(&local.row), after);
         let limit = job.row.limit_bytes_per_second.unwrap_or(u64::MAX);
@@ -115,11 +119,14 @@ impl BucketImport {
         loop {
             let next = [theirs.peek().await?, ours.peek().await?];
             let Some(key) = next.into_iter().flatten().min().map(str::to_owned) else {
-                return Ok(());
+                return Ok(activity);
             };
             let (source, local) = (theirs.take(&key).await?, ours.take(&key).await?);
             let (amount, mut task) = (source.amount(), None);
-            if self.compares_metadata() || !key::is_in_sync(&source, &local) {
+            let differs = !key::is_in_sync(&source, &local);
+            activity.add(&source);
+            activity.had_changes |= differs;
+            if self.compares_metadata() || differs {
                 let needed = slots_for(&source, &local).min(slots);
                 let permit = Arc::clone(&free_slots).acquire_many_owned(needed).await;
                 let bucket = Arc::clone(self);
@@ -133,7 +140,7 @@ impl BucketImport {
             }
             if started.send(StartedKey { key, amount, task }).await.is_err() {
                 // The receiver has failed, and returns the cause.
-                return Ok(());
+                return Ok(activity);
             }
         }
     }

@@ -419,7 +419,10 @@ impl Transfer<'_> {
             );
         }
         let matching = self.checksum.filter(|claimed| Some(claimed.checksum) == computed);
-        if matching.is_none() && !has_parts && self.checksum.is_some_and(|it| it.composite_parts.is_none()) {
+        if matching.is_none()
+            && self.object.version.bytes > 0
+            && self.checksum.is_some_and(|it| it.composite_parts.is_none())
+        {
             return Err(Failure::Mismatch("checksum"));
         }
         self.verify(Etag::Md5(md5), matching)
@@ -434,13 +437,14 @@ impl Transfer<'_> {
                 "its ETag has an unusual format, and was replaced by the MD5 digest of the data",
             ),
             Some(etag) if etag == computed || checksum.is_some() || version.bytes == 0 => {}
-            Some(_) if self.is_encrypted => warn(
+            // With SSE-KMS, the ETag is never a digest of the data.
+            Some(_) if self.sealing.key().is_some() => warn(
                 self.object,
                 "the data is unverified: the source encrypts it, and reports no digest",
             ),
-            Some(Etag::Md5(_)) => return Err(Failure::Mismatch("ETag")),
-            // Copied parts have arbitrary ETags in some stores. A second read rules out damage in transit.
-            Some(Etag::Multipart(..)) => {
+            Some(Etag::Md5(_)) if !self.is_encrypted => return Err(Failure::Mismatch("ETag")),
+            // Copied parts and SSE-S3 have arbitrary ETags in some stores. A second read rules out damage in transit.
+            Some(_) => {
                 let mut last = self.last_digest.lock().unwrap_or_else(PoisonError::into_inner);
                 if last.replace(computed) != Some(computed) {
                     return Err(Failure::Mismatch("ETag"));

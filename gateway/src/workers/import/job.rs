@@ -8,6 +8,7 @@ use crate::data::store::Store;
 use crate::data::store::encryption::Sealing;
 use crate::error::Error;
 use crate::workers::context::WorkerContext;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -35,6 +36,8 @@ pub(super) struct Job {
     pub(super) kind: PassKind,
     pub(super) state: JobState,
     pub(super) tracker: Tracker,
+    /// The numbers of the last complete copy and final passes.
+    pub(super) reported_passes: BTreeSet<u64>,
     /// When the rate limit allows the next read.
     next_read: Mutex<Instant>,
 }
@@ -46,6 +49,7 @@ impl Job {
             .pass
             .clone()
             .ok_or(Error::Rejected(Rejection::Import(ImportProblem::NotClaimed)))?;
+        let complete = job.last_copy.iter().chain(&job.last_check);
         Ok(Self {
             source: Source::new(row, &store, &shared.clock)?,
             kind: pass.kind,
@@ -55,6 +59,10 @@ impl Job {
             row: row.clone(),
             run: job.run,
             state: job.state,
+            reported_passes: complete
+                .filter(|it| it.kind != PassKind::Verify)
+                .map(|it| it.number)
+                .collect(),
             next_read: Mutex::new(Instant::now()),
         })
     }

@@ -1,12 +1,12 @@
 //! Makes the versions of one key equal to the source's, or reports how they differ.
 //!
 //! A new version always becomes the newest of its key. Versions are therefore copied oldest first. If one is copied
-//! late, for example after it was restored from an archive, the newer ones are out of order and are copied again.
+//! late, for example after it was restored from an archive, the newer ones are then moved in front of it.
 
 use super::bucket::BucketImport;
 use super::copy;
 use super::failure::{Failure, Result};
-use super::listing::{History, VERSIONS_PER_KEY_MAX, Version};
+use super::listing::{History, VERSIONS_PER_KEY_MAX, Version, is_still_listed};
 use super::metadata::{SourceObject, TagsAndLock, difference};
 use crate::data::get::ObjectName;
 use crate::data::settings::bucket_ref;
@@ -14,7 +14,7 @@ use crate::data::store::DeleteRequest;
 use http::Method;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
-use ullage_model::ids::VersionName;
+use ullage_model::ids::{REPLACED_ID_PREFIX, VersionName};
 use ullage_model::namespace::import::{Amount, ImportCommand, PassKind, ReportEntry};
 use ullage_model::namespace::request::{Actor, Conditions};
 
@@ -90,6 +90,13 @@ pub(super) async fn reconcile(
                 differs("its size, ETag, date or order differs from the source")
             }
             None if bucket.job.is_verification() => differs("it is missing from this store"),
+            Some((_, copy)) if version.has_copy(copy) => {
+                next_position = usize::MAX;
+                bucket
+                    .job
+                    .with_retries(&bucket.name, || make_newest(object))
+                    .await
+            }
             copy => import(object, copy.is_some(), &read)
                 .await
                 .inspect(|()| next_position = usize::MAX),
@@ -112,7 +119,15 @@ async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) 
     if has_old_copy && object.version.name() != VersionName::Null {
         job.with_retries(&object.bucket.name, || delete(object)).await?;
     }
-    copy::version(object, read).await?;
+    let copied = copy::version(object, read).await;
+    if matches!(copied, Err(Failure::Changed))
+        && job
+            .with_retries(&object.bucket.name, || is_still_listed(object))
+            .await?
+    {
+        return differs("the source lists it, but does not return it with the listed size and ETag");
+    }
+    copied?;
     job.tracker.update(|progress| {
         progress.copied += Amount {
             versions: 1,
@@ -122,6 +137,18 @@ async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) 
     Ok(())
 }
 
+async fn make_newest(object: SourceObject<'_>) -> Result<()> {
+    let job = &object.bucket.job;
+    let command = ImportCommand::MakeNewest {
+        run: job.run,
+        bucket: object.bucket.local().await?.bucket,
+        key: object.key.to_owned(),
+        version: object.version.name(),
+    };
+    job.store.change_import(command).await?;
+    compare_metadata(object).await
+}
+
 /// Deletes a version that the source does not list. A degraded store may omit versions from a listing, so the source
 /// must confirm that the version is gone.
 async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
@@ -129,6 +156,16 @@ async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
     if job.is_verification() {
         return differs("the source does not have it");
     }
+    if object
+        .bucket
+        .recreated
+        .is_some_and(|date| object.version.modified < date)
+    {
+        return differs(
+            "the source's bucket was created again without it, perhaps after a loss of data. Its copy is kept; delete it after finishing if it is not needed",
+        );
+    }
+    let has_replaced_id = object.version.id.starts_with(REPLACED_ID_PREFIX);
     let remove = || async {
         match job
             .source
@@ -138,7 +175,8 @@ async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
             .map_err(Failure::from)
         {
             // The source rejects an ID that the import had to replace as malformed.
-            Err(failure) if matches!(failure.status(), Some(400 | 404)) => delete(object).await,
+            Err(failure) if failure.status() == Some(400) && has_replaced_id => delete(object).await,
+            Err(failure) if failure.status() == Some(404) => delete(object).await,
             // Status 405 means that the delete marker exists.
             Err(failure) if failure.status() != Some(405) => Err(failure),
             _ => Err(Failure::Changed),

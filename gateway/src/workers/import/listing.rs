@@ -2,7 +2,7 @@
 
 use super::failure::{Failure, Result, invalid_response};
 use super::job::Job;
-use super::metadata::TagsAndLock;
+use super::metadata::{SourceObject, TagsAndLock};
 use http::Method;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
@@ -157,11 +157,8 @@ impl<'a> Listing<'a> {
                 history.versions.push(version);
             }
         }
-        if matches!(self.side, Side::Source { .. }) && history.versions.iter().any(|it| it.is_delete_marker) {
-            // Only the dates tell where separately listed delete markers belong.
-            history
-                .versions
-                .sort_by_key(|it| Reverse((it.is_latest, it.modified)));
+        if matches!(self.side, Side::Source { .. }) {
+            history.versions = merge_delete_markers(history.versions);
         }
         history.versions.reverse();
         self.last_key = Some(key.to_owned());
@@ -178,10 +175,10 @@ impl<'a> Listing<'a> {
                 with_metadata,
             } => {
                 let fetch = || async {
-                    match source_page(job, bucket, marker, is_versioned, with_metadata).await {
+                    match source_page(job, (bucket, None), marker, is_versioned, with_metadata).await {
                         // MinIO uses the names of user metadata as XML names, even if they are not valid.
                         Err(Failure::Source(Error::InvalidResponse(_))) if with_metadata => {
-                            source_page(job, bucket, marker, is_versioned, false).await
+                            source_page(job, (bucket, None), marker, is_versioned, false).await
                         }
                         page => page,
                     }
@@ -190,6 +187,35 @@ impl<'a> Listing<'a> {
             }
         }
     }
+}
+
+/// Puts separately listed delete markers where their dates say. Objects keep their order among themselves, and so do
+/// the markers, even if the source's clock has jumped.
+fn merge_delete_markers(newest_first: Vec<Version>) -> Vec<Version> {
+    let mut earliest = [WallTime(u64::MAX); 2];
+    let with_rank = |version: Version| {
+        let date = &mut earliest[usize::from(version.is_delete_marker)];
+        *date = version.modified.min(*date);
+        (Reverse((version.is_latest, *date)), version)
+    };
+    let mut ranked: Vec<_> = newest_first.into_iter().map(with_rank).collect();
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, version)| version).collect()
+}
+
+/// Returns whether the version is unchanged in the first page of a new listing of its key.
+pub(super) async fn is_still_listed(SourceObject { bucket, key, version }: SourceObject<'_>) -> Result<bool> {
+    let (entries, _) = source_page(
+        &bucket.job,
+        (&bucket.name, Some(key)),
+        &[None, None],
+        bucket.is_versioned,
+        false,
+    )
+    .await?;
+    Ok(entries
+        .iter()
+        .any(|(other, listed)| other == key && listed.id == version.id && listed.has_copy(version)))
 }
 
 async fn local_page(job: &Job, bucket: &BucketRow, [key, version]: &Marker) -> Result<Page> {
@@ -227,7 +253,7 @@ async fn local_page(job: &Job, bucket: &BucketRow, [key, version]: &Marker) -> R
 
 async fn source_page(
     job: &Job,
-    bucket: &str,
+    (bucket, prefix): (&str, Option<&str>),
     marker: &Marker,
     is_versioned: bool,
     with_metadata: bool,
@@ -247,6 +273,7 @@ async fn source_page(
     let request = Request::new(Method::GET, bucket, "")
         .query(operation.0, operation.1)
         .query("encoding-type", "url")
+        .optional_query("prefix", prefix)
         .optional_query(markers[0], marker[0].as_deref())
         .optional_query(markers[1], marker[1].as_deref())
         .optional_query("metadata", with_metadata.then_some("true"));

@@ -6,6 +6,7 @@
 //! no state but its cursor, so repeating any part of it after a crash is harmless.
 
 mod acl;
+mod activity;
 mod body;
 mod bucket;
 mod copy;
@@ -16,6 +17,7 @@ mod layout;
 mod listing;
 mod metadata;
 mod pass;
+mod policy;
 mod settings;
 mod source;
 mod tracker;

@@ -1,5 +1,6 @@
 //! One pass over all buckets of an import, from its cursor to the end.
 
+use super::activity::Activity;
 use super::bucket::BucketImport;
 use super::failure::{Failure, Result};
 use super::job::Job;
@@ -69,26 +70,40 @@ async fn all_buckets(job: &Arc<Job>) -> Result<()> {
             abort_uploads(job, &bucket.name).await?;
         }
     }
-    if job.kind == PassKind::Cancel {
-        return Ok(());
+    match job.kind {
+        PassKind::Cancel => return disable_lifecycle_rules(job).await,
+        PassKind::Final {
+            accept_problems: true,
+        } => job.tracker.accept_problems_of(&job.reported_passes).await?,
+        _ => {}
     }
-    let buckets = adopt_buckets(job, &owned).await?;
+    let listed = job.source.buckets(&job.row.buckets).await?;
+    let buckets = adopt_buckets(job, &listed, &owned).await?;
     let start = job.tracker.pass().progress;
     let names: Vec<String> = buckets.values().flatten().map(|it| it.name.clone()).collect();
     let _counting = start
         .total
         .is_none()
         .then(|| AbortOnDropHandle::new(tokio::spawn(count(Arc::clone(job), names))));
+    let mut activities = Vec::new();
     for (name, bucket) in &buckets {
         let resumed = start.cursor.as_ref().filter(|cursor| cursor.bucket >= *name);
         let result = match bucket {
             _ if resumed.is_some_and(|cursor| cursor.bucket > *name) => continue,
-            Ok(bucket) => Box::pin(one_bucket(job, bucket, resumed)).await,
+            Ok(bucket) => {
+                Box::pin(one_bucket(
+                    job,
+                    bucket,
+                    listed.get(name).copied().flatten(),
+                    resumed,
+                ))
+                .await
+            }
             Err(reason) => Err(Failure::Problem(reason.clone())),
         };
         match result {
             Err(Failure::Problem(reason)) => {
-                let problem = ReportEntry::new(name, "", "", &format!("the bucket is incomplete: {reason}"));
+                let problem = incomplete(name, &reason);
                 // The next name in byte order, so that the next run does not return to this bucket.
                 let cursor = Some(Cursor {
                     bucket: format!("{name}\0"),
@@ -98,21 +113,48 @@ async fn all_buckets(job: &Arc<Job>) -> Result<()> {
                     .advance(vec![problem], |progress| progress.cursor = cursor)
                     .await?;
             }
-            result => result?,
+            result => activities.push(result?),
         }
+    }
+    if matches!(job.kind, PassKind::Final { .. }) {
+        report_writers(job, &activities).await?;
     }
     if job.tracker.pass().finishes_import() {
         enable_lifecycle_rules(job, &buckets).await?;
     }
+    if !job.is_verification() && !job.tracker.pass().finishes_import() {
+        disable_lifecycle_rules(job).await?;
+    }
     Ok(())
 }
 
+fn incomplete(bucket: &str, reason: &str) -> ReportEntry {
+    ReportEntry::new(bucket, "", "", &format!("the bucket is incomplete: {reason}"))
+}
+
 /// Creates the source's new buckets in this store.
-async fn adopt_buckets(job: &Job, owned: &[ImportedBucket]) -> Result<Buckets> {
-    let listed = job.source.buckets(&job.row.buckets).await?;
-    let mut buckets = Buckets::new();
-    for (name, created) in &listed {
-        if owned.iter().all(|bucket| bucket.name != *name) {
+async fn adopt_buckets(
+    job: &Job,
+    listed: &BTreeMap<String, Option<WallTime>>,
+    owned: &[ImportedBucket],
+) -> Result<Buckets> {
+    let (mut buckets, cursor) = (Buckets::new(), job.tracker.pass().progress.cursor);
+    for (name, created) in listed {
+        if owned.iter().any(|bucket| bucket.name == *name) {
+            continue;
+        }
+        if cursor.as_ref().is_some_and(|cursor| cursor.bucket > *name) {
+            let problem = incomplete(
+                name,
+                "it had not been created in this store when the pass went past it",
+            );
+            job.tracker
+                .advance(
+                    Vec::from_iter((job.kind != PassKind::Copy).then_some(problem)),
+                    |_| (),
+                )
+                .await?;
+        } else {
             match adopt(job, name, *created).await {
                 Err(Failure::Problem(reason)) => drop(buckets.insert(name.clone(), Err(reason))),
                 result => result?,
@@ -149,7 +191,12 @@ async fn adopt(job: &Job, name: &str, created: Option<WallTime>) -> Result<()> {
     Ok(())
 }
 
-async fn one_bucket(job: &Arc<Job>, bucket: &ImportedBucket, resumed: Option<&Cursor>) -> Result<()> {
+async fn one_bucket(
+    job: &Arc<Job>,
+    bucket: &ImportedBucket,
+    created: Option<WallTime>,
+    resumed: Option<&Cursor>,
+) -> Result<Activity> {
     let name = &bucket.name;
     check_readable(job, name).await?;
     if resumed.is_none() {
@@ -162,7 +209,9 @@ async fn one_bucket(job: &Arc<Job>, bucket: &ImportedBucket, resumed: Option<&Cu
             .advance(problems, |progress| progress.cursor = cursor)
             .await?;
     }
-    let import = job.with_retries(name, || BucketImport::probe(job, name)).await?;
+    let import = job
+        .with_retries(name, || BucketImport::probe(job, name, created))
+        .await?;
     Arc::new(import)
         .run(resumed.and_then(|cursor| cursor.key.clone()))
         .await
@@ -174,11 +223,28 @@ async fn check_readable(job: &Job, bucket: &str) -> Result<()> {
         return Ok(());
     };
     Err(match error.code() {
-        Some("AccessDenied" | "NoSuchBucket" | "PermanentRedirect" | "AuthorizationHeaderMalformed") => {
-            Failure::Problem(Failure::Source(error).to_string())
-        }
+        Some(
+            "AccessDenied"
+            | "AllAccessDisabled"
+            | "NoSuchBucket"
+            | "PermanentRedirect"
+            | "AuthorizationHeaderMalformed",
+        ) => Failure::Problem(Failure::Source(error).to_string()),
         _ => error.into(),
     })
+}
+
+async fn report_writers(job: &Job, activities: &[Activity]) -> Result<()> {
+    for activity in activities {
+        match activity.check_stopped(job).await {
+            Err(Failure::Problem(reason)) => {
+                let problem = ReportEntry::new(&activity.bucket, "", "", &reason);
+                job.tracker.advance(vec![problem], |_| ()).await?;
+            }
+            result => result?,
+        }
+    }
+    Ok(())
 }
 
 async fn enable_lifecycle_rules(job: &Job, buckets: &Buckets) -> Result<()> {
@@ -189,15 +255,21 @@ async fn enable_lifecycle_rules(job: &Job, buckets: &Buckets) -> Result<()> {
         }
         let problem = match check_readable(job, &bucket.name).await {
             Ok(()) => Settings { job, bucket }.enable_lifecycle().await?,
-            Err(Failure::Problem(reason)) => Some(ReportEntry::new(
+            Err(Failure::Problem(reason)) => Some(incomplete(
                 &bucket.name,
-                "",
-                "",
-                &format!("bucket setting `lifecycle`: {reason}"),
+                &format!("its lifecycle rules cannot be read: {reason}"),
             )),
             Err(failure) => return Err(failure),
         };
         job.tracker.advance(Vec::from_iter(problem), |_| ()).await?;
+    }
+    Ok(())
+}
+
+/// Removes the rules that a final pass enabled before it failed or was stopped.
+async fn disable_lifecycle_rules(job: &Job) -> Result<()> {
+    for bucket in &job.store.imported_buckets(job.run.import).await? {
+        Settings { job, bucket }.disable_lifecycle().await?;
     }
     Ok(())
 }

@@ -4,13 +4,12 @@
 //! digest of each document that it has copied. Nothing else can change the bucket, so the setting is current as long
 //! as the source returns the same document. A setting that the import did not copy is left as the operator set it.
 
-use super::acl;
 use super::failure::{Failure, Result};
 use super::job::Job;
+use super::{acl, policy};
 use crate::data::settings::bucket_ref;
 use bytes::Bytes;
 use http::Method;
-use serde_json::Value;
 use ullage_model::namespace::import::{ImportCommand, ImportedBucket, JobState, ReportEntry};
 use ullage_model::namespace::outbox::ConfigurationKind;
 use ullage_model::namespace::request::Actor;
@@ -20,6 +19,7 @@ use ullage_s3_protocol::acl::ACL_HEADER;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
 use ullage_s3_protocol::lifecycle;
 use ullage_s3_protocol::sse::RequestedEncryption;
+use ullage_s3_protocol::xml::Element;
 
 /// A subresource of a bucket, and the root element of its document.
 type Setting = (&'static str, &'static str);
@@ -71,6 +71,10 @@ impl Settings<'_> {
         self.attempt(LIFECYCLE, true).await
     }
 
+    pub(super) async fn disable_lifecycle(&self) -> Result<()> {
+        self.apply(LIFECYCLE.0, None).await
+    }
+
     async fn attempt(&self, setting: Setting, with_lifecycle: bool) -> Result<Option<ReportEntry>> {
         let name = &self.bucket.name;
         match self
@@ -92,12 +96,7 @@ impl Settings<'_> {
         let (job, bucket) = (self.job, self.bucket.name.as_str());
         let mut document = match name {
             "versioning" => return self.versioning().await,
-            "policy" => {
-                let policy = job.source.setting(bucket, name).await?;
-                return self
-                    .apply(name, policy.map(|it| canonical_policy(it.body())).transpose()?)
-                    .await;
-            }
+            "policy" => return self.policy().await,
             _ => match job.source.document(bucket, name, root).await? {
                 Some(document) => document,
                 None => return self.apply(name, None).await,
@@ -119,10 +118,10 @@ impl Settings<'_> {
                 // MinIO adds the date of the last change.
                 document.children.retain(|child| child.name == "Rule");
                 let rules = document.to_document();
-                match lifecycle::read::rules(rules.as_bytes()) {
-                    Ok(_) => self.apply(name, with_lifecycle.then_some(rules)).await,
+                match self.check_lifecycle(&document) {
+                    Ok(()) => self.apply(name, with_lifecycle.then_some(rules)).await,
                     Err(_) if with_lifecycle && !job.is_verification() => Ok(()),
-                    Err(error) => Err(error.into()),
+                    Err(failure) => Err(failure),
                 }
             }
             "tagging" => {
@@ -142,6 +141,50 @@ impl Settings<'_> {
         }
     }
 
+    fn check_lifecycle(&self, document: &Element) -> Result<()> {
+        lifecycle::read::rules(document.to_document().as_bytes()).map_err(|error| {
+ let cause = error.message().rsplit("schema: ").next().unwrap_or_default();
+ Failure::Problem(format!("none of the rules is imported, because one is not supported; change it at the source, or set the rules after finishing: {cause}"))
+})?;
+        let (view, actions) = (
+            self.job.store.view(),
+            document.children.iter().flat_map(|rule| &rule.children),
+        );
+        for class in actions.filter_map(|action| text(action, "StorageClass")) {
+            require(
+                view.classes.contains_key(class),
+                &format!("the storage class {class} does not exist; create it with `ullage admin class set`"),
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn policy(&self) -> Result<()> {
+        const NAME: &str = "policy";
+        let (job, bucket) = (self.job, &self.bucket.name);
+        let Some(response) = job.source.setting(bucket, NAME).await? else {
+            return self.apply(NAME, None).await;
+        };
+        let result = match policy::translate(response.body(), job.source.may_be_minio(bucket).await?) {
+            Ok(policy) => self.apply(NAME, Some(policy)).await,
+            Err(failure) => Err(failure),
+        };
+        // The new policy may be stricter, so its predecessor must not keep the bucket public.
+        if matches!(result, Err(Failure::Problem(_)))
+            && !job.is_verification()
+            && job
+                .store
+                .settings_cache()
+                .bucket(bucket)
+                .await?
+                .public_cause()
+                .is_some()
+        {
+            self.apply(NAME, None).await?;
+        }
+        result
+    }
+
     async fn versioning(&self) -> Result<()> {
         let (job, name) = (self.job, &self.bucket.name);
         let (versioning, has_exceptions) = job.source.versioning(name).await?;
@@ -154,7 +197,7 @@ impl Settings<'_> {
         }
         require(
             !has_exceptions,
-            "excluded prefixes are not supported, so all keys will be versioned",
+            "excluded prefixes and folders are not supported, so all keys will be versioned",
         )
     }
 
@@ -227,20 +270,4 @@ fn require(condition: bool, problem: &str) -> Result<()> {
     condition
         .then_some(())
         .ok_or_else(|| Failure::Problem(problem.to_owned()))
-}
-
-/// Sorts a policy's lists of actions, resources and values, which MinIO returns in random order.
-fn canonical_policy(document: &[u8]) -> Result<String> {
-    fn sort(value: &mut Value) {
-        match value {
-            Value::Object(fields) => fields.values_mut().for_each(sort),
-            Value::Array(items) if items.iter().any(Value::is_object) => items.iter_mut().for_each(sort),
-            Value::Array(items) => items.sort_by_cached_key(Value::to_string),
-            _ => {}
-        }
-    }
-    let mut policy = serde_json::from_slice(document)
-        .map_err(|error| Failure::Problem(format!("it is not JSON: {error}")))?;
-    sort(&mut policy);
-    Ok(policy.to_string())
 }

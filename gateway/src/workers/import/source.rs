@@ -1,5 +1,6 @@
 //! The store that is imported. It only ever receives GET and HEAD requests.
 
+use super::acl;
 use super::failure::{Failure, Result, invalid_response};
 use crate::data::store::Store;
 use crate::environment::Clock;
@@ -49,7 +50,23 @@ pub(crate) async fn check_access(
             {
                 (row.region, may_redirect) = (error.region, false);
             }
-            Err(failure) => return Err(format!("cannot list {subject} at {}: {failure}", row.url)),
+            Err(failure) => {
+                return Err(format!(
+                    "cannot list {subject} at {}: {failure}. {}",
+                    row.url,
+                    advice(&failure)
+                ));
+            }
+        }
+    }
+}
+
+fn advice(failure: &Failure) -> &'static str {
+    match failure.status() {
+        Some(403) => "Check the source's access key, its secret and its permissions",
+        Some(404) => "Check the bucket's name and the URL",
+        _ => {
+            "Check http:// or https://, the CA, and that the gateways can reach the source's S3 port at this URL"
         }
     }
 }
@@ -178,6 +195,12 @@ impl Source {
         Ok(document.filter(|it| !it.children.is_empty()))
     }
 
+    /// Recognises MinIO by its lack of ACLs, which Garage shares, because a proxy may replace the `Server` header.
+    pub(super) async fn may_be_minio(&self, bucket: &str) -> Result<bool> {
+        let document = self.document(bucket, "acl", acl::ROOT).await?;
+        Ok(document.is_some_and(|it| acl::owner(&it).is_none()))
+    }
+
     /// Also returns whether MinIO's extension exempts some keys from versioning.
     pub(super) async fn versioning(&self, bucket: &str) -> Result<(Versioning, bool)> {
         let document = self
@@ -189,7 +212,11 @@ impl Source {
             Some("Suspended") => Versioning::Suspended,
             _ => Versioning::Off,
         };
-        Ok((versioning, text(&document, "ExcludedPrefixes").is_some()))
+        Ok((
+            versioning,
+            text(&document, "ExcludedPrefixes").is_some()
+                || text(&document, "ExcludeFolders") == Some("true"),
+        ))
     }
 }
 

@@ -3,9 +3,12 @@
 
 use super::failure::Result;
 use crate::data::store::Store;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::time::Instant;
-use ullage_model::namespace::import::{ENTRIES_PER_PAGE, ImportCommand, Pass, Progress, ReportEntry, Run};
+use ullage_model::namespace::import::{
+    ENTRIES_PER_PAGE, ImportCommand, Pass, Progress, ReportEntry, ReportList, Run,
+};
 
 pub(super) struct Tracker {
     store: Arc<Store>,
@@ -20,6 +23,8 @@ struct State {
     /// Its elapsed time excludes this run.
     pass: Pass,
     uncommitted: Vec<ReportEntry>,
+    /// The fingerprints of the problems that the operator has accepted, if the pass accepts any.
+    accepted: Option<BTreeSet<u128>>,
     error: Option<String>,
 }
 
@@ -35,9 +40,27 @@ impl Tracker {
             state: Mutex::new(State {
                 pass,
                 uncommitted: Vec::new(),
+                accepted: None,
                 error,
             }),
         }
+    }
+
+    /// Accepts the problems of these passes. Finishing cannot be undone, so a fault during the final pass must not
+    /// be accepted along with them.
+    pub(super) async fn accept_problems_of(&self, passes: &BTreeSet<u64>) -> Result<()> {
+        let mut accepted = BTreeSet::new();
+        for list in passes.iter().copied().map(ReportList::Problems) {
+            for from in (0..).step_by(ENTRIES_PER_PAGE) {
+                let (entries, _) = self.store.import_report(self.run.import, list, from).await?;
+                accepted.extend(entries.iter().map(fingerprint));
+                if entries.len() < ENTRIES_PER_PAGE {
+                    break;
+                }
+            }
+        }
+        self.state().accepted = Some(accepted);
+        Ok(())
     }
 
     pub(super) fn pass(&self) -> Pass {
@@ -62,6 +85,9 @@ impl Tracker {
             let mut state = self.state();
             change(&mut state.pass.progress);
             state.pass.problems += problems.len() as u64;
+            let has_new =
+                |accepted: &BTreeSet<u128>| problems.iter().any(|it| !accepted.contains(&fingerprint(it)));
+            state.pass.progress.has_new_problems |= state.accepted.as_ref().is_some_and(has_new);
             state.uncommitted.extend(problems);
             state.error = None;
             state.uncommitted.len()
@@ -105,4 +131,11 @@ impl Tracker {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Identifies a problem by its subject and the start of its reason. The rest may quote the source, and vary.
+fn fingerprint(entry: &ReportEntry) -> u128 {
+    let kind = entry.reason.split(':').next().unwrap_or_default();
+    let text = [&entry.bucket, &entry.key, &entry.version_id, kind].join("\0");
+    twox_hash::XxHash3_128::oneshot(text.as_bytes())
 }

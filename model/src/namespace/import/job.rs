@@ -42,7 +42,7 @@ pub enum Control {
     Pause,
     /// Takes the credentials and the rate limit from this row.
     Resume(Box<ImportRow>),
-    /// Replaces the current pass, unless it is already of this kind.
+    /// Replaces the current pass, even one of the same kind, because the source may have changed behind its cursor.
     StartPass(PassKind),
 }
 
@@ -100,7 +100,7 @@ pub(super) fn control(
     let current = job.pass.as_ref().map(|pass| pass.kind);
     let has_ended = job.state != JobState::Active || current == Some(PassKind::Cancel);
     match control {
-        Control::StartPass(kind) if current == Some(*kind) => return Ok(()),
+        Control::StartPass(PassKind::Cancel) if current == Some(PassKind::Cancel) => return Ok(()),
         Control::StartPass(PassKind::Verify) if job.state == JobState::Finished => {
             begin_pass(&mut job, PassKind::Verify)
         }

@@ -90,6 +90,13 @@ pub enum ImportCommand {
         run: Run,
         now: WallTime,
     },
+    /// Makes an existing version or delete marker the newest of its key.
+    MakeNewest {
+        run: Run,
+        bucket: BucketId,
+        key: String,
+        version: VersionName,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -165,6 +172,16 @@ pub(crate) fn decide(
             error,
         } => {
             job::checkpoint(step, session, *run, progress, problems, error.as_deref())?;
+        }
+        ImportCommand::MakeNewest {
+            run,
+            bucket,
+            key,
+            version,
+        } => {
+            job::claimed(step, session, *run)?;
+            buckets::owned(step, run.import, *bucket)?;
+            write::make_newest(step, *bucket, key, *version)?;
         }
         ImportCommand::Fail { run, error } => job::fail(step, session, *run, error)?,
         ImportCommand::EndPass { run, now } => job::end_pass(step, session, *run, *now)?,

@@ -94,7 +94,15 @@ impl Pass {
     /// Returns whether the import is finished if this pass ends now.
     #[must_use]
     pub fn finishes_import(&self) -> bool {
-        matches!(self.kind, PassKind::Final { accept_problems } if accept_problems || self.problems == 0)
+        match self.kind {
+            PassKind::Final {
+                accept_problems: true,
+            } => !self.progress.has_new_problems,
+            PassKind::Final {
+                accept_problems: false,
+            } => self.problems == 0,
+            _ => false,
+        }
     }
 }
 
@@ -125,6 +133,8 @@ pub struct Progress {
     pub deleted: u64,
     /// The time that gateways have spent on the pass.
     pub elapsed_ms: u64,
+    /// Whether a pass that accepts problems has found one that was not reported before it started.
+    pub has_new_problems: bool,
 }
 
 /// Earlier buckets, this bucket's settings, and its keys up to and including `key` are done.

@@ -5,11 +5,13 @@ use super::rows::Run;
 use super::{IMPORT_LEVEL, buckets, index, job};
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId, VersionId, VersionName};
-use crate::namespace::rows::{BucketRow, Metadata, VersionLabel, Versioning};
-use crate::namespace::{bounds, lock, version};
+use crate::namespace::lifecycle::schedule;
+use crate::namespace::rows::{BucketRow, LiveRow, Metadata, NullRow, VersionEntry, VersionLabel, Versioning};
+use crate::namespace::{bounds, keys, lock, usage, version};
 use crate::origin::{Importing, SourceVersion};
-use crate::rejection::{ImportProblem, LockProblem};
+use crate::rejection::{ImportProblem, LockProblem, Rejection};
 use crate::step::{Step, TransitionError};
+use crate::store::Column;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -104,4 +106,53 @@ pub(super) fn set_metadata(
             .map(|it| it.with_cluster_deadline(now, step.at.cluster_time));
     });
     Ok(version::overwrite(step, bucket, key, row)?)
+}
+
+/// Moves an entry in front of the others by giving it this command's order. Clients see no change in its ID.
+pub(super) fn make_newest(
+    step: &mut Step<'_>,
+    bucket: BucketId,
+    key: &str,
+    name: VersionName,
+) -> Result<(), TransitionError> {
+    let mut entry = version::named(step, bucket, key, name)?.ok_or(Rejection::NoSuchVersion)?;
+    if version::newest(step, bucket, key, None)?.is_some_and(|newest| newest.version() == entry.version()) {
+        return Ok(());
+    }
+    let was_live = version::live(step, bucket, key)?.is_some();
+    version::remove(step, bucket, key, &entry)?;
+    schedule::version_removed(step, bucket, key, entry.version())?;
+    let id = VersionId {
+        order: step.at.index,
+        ..entry.version()
+    };
+    match &mut entry {
+        VersionEntry::Object(row) => {
+            row.version = id;
+            step.put(Column::Live, keys::live(bucket, key), &LiveRow::from(&**row));
+        }
+        VersionEntry::DeleteMarker(row) => {
+            row.version = id;
+            step.delete(Column::Live, keys::live(bucket, key));
+        }
+    }
+    step.put(Column::Versions, keys::version(bucket, key, id), &entry);
+    match entry.name() {
+        VersionName::Null => step.put(
+            Column::Versions,
+            keys::null_version(bucket, key),
+            &NullRow::At(id),
+        ),
+        VersionName::Imported(imported) => index::insert(step, bucket, key, imported, id),
+        VersionName::Id(_) => {}
+    }
+    let is_live = matches!(entry, VersionEntry::Object(_));
+    usage::change(step, bucket, |usage| {
+        usage.objects = usage
+            .objects
+            .checked_sub(was_live.into())?
+            .checked_add(is_live.into())?;
+        Some(())
+    })?;
+    Ok(())
 }

@@ -205,3 +205,31 @@ fn bucket_opens_only_when_problems_are_accepted_and_removal_deletes_the_report()
     assert_eq!(world.count(Column::Uploads), 0);
     assert_eq!(import::all(&world.rows).unwrap(), []);
 }
+
+#[test]
+fn any_entry_can_be_made_the_newest() {
+    const MARKER: &str = "delete-marker-0123456789";
+    let (mut world, run) = importing();
+    let source = |id: Option<&str>| {
+        Some(SourceVersion {
+            id: id.map(ImportedVersionId::new),
+            modified: WallTime(7),
+        })
+    };
+    let null = put(&mut world).for_import(run, source(None), None);
+    world.stored(null);
+    import_version(&mut world, run, UUID);
+    let marker = SessionCommand::DeleteObject(world.deletion("key", None));
+    world.submit(marker.for_import(run, source(Some(MARKER)), None));
+    for id in ["null", UUID, UUID, MARKER, "null"] {
+        let (bucket, version) = (world.bucket.bucket, VersionName::parse(id).unwrap());
+        world.done(command(ImportCommand::MakeNewest {
+            run,
+            bucket,
+            key: "key".into(),
+            version,
+        }));
+        assert_eq!(world.lookup("key", None), world.lookup("key", Some(version)));
+        assert_eq!(world.usage().objects, u64::from(id != MARKER));
+    }
+}

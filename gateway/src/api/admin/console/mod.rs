@@ -67,7 +67,7 @@ pub(crate) struct Console {
     single_sign_on: std::result::Result<Option<SingleSignOn>, String>,
     /// Limits the token requests to the identity provider.
     exchanges: Semaphore,
-    archives: Budget,
+    archives: archive::ArchiveMemory,
 }
 
 /// The API that handles a request once it has passed the checks.
@@ -111,7 +111,7 @@ impl Console {
             shared: Arc::clone(&admin.shared),
             single_sign_on: SingleSignOn::of(&admin.shared.config),
             exchanges: Semaphore::new(single_sign_on::EXCHANGES_MAX),
-            archives: archive::memory(),
+            archives: archive::ArchiveMemory::new(),
             admin: Arc::new(admin),
             s3,
             metrics,

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tracing::{Span, info};
 use ullage_model::cluster_time::WallTime;
+use ullage_model::ids::UserId;
 use ullage_s3_client::signing::Signer;
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_s3_protocol::time::UnixMs;
@@ -68,6 +69,10 @@ impl ConsoleUser<'_> {
         }
         let message = "the session's CSRF token is missing or invalid: reload the page";
         Err(AdminError::new(StatusCode::FORBIDDEN, "InvalidToken", message))
+    }
+
+    pub(super) fn id(&self) -> UserId {
+        self.identity.caller().actor.user
     }
 
     pub(super) fn is_role(&self) -> bool {

@@ -96,7 +96,7 @@ async fn check_unused(call: &Call, name: String) -> Result<()> {
         return Ok(());
     }
     Err(AdminError::conflict(format!(
-        "{}. Delete the bucket, or select other buckets",
+        "{}. Select other buckets with --bucket; `ullage admin import status` shows whether it has an import",
         ImportProblem::BucketInUse(name)
     )))
 }
@@ -104,13 +104,10 @@ async fn check_unused(call: &Call, name: String) -> Result<()> {
 async fn check_source(call: &Call, row: &mut ImportRow) -> Result<Vec<String>> {
     let check = Box::pin(check_access(row, &call.store, &call.shared.clock));
     let result = tokio::time::timeout(SOURCE_CHECK_TIMEOUT, check).await;
-    let result = result.unwrap_or_else(|_| Err("the source did not respond in time".to_owned()));
-    result.map_err(|reason| {
-        let message = format!(
-            "{reason}. Check the keys, and that the gateways can reach the source's S3 port at this URL"
-        );
-        AdminError::new(StatusCode::BAD_GATEWAY, "SourceFailed", message)
-    })
+    let result = result.unwrap_or_else(|_| {
+        Err("the source did not respond in time. Check that the gateways can reach it".to_owned())
+    });
+    result.map_err(|reason| AdminError::new(StatusCode::BAD_GATEWAY, "SourceFailed", reason))
 }
 
 fn parse_limit(text: &str) -> Result<Option<u64>> {

@@ -172,6 +172,8 @@ async fn verify_and_release(call: &Call<'_>, request: &ReleaseObject, offer: Off
     if found.version.version != offer.version {
         return Err(object_replaced());
     }
+    // Policies know an imported version by its imported ID.
+    let name = found.version.name().to_string();
     // Check the permission first, so that an unauthorized caller does not wait for the digest to be computed.
     check_may_release(call, names, (bucket.versioning, &name)).await?;
     let expected = match stored_digest(&found.version, request.digest.algorithm()) {

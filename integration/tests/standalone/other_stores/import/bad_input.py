@@ -89,6 +89,7 @@ for bucket in IN_USE:
 source.create_bucket(Bucket="claimed")
 admin(start_line("--bucket claimed", keys=minio_user("narrow", "claimed"), name="second"))
 assert_equal(admin("import status second --wait")["last_copy"]["problems"], 0)
+fails("import finish old", "4 problems")
 admin("import finish old --accept-problems")
 assert_problems(*((bucket, "already exists") for bucket in (*IN_USE, "claimed")))
 assert_equal([keys_in(bucket) for bucket in IN_USE], [["own"], [], []])

@@ -101,6 +101,11 @@ async fn splits_an_object_that_is_too_large_for_one_part() -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn keeps_its_copy_and_accepts_only_known_problems() -> anyhow::Result<()> {
+    from_minio("safeguards.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rejects_bad_input_and_buckets_that_are_in_use() -> anyhow::Result<()> {
     from_minio("bad_input.py", Options::single()).await
 }

@@ -188,7 +188,7 @@ impl<'a> Translation<'a> {
                 "its parent {name} is an LDAP or OpenID Connect user. Give it policies and enable it"
             )),
             None => Some(format!(
-                "its parent {name} is not in the export. If that is MinIO's root user, pass --minio-root-user"
+                "its parent {name} is not in the export. If that is MinIO's root user, pass --minio-root-user {name}"
             )),
             Some(parent) if !parent.enabled => Some(format!("its parent {name} is disabled")),
             Some(_) if !account.status.is_enabled() => Some("it is disabled".to_owned()),

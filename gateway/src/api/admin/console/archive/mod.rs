@@ -18,7 +18,9 @@ use crate::memory::{Budget, Reservation};
 use crate::proxies::Peer;
 use http::{Method, Response, StatusCode, header};
 use source::{Object, Source};
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use ullage_model::ids::{AccountId, UserId};
 use ullage_s3_protocol::Head;
 use ullage_s3_protocol::percent::{Slash, encode};
 
@@ -26,8 +28,11 @@ const MIB: u64 = 1024 * 1024;
 const OBJECTS_MAX: usize = 100_000;
 /// Maximum total length of the keys in one archive.
 const KEY_BYTES_MAX: u64 = 10 * MIB;
-/// Memory for all archives of a gateway. The largest possible archive needs 112 MiB.
-const MEMORY: u64 = 128 * MIB;
+/// Memory for the archives of one tenant. The largest possible archive needs 112 MiB.
+const TENANT_MEMORY: u64 = 128 * MIB;
+/// Memory for all archives of a gateway, which one tenant therefore cannot exhaust.
+const MEMORY: u64 = 2 * TENANT_MEMORY;
+const EXHAUSTED: &str = "the memory budget for zip archives is exhausted";
 /// Memory for an archive's buffers and for one page of its listing.
 const ARCHIVE_MEMORY: u64 = 4 * MIB;
 /// Memory for an entry in the listing, in the zip writer and in the encoded directory, without its name.
@@ -37,8 +42,34 @@ const NAME_COPIES: u64 = 4;
 /// How many objects a check tests for read permission.
 const CHECKED_OBJECTS_MAX: usize = 1000;
 
-pub(super) fn memory() -> Budget {
-    Budget::new(MEMORY, "the memory budget for zip archives is exhausted")
+#[derive(Debug)]
+pub(super) struct ArchiveMemory {
+    all: Budget,
+    /// A tenant is an account, or a user of the first account. Only administrators can create those.
+    tenants: Mutex<BTreeMap<UserId, Budget>>,
+}
+
+impl ArchiveMemory {
+    pub(super) fn new() -> Self {
+        Self {
+            all: Budget::new(MEMORY, EXHAUSTED),
+            tenants: Mutex::default(),
+        }
+    }
+
+    fn try_reserve(&self, user: UserId, bytes: u64) -> Option<[Reservation; 2]> {
+        let account = AccountId::of(user);
+        let tenant = if account == AccountId::FIRST {
+            user
+        } else {
+            account.root()
+        };
+        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = tenants
+            .entry(tenant)
+            .or_insert_with(|| Budget::new(TENANT_MEMORY, EXHAUSTED));
+        Some([own.try_reserve(bytes)?, self.all.try_reserve(bytes)?])
+    }
 }
 
 impl Console {
@@ -65,7 +96,7 @@ impl Console {
             user_agent: head.headers().get(header::USER_AGENT).cloned(),
             bucket: bucket.to_owned(),
         };
-        let (objects, memory) = self.list_folder(&source, prefix).await?;
+        let (objects, memory) = self.list_folder(user.id(), &source, prefix).await?;
         if head.has_parameter("check") {
             return check(&source, &objects).await;
         }
@@ -84,14 +115,19 @@ impl Console {
             .map_err(|error| AdminError::invalid(error.to_string()))
     }
 
-    async fn list_folder(&self, source: &Source, prefix: &str) -> Result<(Vec<Object>, Vec<Reservation>)> {
+    async fn list_folder(
+        &self,
+        user: UserId,
+        source: &Source,
+        prefix: &str,
+    ) -> Result<(Vec<Object>, Vec<Reservation>)> {
         let reserve = |bytes| {
-            self.archives.try_reserve(bytes).ok_or_else(|| {
+            self.archives.try_reserve(user, bytes).ok_or_else(|| {
                 let message = "too many folders are being downloaded from this gateway: try again later";
                 AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
             })
         };
-        let mut memory = vec![reserve(ARCHIVE_MEMORY)?];
+        let mut memory = Vec::from(reserve(ARCHIVE_MEMORY)?);
         let (mut objects, mut key_bytes, mut cursor) = (Vec::new(), 0, None::<String>);
         loop {
             let (mut page, next) = source.list(prefix, cursor.as_deref()).await?;
@@ -104,7 +140,7 @@ impl Console {
                     KEY_BYTES_MAX / MIB
                 )));
             }
-            memory.push(reserve(
+            memory.extend(reserve(
                 page.len() as u64 * ENTRY_MEMORY + page_bytes * NAME_COPIES,
             )?);
             objects.append(&mut page);
@@ -125,4 +161,17 @@ async fn check(source: &Source, objects: &[Object]) -> Result<Response<ResponseB
     json(serde_json::to_vec(
         &serde_json::json!({ "objects": files.len(), "bytes": bytes }),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ArchiveMemory, MIB, TENANT_MEMORY, UserId};
+
+    #[tokio::test]
+    async fn one_tenant_cannot_take_the_memory_of_others() {
+        let memory = ArchiveMemory::new();
+        let _held = memory.try_reserve(UserId(1), TENANT_MEMORY).unwrap();
+        assert!(memory.try_reserve(UserId(1), MIB).is_none());
+        assert!(memory.try_reserve(UserId(2), TENANT_MEMORY).is_some());
+    }
 }
