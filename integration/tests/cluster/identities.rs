@@ -962,6 +962,8 @@ async fn admin_api_requires_root_except_for_user_routes() -> anyhow::Result<()> 
                 "/v1/fat/proof",
                 "/v1/users/policy",
                 "/v1/replication/{}",
+                "/v1/imports/{}",
+                "/v1/imports/{}/problems",
             ]
             .contains(pattern)
         {

@@ -63,22 +63,27 @@ fn now() -> anyhow::Result<String> {
     Ok(UnixMs(u64::try_from(now)?).iso8601())
 }
 
-/// Returns the current time, once the cluster's clock has passed it too. That clock timestamps the changes to
-/// copies, and lags by a few seconds at most.
+/// Returns a time that separates earlier changes from later ones on both the local clock and the cluster's. The
+/// cluster's clock timestamps the changes to copies. It advances in ticks, and may be slightly behind or ahead.
 async fn now_after_cluster_clock(admin: &Admin) -> anyhow::Result<String> {
-    let now = now()?;
-    settle::until(TIMEOUT, async || {
+    let clocks = async || {
         // An open ledger entry ends at the current cluster time.
         let ledgers = admin.call(&ListSettlement::default()).await?.accounts;
-        let time = ledgers.into_iter().map(|it| it.to).max();
+        let cluster = ledgers.into_iter().map(|it| it.to).max();
+        anyhow::Ok((cluster.context("there is no ledger yet")?, now()?))
+    };
+    let (cluster, local) = settle::until(TIMEOUT, async || clocks().await).await?;
+    let time = cluster.max(local);
+    settle::until(TIMEOUT, async || {
+        let (cluster, local) = clocks().await?;
         ensure!(
-            time.as_ref() > Some(&now),
-            "cluster time is {time:?}, local time is {now}"
+            cluster > time && local > time,
+            "cluster time {cluster} or local time {local} has not passed {time}"
         );
         Ok(())
     })
     .await?;
-    Ok(now)
+    Ok(time)
 }
 
 /// Returns the error message of a `fat show` that must fail.
