@@ -118,6 +118,7 @@ async fn all_buckets(job: &Arc<Job>) -> Result<()> {
     }
     if matches!(job.kind, PassKind::Final { .. }) {
         report_writers(job, &activities).await?;
+        report_new_buckets(job, &listed).await?;
     }
     if job.tracker.pass().finishes_import() {
         enable_lifecycle_rules(job, &buckets).await?;
@@ -245,6 +246,16 @@ async fn report_writers(job: &Job, activities: &[Activity]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+async fn report_new_buckets(job: &Job, listed: &BTreeMap<String, Option<WallTime>>) -> Result<()> {
+    let reason = "it was created during the final pass; stop all writes to the source, and finish again";
+    let current = job.source.buckets(&job.row.buckets).await?;
+    let created = current.keys().filter(|name| !listed.contains_key(*name));
+    let problems = created
+        .map(|name| ReportEntry::new(name, "", "", reason))
+        .collect();
+    job.tracker.advance(problems, |_| ()).await
 }
 
 async fn enable_lifecycle_rules(job: &Job, buckets: &Buckets) -> Result<()> {

@@ -74,6 +74,19 @@ def with_late_write(request: Request) -> Response:
 put("history", "forgotten")
 proxy.rule = with_late_write
 assert "written to during the final pass" in fails("import finish old --accept-problems", "no earlier pass")
-proxy.rule = with_faults
+
+
+def with_late_bucket(request: Request) -> Response:
+    """Creates a bucket after the pass has listed the buckets."""
+    if request.bucket == "wiped":
+        proxy.rule = with_faults
+        source.create_bucket(Bucket="newcomer")
+        put("newcomer", "object")
+    return with_faults(request)
+
+
+proxy.rule = with_late_bucket
+assert "created during the final pass" in fails("import finish old --accept-problems", "no earlier pass")
 assert_equal(admin("import finish old --accept-problems")["state"], "finished")
 assert_same_objects("history")
+assert_equal(keys_in("newcomer"), ["object"])
