@@ -15,6 +15,7 @@ use crate::data::settings::{Parent, Token};
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use tracing::{Span, info_span};
+use ullage_admin_api::iam::is_name_character;
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::rejection::Rejection;
 
@@ -52,7 +53,7 @@ impl Person {
 
     /// Returns the name with only the characters that STS allows.
     pub(super) fn role_session_name(&self) -> String {
-        let is_invalid = |it: char| !it.is_ascii_alphanumeric() && !"_+=,.@-".contains(it);
+        let is_invalid = |it: char| !is_name_character(it);
         format!("{:_<NAME_CHARACTERS_MIN$}", self.name.replace(is_invalid, "_"))
     }
 

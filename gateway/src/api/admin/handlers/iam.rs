@@ -16,6 +16,7 @@ use ullage_admin_api::iam::{
 };
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{AccountId, UserId};
+use ullage_model::limits::{TAG_KEY_CHARACTERS_MAX, TAG_VALUE_CHARACTERS_MAX};
 use ullage_model::namespace::identity::quota::{
     GROUPS_PER_USER, MANAGED_CHARACTERS_MAX, VERSIONS_PER_POLICY,
 };
@@ -28,8 +29,6 @@ use ullage_s3_policy::{Policy, PolicyKind};
 
 const GUARD_NAME: &str = "ullage-apply-in-progress";
 const GUARD_DOCUMENT: &str = r#"{"Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#;
-const TAG_KEY_CHARACTERS_MAX: usize = 128;
-const TAG_VALUE_CHARACTERS_MAX: usize = 256;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ApplyManagedPolicy => policy),
