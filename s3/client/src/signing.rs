@@ -80,7 +80,7 @@ impl Signer {
 
     /// Sets the token of temporary credentials.
     #[must_use]
-    pub(crate) fn with_session_token(mut self, token: Option<&str>) -> Self {
+    pub fn with_session_token(mut self, token: Option<&str>) -> Self {
         self.session_token = token.map(str::to_owned);
         self
     }

@@ -2,10 +2,9 @@
 //! sent.
 
 use crate::api::admin::error::{AdminError, Result};
+use http::Request;
 use http::request::Parts;
-use http::{Method, Request};
-use ullage_s3_client::signing::Signer;
-use ullage_s3_client::{Headers, signing};
+use ullage_s3_client::signing::{self, Signer};
 use ullage_s3_protocol::Head;
 use ullage_s3_protocol::percent::{Slash, encode};
 
@@ -21,32 +20,6 @@ const FORWARDED_HEADERS: &[&str] = &[
 const FORWARDED_PREFIXES: &[&str] = &["content-", "if-", "x-amz-"];
 /// Headers that are part of the signature. They are generated here, not forwarded.
 const SIGNATURE_HEADERS: &[&str] = &["x-amz-content-sha256", "x-amz-date", "x-amz-security-token"];
-
-/// Signs with the long-term or temporary keys of a session's user.
-pub(super) struct UserSigner {
-    pub(super) keys: Signer,
-    pub(super) session_token: Option<String>,
-}
-
-impl UserSigner {
-    /// Returns the headers that authenticate a request which has the headers `covered`.
-    pub(super) fn headers(
-        &self,
-        method: &Method,
-        url: &str,
-        covered: &[(&str, &str)],
-        payload_hash: &str,
-    ) -> Result<Headers> {
-        let token = self
-            .session_token
-            .as_deref()
-            .map(|token| ("x-amz-security-token", token));
-        let covered: Vec<_> = covered.iter().copied().chain(token).collect();
-        let mut headers = self.keys.headers(method.as_str(), url, &covered, payload_hash)?;
-        headers.extend(token.map(|(name, value)| (name.to_owned(), value.to_owned())));
-        Ok(headers)
-    }
-}
 
 /// Returns the path and query for the S3 request. The page passes the bucket and key as query parameters,
 /// because browsers resolve `..` in paths.
@@ -83,7 +56,7 @@ pub(super) fn signed(
     head: &Head<'_>,
     host: &str,
     target: &str,
-    signer: &UserSigner,
+    signer: &Signer,
     body: Option<&[u8]>,
 ) -> Result<Parts> {
     let mut request = Request::builder()
@@ -105,7 +78,7 @@ pub(super) fn signed(
     }
     let url = format!("http://{host}{target}");
     let payload_hash = body.map_or_else(|| signing::UNSIGNED_PAYLOAD.to_owned(), signing::sha256_hex);
-    for (name, value) in signer.headers(head.method(), &url, &covered, &payload_hash)? {
+    for (name, value) in signer.headers(head.method().as_str(), &url, &covered, &payload_hash)? {
         request = request.header(name, value);
     }
     let request = request

@@ -1,12 +1,11 @@
 //! Presigned URLs for objects. The web page cannot create them because it does not keep the secret key. A
 //! link has the permissions that its creator has when the link is used.
 
-use super::forward::UserSigner;
 use crate::api::admin::error::{AdminError, Result};
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-use ullage_s3_client::signing;
+use ullage_s3_client::signing::{self, Signer};
 use ullage_s3_protocol::limits::PRESIGNED_SECONDS_MAX;
 use ullage_s3_protocol::percent::{Slash, encode};
 
@@ -43,7 +42,7 @@ pub(super) struct Link {
 }
 
 /// Creates a presigned URL. Fails with 400 if the request is invalid.
-pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &UserSigner) -> Result<Link> {
+pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &Signer) -> Result<Link> {
     if !(1..=PRESIGNED_SECONDS_MAX).contains(&request.seconds) {
         return Err(AdminError::invalid(
             "a link must be valid for between 1 second and 7 days",
@@ -60,11 +59,7 @@ pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &User
     let endpoint = request.endpoint.filter(|text| !text.trim().is_empty()).or(s3_url);
     let origin = origin(&endpoint.unwrap_or_default())?;
     let version = request.version_id.as_deref().map(|id| ("versionId", id));
-    let token = signer
-        .session_token
-        .as_deref()
-        .map(|token| ("X-Amz-Security-Token", token));
-    let query = signing::query(version.into_iter().chain(token));
+    let query = signing::query(version.into_iter());
     let url = |slash| {
         format!(
             "{origin}/{}/{}?{query}",
@@ -72,9 +67,7 @@ pub(super) fn create(request: LinkRequest, s3_url: Option<String>, signer: &User
             encode(&request.key, slash)
         )
     };
-    let signature = signer
-        .keys
-        .presign(&url(Slash::Keep), Duration::from_secs(request.seconds))?;
+    let signature = signer.presign(&url(Slash::Keep), Duration::from_secs(request.seconds))?;
     let separator = if query.is_empty() { "" } else { "&" };
     Ok(Link {
         url: format!("{}{separator}{signature}", url(slash)),

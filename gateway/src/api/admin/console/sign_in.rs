@@ -1,7 +1,6 @@
 //! Signing in and out, and authenticating a request by its session cookie.
 
 use super::Console;
-use super::forward::UserSigner;
 use super::person::{Federation, Person};
 use super::session::{Session, constant_time_eq};
 use crate::api::admin::error::{AdminError, Result};
@@ -235,18 +234,16 @@ impl Console {
     }
 
     /// Returns a signer for `service` that uses the user's keys.
-    pub(super) fn signer(&self, user: &ConsoleUser<'_>, service: &str) -> UserSigner {
+    pub(super) fn signer(&self, user: &ConsoleUser<'_>, service: &str) -> Signer {
         let clock = Arc::clone(&self.shared.clock);
-        let keys = Signer::new(
+        Signer::new(
             user.access_key(),
             user.identity.secret(),
             &self.shared.config.region,
             service,
-        );
-        UserSigner {
-            keys: keys.with_clock(move || UnixMs(clock.wall().0)),
-            session_token: user.session.session_token.clone().filter(|_| user.is_role()),
-        }
+        )
+        .with_session_token(user.session.session_token.as_deref().filter(|_| user.is_role()))
+        .with_clock(move || UnixMs(clock.wall().0))
     }
 
     async fn key_owner(&self, access_key: &str) -> Result<Option<Identity<'_>>> {

@@ -2,7 +2,6 @@
 //! metrics apply to each one. The requests reach the S3 API over an in-memory connection, with the browser's
 //! address.
 
-use crate::api::admin::console::forward::UserSigner;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::context::Api as _;
 use crate::api::s3::pipeline::S3Api;
@@ -17,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::sync::Arc;
-use ullage_s3_client::signing;
+use ullage_s3_client::signing::{self, Signer};
 use ullage_s3_protocol::percent::{Slash, decode_query, encode};
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::xml::Element;
@@ -42,7 +41,7 @@ impl Object {
 /// A bucket, as one user sees it.
 pub(super) struct Source {
     pub(super) s3: Arc<S3Api>,
-    pub(super) signer: UserSigner,
+    pub(super) signer: Signer,
     pub(super) peer: Peer,
     pub(super) user_agent: Option<HeaderValue>,
     pub(super) bucket: String,
@@ -84,9 +83,12 @@ impl Source {
     async fn send(&self, method: Method, rest: &str, purpose: &str) -> Result<Response<Incoming>> {
         let target = format!("/{}{rest}", encode(&self.bucket, Slash::Encode));
         let url = format!("http://{HOST}{target}");
-        let signature = self
-            .signer
-            .headers(&method, &url, &[("host", HOST)], signing::UNSIGNED_PAYLOAD)?;
+        let signature = self.signer.headers(
+            method.as_str(),
+            &url,
+            &[("host", HOST)],
+            signing::UNSIGNED_PAYLOAD,
+        )?;
         let mut request = Request::builder()
             .method(method)
             .uri(target)
