@@ -18,7 +18,7 @@ const DESCRIPTIONS: Record<SpaceState, string> = {
 };
 
 export const LEASED_HINT =
-  "Gateways lease space in advance for upcoming writes. Leased space that they do not use becomes free again.";
+  "Leased space is allocated to gateways in advance, so that uploads can start at once. What they do not use becomes free again.";
 
 const colorOf = (state: SpaceState) => `var(--${displayTerm(state)})`;
 

@@ -8,7 +8,7 @@ import { Badge, Card, Loaded, Meter, Name, PageHeader, Table } from "../../ui";
 import { REFRESH_MS, useCluster } from "../load";
 import { MovesCard } from "../Moves";
 import { sum } from "../progress";
-import { SpaceBar, SpaceLegend } from "../Space";
+import { LEASED_HINT, SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
 import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
@@ -77,10 +77,7 @@ function CapacityCard({ space }: { space: SpaceByState }) {
       </p>
       <SpaceBar space={space} />
       <SpaceLegend space={space} />
-      <p class="hint">
-        Leased space is allocated to gateways in advance, so that uploads can start at once. What they do not
-        use becomes free again.
-      </p>
+      <p class="hint">{LEASED_HINT}</p>
     </Card>
   );
 }
