@@ -255,6 +255,7 @@ pub struct Member {
     /// False for a learner.
     pub voter: bool,
     pub leads: bool,
+    pub matched_index: Option<u64>,
 }
 
 /// The output of `reserve create`, `reserve show` and related commands, or one row of `reserve list`.

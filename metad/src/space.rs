@@ -149,7 +149,7 @@ impl Space {
 }
 
 /// Returns the capacity of the file system of `directory` and the space available to this process, in bytes.
-fn query_file_system(directory: &Path) -> Result<(u64, u64), Error> {
+pub(crate) fn query_file_system(directory: &Path) -> Result<(u64, u64), Error> {
     let found = statvfs(directory).map_err(|error| Error::io("inspect", directory)(error.into()))?;
     Ok((
         found.f_blocks.saturating_mul(found.f_frsize),

@@ -149,6 +149,12 @@ codes! {
     MetadataNoQuorum = "metadata_no_quorum", Critical, unhealthy: true;
     /// A voter of the metadata service does not respond.
     MetadataNodeOffline = "metadata_node_offline", Warning, unhealthy: true;
+    /// A voter of the metadata service lacks so much of the log that it cannot acknowledge writes.
+    MetadataNodeBehind = "metadata_node_behind", Warning, unhealthy: true;
+    /// A metadata node that does not vote yet is receiving the metadata.
+    MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
+    /// The space for inline objects is used up, so new small objects are stored on vendors.
+    InlineSpaceFull = "inline_space_full", Info, unhealthy: false;
     /// The disk of a metadata node is full.
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
     /// The last backup of the metadata is more than a day old.

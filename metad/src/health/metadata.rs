@@ -4,6 +4,7 @@
 use super::Inputs;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
+use ullage_model::fat::query;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::count;
@@ -18,6 +19,32 @@ struct Node {
     is_voter: bool,
     is_offline: bool,
     is_full: bool,
+    /// The number of log entries that it lacks, if it is far behind.
+    entries_behind: Option<u64>,
+}
+
+impl Node {
+    fn acknowledges_writes(&self) -> bool {
+        !self.is_offline && self.entries_behind.is_none()
+    }
+
+    fn catch_up_finding(&self) -> Option<Finding> {
+        let entries = self.entries_behind.filter(|_| !self.is_offline)?;
+        let (code, effect) = match self.is_voter {
+            true => (Code::MetadataNodeBehind, "cannot acknowledge writes"),
+            false => (Code::MetadataNodeJoining, "does not vote yet"),
+        };
+        Some(Finding::new(
+            code,
+            Subject::MetadataNode(self.address.clone()),
+            format!(
+                "metadata node {} is {entries} log entries behind and {effect}",
+                self.address
+            ),
+            "Keep the other metadata nodes running until it has caught up. If it makes no progress, check its log, \
+             its disk and its link to the leader.",
+        ))
+    }
 }
 
 /// All members as the leader sees them.
@@ -44,6 +71,10 @@ impl Nodes {
                 true => metad.space().is_low(),
                 false => state.is_disk_full(member.node),
             },
+            entries_behind: metad
+                .group
+                .entries_behind(member.node)
+                .filter(|_| expects_responses),
             // A standalone store has no address.
             address: match member.address.is_empty() {
                 true => "standalone".to_owned(),
@@ -64,7 +95,7 @@ impl Nodes {
     /// Whether a quorum can only be formed with a voter whose disk is full.
     pub(super) fn quorum_needs_full_disk(&self) -> bool {
         self.voters(|node| node.is_full) > 0
-            && self.voters(|node| !node.is_full && !node.is_offline) < self.majority()
+            && self.voters(|node| !node.is_full && node.acknowledges_writes()) < self.majority()
     }
 
     /// `leader_is_full` is true if the leader's own disk is full and it has not handed over the leadership
@@ -85,7 +116,7 @@ impl Nodes {
             let address = &node.address;
             let subject = || Subject::MetadataNode(address.clone());
             if node.is_voter && node.is_offline {
-                let risk = if online == majority {
+                let risk = if self.voters(Node::acknowledges_writes) == majority {
                     "; the store stops if one more fails"
                 } else {
                     ""
@@ -98,6 +129,7 @@ impl Nodes {
                      empty only DATA/metad).",
                 ));
             }
+            findings.extend(node.catch_up_finding());
             if node.is_full {
                 let effect = match leader_is_full || self.quorum_needs_full_disk() {
                     true => "writes are refused, while reads and deletes continue",
@@ -119,6 +151,15 @@ impl Nodes {
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let nodes = Nodes::read(inputs.metad, inputs.leadership);
     findings.extend(nodes.findings(inputs.metad.space().is_low()));
+    let inline = query::inline(inputs.rows)?;
+    if inline.cap_bytes > 0 && inline.budget_bytes.saturating_sub(inline.used_bytes) < inline.cap_bytes {
+        findings.push(Finding::new(
+            Code::InlineSpaceFull,
+            Subject::Cluster,
+            "the space for small objects in the metadata is used up, so new ones are stored on vendors",
+            "No action is required. Expect slower requests for new small objects, and allow space for them on vendors.",
+        ));
+    }
     Ok(())
 }
 
@@ -126,14 +167,15 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 mod tests {
     use super::{Node, Nodes};
 
-    /// Returns the causes of the findings for one voter per character: `.` is healthy, `o` is offline, and
-    /// `f` has a full disk.
+    /// Returns the causes of the findings for one voter per character: `.` is healthy, `o` is offline, `b` is
+    /// behind, and `f` has a full disk.
     fn causes(states: &str) -> Vec<String> {
         let nodes = states.char_indices().map(|(index, state)| Node {
             address: format!("m{index}"),
             is_voter: true,
             is_offline: state == 'o',
             is_full: state == 'f',
+            entries_behind: (state == 'b').then_some(200_000),
         });
         let findings = Nodes(nodes.collect()).findings(false);
         findings.into_iter().map(|finding| finding.cause).collect()
@@ -147,6 +189,8 @@ mod tests {
         assert!(causes(".oo")[0].ends_with("lost its quorum: 1 of 3 voters online"));
         assert!(causes("..f")[0].ends_with("m2 is full; writes continue on the other nodes"));
         assert!(causes(".ff")[0].contains("m1 is full; writes are refused"));
+        assert!(causes(".fb")[0].contains("m1 is full; writes are refused"));
+        assert!(causes("...ob")[0].ends_with("the store stops if one more fails"));
         assert!(causes(".fo")[0].contains("m1 is full; writes are refused"));
     }
 }

@@ -105,7 +105,7 @@ impl GroupConfig {
             // purged.
             replication_lag_threshold: u64::MAX,
             // This timeout covers the whole snapshot. The transfer has its own idle timeout.
-            install_snapshot_timeout: 3_600_000,
+            install_snapshot_timeout: 24 * 3_600_000,
             ..Config::default()
         };
         config.validate().map_err(|error| Error::Setting {

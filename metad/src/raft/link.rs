@@ -3,7 +3,7 @@
 use super::types::TypeConfig;
 use super::wire::{Addressed, IDENTIFY, IdentifyRequest, PeerError, PeerHeader, PeerInfo, PeerResponse};
 use crate::error::Error;
-use crate::store::{Identity, NO_CLUSTER};
+use crate::store::{Checksums, Identity, NO_CLUSTER};
 use openraft::alias::StoredMembershipOf;
 use prometheus::{HistogramVec, IntGauge};
 use std::collections::{BTreeMap, BTreeSet};
@@ -129,6 +129,8 @@ pub(super) struct Link {
     /// Read-locked while this node syncs a vote and while it waits for the winner's first heartbeat. It sends
     /// no pre-votes then.
     pub(super) granting: Arc<tokio::sync::RwLock<()>>,
+    /// The checksums of the snapshot files that this node has offered.
+    pub(super) checksums: Arc<Checksums>,
 }
 
 impl fmt::Debug for Link {

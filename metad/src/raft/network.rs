@@ -11,7 +11,7 @@ use super::types::{TypeConfig, Vote};
 use super::wire::{
     Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
 };
-use crate::store::SnapshotDirectory;
+use crate::store::{SnapshotDirectory, offload};
 use futures::{Stream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
@@ -259,14 +259,20 @@ impl RaftNetworkV2<TypeConfig> for Connection {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let link = self.link_to_member()?;
         let target = link.target(self.target, &self.address, ConnectionKind::Snapshot);
+        let directory = Arc::clone(&snapshot.snapshot);
         let sent = snapshot_sender::send(link, self.target, &target, vote, snapshot);
-        tokio::select! {
+        let result = tokio::select! {
             sent = tokio::time::timeout(option.hard_ttl(), sent) => match sent {
                 Ok(sent) => sent,
                 Err(_) => Err(unreachable("the snapshot transfer timed out").into()),
             },
             closed = cancel => Err(closed.into()),
-        }
+        };
+        // The last handle of a replaced snapshot deletes its files, which can take seconds.
+        offload(directory.blocks(), move || drop(directory))
+            .await
+            .map_err(unreachable)?;
+        result
     }
 
     async fn transfer_leader(

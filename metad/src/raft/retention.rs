@@ -2,18 +2,25 @@
 //! once they are both covered by a snapshot and beyond the retention size. Snapshots are flushed, so a purge
 //! never gets ahead of the state on disk, and a member that needs purged entries can be sent the snapshot.
 //!
+//! Sending a large snapshot takes so long that the entries after it would be purged meanwhile, and the member
+//! would need one snapshot after another. The leader therefore holds the entries that a responding member
+//! still lacks. The extra log is limited by the free disk space, and by the size of the state: beyond that,
+//! a new snapshot is the shorter way.
+//!
 //! The same task flushes tombstones to keep scans of the state fast after mass deletions.
 
+use super::core::Core;
 use super::log_store::LogStore;
 use super::metrics::Metrics;
 use super::snapshot::{Builder, SnapshotMeta, meta_of};
 use super::state_machine::StateMachine;
 use super::types::TypeConfig;
 use crate::error::Error;
+use crate::space::query_file_system;
 use crate::store::{States, offload};
-use openraft::Raft;
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
+use openraft::{Raft, RaftMetrics};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -24,12 +31,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const TOMBSTONE_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// A snapshot that was requested but not built is requested again after this long.
 const SNAPSHOT_RETRY_DELAY: Duration = Duration::from_secs(60);
+/// A snapshot links and syncs every file of the state. To keep that cost per commit constant, the log between
+/// two snapshots is at least 1/N of the state.
+const STATE_PER_LOG_MAX: u64 = 128;
 
 /// When a snapshot is taken, and how much log is retained.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Retention {
     pub(super) snapshot_after_bytes: u64,
     pub(super) keep_bytes: u64,
+    /// No entries are held for a member that has not responded for this long.
+    pub(super) hold_timeout: Duration,
 }
 
 /// Builds a snapshot if the latest one does not cover the entries that Raft will purge when it starts. Must
@@ -66,8 +78,8 @@ pub(super) async fn cover_purged(
         return Ok(());
     }
     tracing::info!(?purged, covered = ?covered.last_log_id, "the latest snapshot does not cover the purged log entries; building a new one");
-    let mut builder = Builder::checkpoint(Arc::clone(states), metrics.clone()).await;
-    builder.publish().await.map(drop)
+    let builder = Builder::new(Arc::clone(states), metrics.clone());
+    builder.build().await.map(drop)
 }
 
 pub(super) struct LogTrimmer {
@@ -85,6 +97,7 @@ impl LogTrimmer {
         interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut requested: Option<(Option<u64>, Instant)> = None;
         let mut purged = None;
+        let (mut measured, mut state_bytes) = (None, 0);
         let mut last_flush = Instant::now();
         loop {
             tokio::select! {
@@ -96,18 +109,25 @@ impl LogTrimmer {
                 return;
             }
             let snapshot = metrics.snapshot.map(|log_id| log_id.index);
+            if measured != snapshot {
+                measured = snapshot;
+                match self.snapshot_bytes().await {
+                    Ok(bytes) => state_bytes = bytes,
+                    Err(error) => tracing::error!(%error, "cannot determine the size of the Raft snapshot"),
+                }
+            }
             let is_pending = |(before, since): (Option<u64>, Instant)| {
                 before == snapshot && since.elapsed() < SNAPSHOT_RETRY_DELAY
             };
             if !requested.is_some_and(is_pending) {
-                match self.snapshot_if_due(snapshot).await {
+                match self.snapshot_if_due(snapshot, state_bytes).await {
                     Ok(true) => requested = Some((snapshot, Instant::now())),
                     Ok(false) => requested = None,
                     Err(error) => tracing::error!(%error, "cannot trigger a Raft snapshot"),
                 }
             }
             let now_purged = metrics.purged.map(|log_id| log_id.index);
-            if let Err(error) = self.trim(snapshot, now_purged != purged).await {
+            if let Err(error) = self.trim(&metrics, state_bytes, now_purged != purged).await {
                 tracing::error!(%error, "cannot purge the Raft log");
             }
             purged = now_purged;
@@ -121,14 +141,22 @@ impl LogTrimmer {
         }
     }
 
+    async fn snapshot_bytes(&self) -> Result<u64, Error> {
+        let states = Arc::clone(&self.states);
+        let list = move || states.snapshot().map(|snapshot| snapshot.files()).transpose();
+        let files = offload(self.states.blocks(), list).await??;
+        Ok(files.iter().flatten().map(|(_, bytes)| bytes).sum())
+    }
+
     /// Triggers a snapshot if enough log has accumulated since the last one. Returns whether it did.
-    async fn snapshot_if_due(&self, snapshot: Option<u64>) -> Result<bool, Error> {
-        if self.log.bytes_after(snapshot)? < self.retention.snapshot_after_bytes {
+    async fn snapshot_if_due(&self, snapshot: Option<u64>, state_bytes: u64) -> Result<bool, Error> {
+        let due_bytes = self
+            .retention
+            .snapshot_after_bytes
+            .max(state_bytes / STATE_PER_LOG_MAX);
+        if self.log.bytes_after(snapshot)? < due_bytes {
             return Ok(false);
         }
-        // The checkpoint flushes while apply is paused, so flush most of the data beforehand.
-        let state = self.states.current();
-        offload(self.states.blocks(), move || state.flush_once()).await??;
         self.raft.trigger().snapshot().await.map_err(stopped)?;
         Ok(true)
     }
@@ -140,7 +168,14 @@ impl LogTrimmer {
 
     /// Purges entries beyond the retention size, in steps large enough to justify a sync, and deletes the
     /// files of earlier purges.
-    async fn trim(&self, snapshot: Option<u64>, purge_advanced: bool) -> Result<(), Error> {
+    async fn trim(
+        &self,
+        metrics: &RaftMetrics<TypeConfig>,
+        state_bytes: u64,
+        purge_advanced: bool,
+    ) -> Result<(), Error> {
+        let snapshot = metrics.snapshot.map(|log_id| log_id.index);
+        let (states, replicated) = (Arc::clone(&self.states), self.replicated_index(metrics));
         let (log, keep_bytes) = (self.log.clone(), self.retention.keep_bytes);
         let find_target = move || {
             if purge_advanced {
@@ -150,12 +185,33 @@ impl LogTrimmer {
             if log.bytes_after(None)? < keep_bytes + keep_bytes / 8 {
                 return Ok(None);
             }
-            log.purge_target(keep_bytes, snapshot)
+            let unneeded = log.purge_target(keep_bytes, snapshot.min(replicated))?;
+            let free_bytes = match states.blocks() {
+                true => query_file_system(states.root())?.1,
+                false => u64::MAX,
+            };
+            let hold_bytes = state_bytes.min(free_bytes / 2);
+            let excess = log.purge_target(keep_bytes.saturating_add(hold_bytes), snapshot)?;
+            Ok::<_, Error>(unneeded.max(excess))
         };
         if let Some(target) = offload(self.states.blocks(), find_target).await?? {
             self.raft.trigger().purge_log(target).await.map_err(stopped)?;
         }
         Ok(())
+    }
+
+    /// Returns the last index that every responding member has. Only the leader knows of any.
+    fn replicated_index(&self, metrics: &RaftMetrics<TypeConfig>) -> u64 {
+        let responds = |node: u64| {
+            Core::time_since_response(metrics, node).is_some_and(|time| time < self.retention.hold_timeout)
+        };
+        let members = metrics
+            .replication
+            .iter()
+            .flatten()
+            .filter(|(node, _)| responds(**node));
+        let indexes = members.map(|(_, matched)| matched.map_or(0, |log_id| log_id.index));
+        indexes.min().unwrap_or(u64::MAX)
     }
 }
 

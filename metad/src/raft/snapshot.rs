@@ -1,16 +1,16 @@
-//! Builds snapshots. A checkpoint is created while apply is paused, and made durable afterwards. A snapshot's
-//! metadata is read from the checkpoint itself.
+//! Builds snapshots while the log continues to be applied. A snapshot is a checkpoint of the state as of its
+//! last flush. Its position is not known in advance, so its metadata is read from the checkpoint itself.
 
 use super::metrics::Metrics;
 use super::state_machine::Position;
 use super::types::{StoredMembership, TypeConfig, decode, fatal};
 use crate::error::Error;
-use crate::store::{SnapshotDirectory, States, offload};
+use crate::store::{OpenState, SnapshotDirectory, States, offload};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::RaftSnapshotBuilder;
 use std::io;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 pub(super) type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 
@@ -25,37 +25,29 @@ pub(super) fn meta_of(snapshot: &SnapshotDirectory) -> io::Result<SnapshotMeta> 
     })
 }
 
-/// A checkpoint that is about to become the current snapshot.
+/// Builds one snapshot.
 #[derive(Debug)]
 pub struct Builder {
+    /// The state when the snapshot was requested, even if another one has been installed since. It is dropped
+    /// before `states`, for whose release a shutdown waits.
+    state: Arc<OpenState>,
     states: Arc<States>,
-    checkpoint: Option<Result<Arc<SnapshotDirectory>, Error>>,
-    /// How long apply was paused to create it.
-    took: Duration,
     metrics: Metrics,
 }
 
 impl Builder {
-    pub(super) async fn checkpoint(states: Arc<States>, metrics: Metrics) -> Self {
-        let (created, started) = (Arc::clone(&states), Instant::now());
-        let created = offload(states.blocks(), move || created.checkpoint()).await;
-        let created = created.and_then(|created| created);
+    pub(super) fn new(states: Arc<States>, metrics: Metrics) -> Self {
         Self {
+            state: states.current(),
             states,
-            checkpoint: Some(created),
-            took: started.elapsed(),
             metrics,
         }
     }
 
-    /// Makes the checkpoint durable, and makes it the current snapshot unless a newer one exists.
-    pub(super) async fn publish(&mut self) -> Result<(SnapshotMeta, Arc<SnapshotDirectory>), Error> {
-        let (created, started) = (self.checkpoint.take(), Instant::now());
-        let created = created.unwrap_or_else(|| {
-            Err(Error::Stopped {
-                reason: "the snapshot was already built".to_owned(),
-            })
-        })?;
+    /// Creates a durable checkpoint, and makes it the current snapshot unless a newer one exists.
+    pub(super) async fn build(&self) -> Result<(SnapshotMeta, Arc<SnapshotDirectory>), Error> {
+        let (states, state, started) = (Arc::clone(&self.states), Arc::clone(&self.state), Instant::now());
+        let created = offload(states.blocks(), move || states.checkpoint(&state)).await??;
         let meta = meta_of(&created).map_err(|error| Error::damaged(created.path(), error.to_string()))?;
         let (states, snapshot, own_log_id) =
             (Arc::clone(&self.states), Arc::clone(&created), meta.last_log_id);
@@ -65,8 +57,9 @@ impl Builder {
             })
         };
         if offload(self.states.blocks(), publish).await?? {
-            let took = self.took + started.elapsed();
-            self.metrics.snapshot_seconds.observe(took.as_secs_f64());
+            self.metrics
+                .snapshot_seconds
+                .observe(started.elapsed().as_secs_f64());
             self.metrics.snapshots.inc();
         } else {
             tracing::info!("a snapshot was superseded by a newer one while it was being built");
@@ -79,7 +72,7 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = Arc<SnapshotDirectory>;
 
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, Arc<SnapshotDirectory>>> {
-        let (meta, snapshot) = self.publish().await.map_err(fatal)?;
+        let (meta, snapshot) = self.build().await.map_err(fatal)?;
         Ok(SnapshotOf::<TypeConfig, _> { meta, snapshot })
     }
 }

@@ -6,13 +6,13 @@ use super::core::Core;
 use super::types::{TypeConfig, encode};
 use super::wire::{FileOffer, PeerError, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{IncomingSnapshot, SnapshotDirectory, offload};
+use crate::store::{Checksums, IncomingSnapshot, SnapshotDirectory, offload};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{BoxStream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::SnapshotResponse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
@@ -20,8 +20,6 @@ use ullage_transport::frame::framed;
 
 /// How often the receiver sends a keepalive to the sender.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Buffer size for reading files back to verify them.
-const VERIFY_BYTES: usize = 1024 * 1024;
 /// Maximum number of files in a snapshot.
 const FILES_MAX: usize = 65_536;
 
@@ -33,6 +31,7 @@ pub(super) type SnapshotByteStream = BoxStream<'static, Result<Bytes, PeerError>
 pub(super) struct SnapshotReceiveSlot {
     cancel: Mutex<Option<oneshot::Sender<()>>>,
     lock: tokio::sync::Mutex<()>,
+    checksums: Arc<Checksums>,
 }
 
 impl SnapshotReceiveSlot {
@@ -162,9 +161,10 @@ async fn transfer(
 ) -> Result<Arc<SnapshotDirectory>, Error> {
     let blocks = core.states.blocks();
     let (states, files) = (Arc::clone(&core.states), offer.files.clone());
+    let checksums = Arc::clone(&core.receiving.checksums);
     let (mut incoming, wanted) = offload(blocks, move || {
         let incoming = states.incoming()?;
-        let wanted = missing(&incoming, &files)?;
+        let wanted = missing(&incoming, &files, &checksums)?;
         Ok::<_, Error>((incoming, wanted))
     })
     .await??;
@@ -176,6 +176,11 @@ async fn transfer(
         })
         .sum();
     let all: u64 = offer.files.iter().map(|file| file.bytes).sum();
+    tracing::info!(
+        total_bytes = all,
+        missing_bytes,
+        "receiving a snapshot from the leader"
+    );
     core.metrics.snapshot_bytes_resumed.inc_by(all - missing_bytes);
     responder
         .send(&SnapshotReceiverMessage::Wanted(wanted.clone()))
@@ -205,8 +210,10 @@ async fn transfer(
             offset += length;
             core.metrics.snapshot_bytes_received.inc_by(length);
         }
+        let checksums = Arc::clone(&core.receiving.checksums);
+        checksums.evict(&file.name);
         incoming = offload(blocks, move || {
-            if checksum(&incoming, &file)? != file.blake3 {
+            if checksums.of(incoming.path(), &file.name)? != file.blake3 {
                 incoming.remove(&file.name)?;
                 return Err(receive_error(&format!("checksum mismatch in {}", file.name)));
             }
@@ -220,26 +227,30 @@ async fn transfer(
 
 /// Returns the parts of `files` that have not been received, as (position, offset). Removes files that are
 /// not in the offer.
-fn missing(incoming: &IncomingSnapshot, files: &[FileOffer]) -> Result<Vec<(u32, u64)>, Error> {
-    let existing: Vec<(String, u64)> = incoming.files()?;
-    for (name, _) in &existing {
-        if !files.iter().any(|file| file.name == *name) {
-            incoming.remove(name)?;
-        }
+fn missing(
+    incoming: &IncomingSnapshot,
+    files: &[FileOffer],
+    checksums: &Checksums,
+) -> Result<Vec<(u32, u64)>, Error> {
+    let existing: BTreeMap<String, u64> = incoming.files()?.into_iter().collect();
+    let offered: BTreeSet<&str> = files.iter().map(|file| file.name.as_str()).collect();
+    checksums.retain(|name| offered.contains(name));
+    for name in existing.keys().filter(|name| !offered.contains(name.as_str())) {
+        incoming.remove(name)?;
     }
     let mut wanted = Vec::new();
     for (at, file) in files.iter().enumerate() {
         let at = u32::try_from(at).map_err(|_| receive_error("the snapshot has too many files"))?;
-        let length = existing
-            .iter()
-            .find(|(name, _)| *name == file.name)
-            .map(|(_, length)| *length);
-        match length {
+        match existing.get(&file.name).copied() {
             // An empty file must be created here, because no data will arrive for it.
             None if file.bytes == 0 => incoming.write(&file.name, 0, &[])?,
             None => wanted.push((at, 0)),
             Some(length) if length < file.bytes => wanted.push((at, length)),
-            Some(length) if length == file.bytes && checksum(incoming, file)? == file.blake3 => (),
+            Some(length)
+                if length == file.bytes && checksums.of(incoming.path(), &file.name)? == file.blake3 =>
+            {
+                ()
+            }
             Some(_) => {
                 incoming.remove(&file.name)?;
                 wanted.push((at, 0));
@@ -247,20 +258,6 @@ fn missing(incoming: &IncomingSnapshot, files: &[FileOffer]) -> Result<Vec<(u32,
         }
     }
     Ok(wanted)
-}
-
-fn checksum(incoming: &IncomingSnapshot, file: &FileOffer) -> Result<[u8; 32], Error> {
-    let mut hasher = blake3::Hasher::new();
-    let mut offset = 0;
-    while offset < file.bytes {
-        let piece = incoming.read(&file.name, offset, VERIFY_BYTES)?;
-        if piece.is_empty() {
-            break;
-        }
-        offset += piece.len() as u64;
-        hasher.update(&piece);
-    }
-    Ok(*hasher.finalize().as_bytes())
 }
 
 /// Splits the data that follows the offer at file boundaries.

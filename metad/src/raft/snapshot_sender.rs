@@ -8,7 +8,7 @@ use super::network::{to_rpc_error, unreachable};
 use super::types::{TypeConfig, Vote, decode, encode};
 use super::wire::{FileOffer, RESPONSE_BYTES_MAX, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{SnapshotDirectory, offload};
+use crate::store::{Checksums, SnapshotDirectory, offload};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
 use http::HeaderMap;
@@ -16,6 +16,7 @@ use http_body_util::{BodyExt, StreamBody};
 use openraft::alias::SnapshotOf;
 use openraft::errors::StreamingError;
 use openraft::raft::SnapshotResponse;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,9 @@ pub(super) async fn send(
     snapshot: SnapshotOf<TypeConfig, Arc<SnapshotDirectory>>,
 ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
     let directory = snapshot.snapshot;
-    let files = offer(&directory).await.map_err(unreachable)?;
+    // Raft retries an offline member several times a second, and the offer must read every new file.
+    link.identify(&target.address).await.map_err(unreachable)?;
+    let files = offer(&directory, &link.checksums).await.map_err(unreachable)?;
     let offer = SnapshotOffer {
         head: link.head(to),
         vote,
@@ -118,16 +121,27 @@ fn final_result(
 }
 
 /// Lists the files of a snapshot with their checksums.
-async fn offer(directory: &Arc<SnapshotDirectory>) -> Result<Vec<FileOffer>, Error> {
-    let directory = Arc::clone(directory);
-    offload(directory.blocks(), move || {
-        let describe = |(name, bytes): (String, u64)| {
-            let blake3 = directory.checksum(&name)?;
-            Ok(FileOffer { name, bytes, blake3 })
+async fn offer(
+    directory: &Arc<SnapshotDirectory>,
+    checksums: &Arc<Checksums>,
+) -> Result<Vec<FileOffer>, Error> {
+    let (listed, blocks) = (Arc::clone(directory), directory.blocks());
+    let files: BTreeMap<String, u64> = offload(blocks, move || listed.files())
+        .await??
+        .into_iter()
+        .collect();
+    checksums.retain(|name| files.contains_key(name));
+    let mut offers = Vec::with_capacity(files.len());
+    // One file at a time, so that a cancelled transfer stops reading.
+    for (name, bytes) in files {
+        let (directory, checksums) = (Arc::clone(directory), Arc::clone(checksums));
+        let describe = move || {
+            let checksum = checksums.of(directory.path(), &name);
+            checksum.map(|blake3| FileOffer { name, bytes, blake3 })
         };
-        directory.files()?.into_iter().map(describe).collect()
-    })
-    .await?
+        offers.push(offload(blocks, describe).await??);
+    }
+    Ok(offers)
 }
 
 async fn send_files(

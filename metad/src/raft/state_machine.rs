@@ -282,6 +282,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 self.apply_batch(std::mem::take(&mut batch))
                     .map_err(|error| self.fatal(error))?;
                 bytes = 0;
+                // A replica that catches up gets millions of entries in one call.
+                tokio::task::yield_now().await;
             }
         }
         if !batch.is_empty() {
@@ -291,11 +293,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn try_create_snapshot_builder(&mut self, _force: bool) -> Option<Builder> {
-        Some(Builder::checkpoint(Arc::clone(&self.states), self.metrics.clone()).await)
+        Some(self.get_snapshot_builder().await)
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder::checkpoint(Arc::clone(&self.states), self.metrics.clone()).await
+        Builder::new(Arc::clone(&self.states), self.metrics.clone())
     }
 
     async fn install_snapshot(

@@ -10,6 +10,8 @@ use ullage_protocol::members::{Member, MembersReply};
 
 /// A voter that has not responded to the leader for this long (about thirty heartbeats) counts as offline.
 pub(super) const OFFLINE_AFTER: Duration = Duration::from_secs(5);
+/// A member that lacks more entries than this needs several seconds to catch up.
+const BEHIND_ENTRIES: u64 = 100_000;
 
 /// The group's status, for health and status endpoints.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +75,17 @@ impl Core {
         }
     }
 
+    /// Returns the number of entries that `node` lacks, if they are too many for it to acknowledge writes soon
+    /// or some of them have been purged. Only the leader knows this.
+    pub(super) fn entries_behind(&self, node: u64) -> Option<u64> {
+        let metrics = self.raft_metrics();
+        let matched = *metrics.replication.as_ref()?.get(&node)?;
+        let lacking = metrics
+            .last_log_index?
+            .saturating_sub(matched.map_or(0, |log_id| log_id.index));
+        (node != self.me.node && (matched < metrics.purged || lacking > BEHIND_ENTRIES)).then_some(lacking)
+    }
+
     /// Returns how many more voters can fail before quorum is lost. Only the leader knows which voters
     /// respond, so other nodes return `None`.
     pub(super) fn spare_voters(&self) -> Option<u64> {
@@ -80,7 +93,8 @@ impl Core {
         let metrics = self.raft_metrics();
         let is_online = |voter: &u64| {
             let silent = Self::time_since_response(&metrics, *voter);
-            *voter == self.me.node || silent.is_some_and(|silent| silent < OFFLINE_AFTER)
+            let responds = *voter == self.me.node || silent.is_some_and(|silent| silent < OFFLINE_AFTER);
+            responds && self.entries_behind(*voter).is_none()
         };
         // During joint consensus, take the minimum over both voter sets.
         let sets = metrics.membership_config.membership().get_joint_config();

@@ -58,6 +58,12 @@ pub(super) fn is_database_file(path: &Path) -> bool {
     name != "LOCK" && !name.starts_with("LOG")
 }
 
+/// Whether a database file never changes once it is written.
+pub(super) fn is_immutable(path: &Path) -> bool {
+    path.extension()
+        .is_some_and(|kind| kind == "sst" || kind == "blob")
+}
+
 /// Clones the database in `from` into `to`. Immutable files (SST and blob files) are hard-linked and the
 /// others are copied. `first` is called after the first file.
 pub(super) fn link_database(
@@ -72,10 +78,7 @@ pub(super) fn link_database(
         .enumerate()
     {
         let Some(name) = file.file_name() else { continue };
-        let immutable = file
-            .extension()
-            .is_some_and(|kind| kind == "sst" || kind == "blob");
-        if immutable {
+        if is_immutable(file) {
             fs::hard_link(file, to.join(name)).map_err(Error::io("link", file))?;
         } else {
             fs::copy(file, to.join(name)).map_err(Error::io("copy", file))?;

@@ -49,9 +49,9 @@ impl IncomingSnapshot {
         write().map_err(Error::io("write", &path))
     }
 
-    /// Reads up to `bytes` bytes at `offset` in a file. Returns fewer at the end of the file.
-    pub fn read(&self, name: &str, offset: u64, bytes: usize) -> Result<Bytes, Error> {
-        read_at(&self.path.join(name), offset, bytes)
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
     }
 
     /// Removes a file. A missing file is not an error.

@@ -106,6 +106,8 @@ impl RocksLog {
         options.set_iterate_lower_bound(key(range.start));
         options.set_iterate_upper_bound(key(range.end));
         options.set_auto_readahead_size(true);
+        // A replica that catches up reads gigabytes once, which would evict the state's filters.
+        options.fill_cache(false);
         let mut bytes = 0;
         for entry in self.0.iterator_opt(IteratorMode::Start, options) {
             let (key, value) = entry.map_err(|error| log_error("read", error))?;

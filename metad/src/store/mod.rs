@@ -4,6 +4,7 @@
 //!
 //! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
 
+mod checksums;
 mod directory;
 mod files;
 mod incoming;
@@ -18,6 +19,7 @@ mod state;
 mod states;
 mod steps;
 
+pub use checksums::Checksums;
 pub use directory::{DataDirectory, Identity, NO_CLUSTER};
 pub(crate) use files::{make_directory, sync_directory};
 pub use incoming::IncomingSnapshot;

@@ -1,9 +1,10 @@
-//! RocksDB options for the databases' use of memory and disk. This module does no I/O.
+//! RocksDB options for the databases' use of memory and disk.
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, DataBlockIndexType,
-    LogLevel, Options, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
+    DataBlockIndexType, LogLevel, Options, WriteBufferManager,
 };
+use rustix::process::{Resource, getrlimit};
 use ullage_model::store::Column;
 
 /// The log's memtable is switched and flushed to an SST file at this size.
@@ -13,9 +14,8 @@ const STATE_WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 /// Number of LSM levels per column.
 const LEVELS: usize = 7;
 /// Numbers of L0 files at which a column of user keys is compacted, at which writes are slowed, and at which
-/// they are stopped. About half of the files are tiny, because each snapshot flushes twice. For this and the
-/// next two values, see docs/internals/decisions/performance.md.
-const L0_FILE_TRIGGERS: (i32, i32, i32) = (12, 32, 48);
+/// they are stopped. For this and the next two values, see docs/internals/decisions/performance.md.
+const L0_FILE_TRIGGERS: (i32, i32, i32) = (8, 32, 48);
 /// The size ratio between consecutive levels of such a column.
 const LEVEL_GROWTH: f64 = 5.0;
 /// Maximum size of the base level, into which L0 files are compacted. It is about their total size.
@@ -40,8 +40,20 @@ const DELETION_TRIGGER_ENTRIES: usize = 3072;
 /// This fraction of tombstones in a whole file also marks it. Overwritten rows leave one tombstone each,
 /// which makes up half of a file.
 const DELETION_RATIO: f64 = 0.75;
-/// An SST file that was not compacted for any other reason is compacted after this long.
-const PERIODIC_COMPACTION_SECONDS: u64 = 24 * 3600;
+/// An SST file that was not compacted for any other reason is compacted after this long, which rewrites the
+/// whole state.
+const PERIODIC_COMPACTION_SECONDS: u64 = 30 * 24 * 3600;
+/// The same for inline payloads. Only compaction frees their blob files, and their total size is limited.
+const INLINE_COMPACTION_SECONDS: u64 = 24 * 3600;
+/// Compaction splits its output into files of this size.
+const TABLE_FILE_BYTES: u64 = 64 * 1024 * 1024;
+/// Every snapshot copies and reads the manifest, which is a log of all flushes and compactions. It is
+/// rewritten at this size, unless the list of live files needs more.
+const MANIFEST_BYTES: usize = 1024 * 1024;
+/// The minimum and maximum number of SST files that the state keeps open.
+const OPEN_FILES: (i32, i32) = (512, 65_536);
+/// The minimum and maximum number of concurrent flushes and compactions.
+const BACKGROUND_JOBS: (i32, i32) = (3, 16);
 /// The column family that holds Raft's own rows in the state database.
 pub(super) const RAFT_COLUMN: &str = "raft";
 /// The column family that holds the vote, commit and purge markers in the log database.
@@ -118,7 +130,10 @@ fn database(budget: &Budget) -> Options {
     options.create_missing_column_families(true);
     options.set_write_buffer_manager(&budget.write_buffers);
     options.set_max_background_jobs(2);
-    options.set_max_open_files(512);
+    options.set_max_open_files(OPEN_FILES.0);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
+    // Otherwise the reader that last used an obsolete file deletes it, and that reader may be applying the log.
+    options.set_avoid_unnecessary_blocking_io(true);
     options.set_skip_stats_update_on_db_open(true);
     options.set_bytes_per_sync(1024 * 1024);
     options.set_log_level(LogLevel::Warn);
@@ -141,14 +156,29 @@ fn table_options(budget: &Budget) -> BlockBasedOptions {
     blocks
 }
 
-fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
+/// Returns the table options for columns that are also read by key.
+fn lookup_table_options(budget: &Budget) -> BlockBasedOptions {
     let mut blocks = table_options(budget);
     blocks.set_bloom_filter(10.0, false);
-    // Rows are read by point lookups, so a hash index in each block avoids most of the binary search.
+    // A hash index in each block avoids most of the binary search.
     blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
     blocks.set_data_block_hash_ratio(BLOCK_HASH_RATIO);
+    blocks
+}
+
+/// Returns the table options for columns that grow with the number of objects. Their filters and indexes may
+/// outgrow the cache. They are partitioned, so that a miss reads 4 KiB instead of a file's whole filter.
+fn large_table_options(budget: &Budget) -> BlockBasedOptions {
+    let mut blocks = lookup_table_options(budget);
+    blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+    blocks.set_partition_filters(true);
+    blocks.set_pin_top_level_index_and_filter(true);
+    blocks
+}
+
+fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
     let mut options = Options::default();
-    options.set_block_based_table_factory(&blocks);
+    options.set_block_based_table_factory(&lookup_table_options(budget));
     options.set_compression_type(DBCompressionType::Lz4);
     // L0 is not compressed, because freshly flushed data is read most often and soon rewritten.
     let mut levels = [DBCompressionType::Lz4; LEVELS];
@@ -158,7 +188,7 @@ fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
     options.set_write_buffer_size(write_buffer_bytes);
     options.set_max_write_buffer_number(4);
     options.set_arena_block_size(ARENA_BYTES);
-    options.set_target_file_size_base(32 * 1024 * 1024);
+    options.set_target_file_size_base(TABLE_FILE_BYTES);
     options
 }
 
@@ -203,7 +233,16 @@ pub(super) fn state(budget: &Budget) -> Options {
     let mut options = database(budget);
     // There is no WAL, so all columns must be flushed atomically.
     options.set_atomic_flush(true);
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    options.set_max_background_jobs(clamped(cores as u64, BACKGROUND_JOBS));
+    // Most file descriptors are left for connections.
+    let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    options.set_max_open_files(clamped(descriptors / 4, OPEN_FILES));
     options
+}
+
+fn clamped(value: u64, (min, max): (i32, i32)) -> i32 {
+    i32::try_from(value).unwrap_or(max).clamp(min, max)
 }
 
 /// Whether scans pass over deleted rows in this column. Inline payloads are only read by key, and outcomes
@@ -223,14 +262,22 @@ fn compact_rarely(options: &mut Options) {
     options.set_max_bytes_for_level_multiplier(LEVEL_GROWTH);
 }
 
-/// Column families of the state database.
-pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
-    let mut columns = vec![
+/// The column families that must be opened to read Raft's own rows in the state database.
+pub(super) fn raft_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
+    vec![
         ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, column(budget, 1024 * 1024)),
         ColumnFamilyDescriptor::new(RAFT_COLUMN, column(budget, 1024 * 1024)),
-    ];
+    ]
+}
+
+/// Column families of the state database.
+pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
+    let mut columns = raft_columns(budget);
     columns.extend(Column::ALL.into_iter().map(|name| {
         let mut options = column(budget, STATE_WRITE_BUFFER_BYTES);
+        if !name.is_hot() {
+            options.set_block_based_table_factory(&large_table_options(budget));
+        }
         if is_scanned(name) {
             options.add_compact_on_deletion_collector_factory(
                 DELETION_WINDOW_ENTRIES,
@@ -248,6 +295,7 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);
         }
         if name == Column::Inline {
+            options.set_periodic_compaction_seconds(INLINE_COMPACTION_SECONDS);
             options.set_enable_blob_files(true);
             options.set_min_blob_size(MIN_BLOB_BYTES);
             options.set_blob_file_size(BLOB_FILE_BYTES);

@@ -15,6 +15,7 @@ use rocksdb::{
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError, Visit};
 
 /// The readahead size for backward scans. Forward scans use RocksDB's automatic readahead.
@@ -25,6 +26,9 @@ const TOMBSTONES_ALONE_MAX: u64 = 4096;
 /// Maximum number of tombstones in a memtable that also holds live rows. Scanning them takes about ten times
 /// as long.
 const TOMBSTONES_AMONG_ROWS_MAX: u64 = 32_768;
+/// How long a checkpoint waits for a moment without flushes, and how often it checks.
+const FLUSH_WAIT: Duration = Duration::from_secs(10);
+const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 pub struct StateDatabase {
     backend: Backend,
@@ -118,7 +122,7 @@ impl StateDatabase {
         budget: &Budget,
         names: &[&'static str],
     ) -> Result<Vec<Option<Bytes>>, Error> {
-        let columns = options::state_columns(budget);
+        let columns = options::raft_columns(budget);
         let db = DB::open_cf_descriptors_read_only(&options::state(budget), path, columns, false)
             .map_err(|error| state_error("read a checkpoint of", error))?;
         let family = db
@@ -230,7 +234,7 @@ impl StateDatabase {
     /// Starts a flush and waits for it, or possibly only for an earlier flush that is in progress: RocksDB
     /// 11.8 confuses which memtable of which column it waits for (`DBImpl::AtomicFlushMemTables`). The data
     /// on disk is consistent either way.
-    pub fn flush_once(&self) -> Result<(), Error> {
+    fn flush_once(&self) -> Result<(), Error> {
         let db = match &self.backend {
             Backend::Rocks(db) => db,
             Backend::Memory(state) => {
@@ -281,14 +285,22 @@ impl StateDatabase {
     }
 
     /// Creates a checkpoint in `path`, which must not exist, by flushing and then hard-linking the files.
+    ///
+    /// Writes may continue meanwhile. Flushes are atomic, so the checkpoint is the state after some write. It
+    /// lacks writes from before the call only if flushing is more than [`FLUSH_WAIT`] behind.
     pub(super) fn checkpoint(&self, path: &Path) -> Result<(), Error> {
         let Backend::Rocks(db) = &self.backend else {
             return Err(state_error("checkpoint", "it is stored in memory"));
         };
-        self.flush()?;
+        self.flush_once()?;
+        let started = Instant::now();
+        while self.is_flushing()? && started.elapsed() < FLUSH_WAIT {
+            std::thread::sleep(FLUSH_POLL_INTERVAL);
+        }
         let checkpoint = Checkpoint::new(db).map_err(|error| state_error("checkpoint", error))?;
+        // The maximum log size prevents a second flush, which would only add tiny files.
         checkpoint
-            .create_checkpoint(path)
+            .create_checkpoint_with_log_size(path, u64::MAX)
             .map_err(|error| state_error("checkpoint", error))
     }
 

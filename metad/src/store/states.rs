@@ -109,15 +109,6 @@ impl SnapshotDirectory {
         read_at(&self.directory.path.join(name), offset, bytes)
     }
 
-    /// Returns the BLAKE3 hash of one of its files.
-    pub fn checksum(&self, name: &str) -> Result<[u8; 32], Error> {
-        let path = self.directory.path.join(name);
-        let mut hasher = blake3::Hasher::new();
-        let hashed = fs::File::open(&path).and_then(|file| hasher.update_reader(file).map(drop));
-        hashed.map_err(Error::io("read", &path))?;
-        Ok(*hasher.finalize().as_bytes())
-    }
-
     /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
@@ -283,18 +274,18 @@ impl States {
         self.snapshot_guard().clone()
     }
 
-    /// Creates a checkpoint of the current state. It is neither durable nor the current snapshot until
+    /// Creates a checkpoint of `state`. It is neither durable nor the current snapshot until
     /// [`States::publish`] is called.
-    pub fn checkpoint(&self) -> Result<Arc<SnapshotDirectory>, Error> {
+    pub fn checkpoint(&self, state: &OpenState) -> Result<Arc<SnapshotDirectory>, Error> {
         let budget = match &self.backend {
             Backend::Files(budget) => budget,
-            Backend::Memory(_) => return self.checkpoint_in_memory(),
+            Backend::Memory(_) => return self.checkpoint_in_memory(state),
         };
         let directory = numbered_directory(&self.root, "snapshot", self.next_number());
         self.step(Step::CheckpointMake, &directory.path)?;
         // The directory is garbage until it is published.
         directory.obsolete.store(true, Ordering::Release);
-        self.current().checkpoint(&directory.path)?;
+        state.checkpoint(&directory.path)?;
         self.step(Step::CheckpointMade, &directory.path)?;
         let rows = StateDatabase::read_checkpoint_rows(&directory.path, budget, self.rows)?;
         let image = None;
@@ -306,9 +297,8 @@ impl States {
     }
 
     /// Like a real checkpoint, this flushes the state.
-    fn checkpoint_in_memory(&self) -> Result<Arc<SnapshotDirectory>, Error> {
+    fn checkpoint_in_memory(&self, state: &OpenState) -> Result<Arc<SnapshotDirectory>, Error> {
         self.step(Step::CheckpointMake, &self.root)?;
-        let state = self.current();
         state.flush()?;
         let image = state
             .image()
@@ -335,7 +325,11 @@ impl States {
             return Ok(false);
         }
         self.publish_pointer(&self.current().directory, made)?;
+        // Deleting the old snapshot takes long, and applying the log may be waiting for the lock.
+        let replaced = current.clone();
         Self::adopt(&mut current, made);
+        drop(current);
+        drop(replaced);
         Ok(true)
     }
 

@@ -241,7 +241,7 @@ fn apply_to_state(states: &States, number: u64, operation: &StateOperation) {
         StateOperation::Write(changes) => write(states, number, changes),
         StateOperation::Flush | StateOperation::Reopen => states.current().flush().unwrap(),
         StateOperation::Snapshot => {
-            let checkpoint = states.checkpoint().unwrap();
+            let checkpoint = states.checkpoint(&states.current()).unwrap();
             assert!(states.publish(&checkpoint, |_, _| false).unwrap());
         }
         StateOperation::Install => {
@@ -317,7 +317,7 @@ fn checkpoint_includes_last_write_while_other_columns_are_flushing() {
         write(&states, 0, &over_budget);
         // This triggers a flush of the preceding write.
         write(&states, number, &[]);
-        let checkpoint = states.checkpoint().unwrap();
+        let checkpoint = states.checkpoint(&states.current()).unwrap();
         assert_eq!(
             checkpoint.raft_rows()[0].as_deref(),
             Some(&number.to_be_bytes()[..])
@@ -367,7 +367,7 @@ fn snapshot_can_be_transferred_as_files() {
         value: Some(Bytes::from_static(b"value")),
     };
     write(&from, 7, &[change]);
-    let checkpoint = from.checkpoint().unwrap();
+    let checkpoint = from.checkpoint(&from.current()).unwrap();
     from.publish(&checkpoint, |_, _| false).unwrap();
     let incoming = to.incoming().unwrap();
     for (name, length) in checkpoint.files().unwrap() {

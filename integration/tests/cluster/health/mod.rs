@@ -2,6 +2,7 @@
 //! `doctor`, the metric and an alert. The finding must clear when the fault ends. The table below lists the
 //! findings, and each test causes one fault.
 
+mod catching_up;
 mod drill;
 mod prometheus;
 

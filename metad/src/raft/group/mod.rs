@@ -232,6 +232,11 @@ impl Group {
         self.core.spare_voters()
     }
 
+    /// Returns the number of entries that `node` lacks, if this node is the leader and `node` is far behind.
+    pub(crate) fn entries_behind(&self, node: u64) -> Option<u64> {
+        self.core.entries_behind(node)
+    }
+
     /// Lists the members. Only the leader knows each member's match index and when it last responded.
     #[must_use]
     pub fn members(&self) -> MembersReply {

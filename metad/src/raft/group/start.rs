@@ -124,6 +124,7 @@ impl Group {
             in_flight_peak: metrics.appends_in_flight_most.clone(),
             peer_seconds: metrics.peer_seconds.clone(),
             granting: Arc::default(),
+            checksums: Arc::default(),
         });
         let network = Network::new(link.clone());
         let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine).await;
@@ -225,6 +226,8 @@ fn spawn_log_trimmer(
     let retention = Retention {
         snapshot_after_bytes: config.snapshot_after_bytes,
         keep_bytes: config.keep_log_bytes,
+        // A transfer gets a few attempts to resume.
+        hold_timeout: 3 * Duration::from_millis(config.idle_ms),
     };
     let trimmer = LogTrimmer {
         raft: raft.clone(),

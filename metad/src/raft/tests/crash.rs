@@ -406,3 +406,34 @@ async fn digests_are_the_same_after_a_replay() {
         "digests must not depend on batching"
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_built_while_entries_are_applied_are_consistent() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut leader = open(data_dir.path(), &Steps::default()).unwrap();
+    let mut end = 0;
+    for round in 0..5 {
+        let mut builder = leader.machine.try_create_snapshot_builder(true).await.unwrap();
+        // This entry can only be in the snapshot if no work was done while apply was paused.
+        apply(&mut leader.machine, commands(end..end + 1)).await.unwrap();
+        end += 1;
+        let requested = end;
+        let building = tokio::spawn(async move { builder.build_snapshot().await.unwrap() });
+        while !building.is_finished() && end < requested + 500 {
+            apply(&mut leader.machine, commands(end..end + 1)).await.unwrap();
+            end += 1;
+        }
+        let built = building.await.unwrap();
+        let covered = built.meta.last_log_id.unwrap().index + 1;
+        assert!(covered >= requested, "{covered} < {requested}");
+
+        let other_dir = tempfile::tempdir().unwrap();
+        let mut follower = open(other_dir.path(), &Steps::default()).unwrap();
+        follower
+            .machine
+            .install_snapshot(&built.meta, built.snapshot)
+            .await
+            .unwrap();
+        assert_state(&**follower.states.current(), covered, &format!("round {round}"));
+    }
+}

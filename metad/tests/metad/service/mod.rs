@@ -611,3 +611,17 @@ async fn operate_accepts_only_operator_commands() {
     assert_eq!(node.metad.operate(revoke).await, Ok(Reply::Done));
     node.stop(data_dir.path()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_that_inline_space_is_used_up() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let node = Node::start_with(data_dir.path(), |config| config.first_inline_budget_bytes = 8192).await;
+    let gateway = Gateway::open(&node).await;
+    let findings = || node.metric("ullage_health_finding", &["inline_space_full"]);
+    eventually("health has been evaluated", async || findings() == Some(0.0)).await;
+    for number in 0..50 {
+        gateway.put_inline(&node, &number.to_string()).await.unwrap();
+    }
+    eventually("the finding appears", async || findings() == Some(1.0)).await;
+    node.stop(data_dir.path()).await;
+}

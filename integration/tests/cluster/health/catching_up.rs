@@ -1,0 +1,106 @@
+//! Metadata nodes whose snapshot transfer outlasts the leader's usual log retention.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use ullage_integration::clients::find;
+use ullage_integration::cluster::{Cluster, Node, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::{metrics, settle};
+use ullage_model::health::Code;
+
+use super::drill::{self, Drill, Row};
+use super::{BUCKET, plan, put, row};
+
+const BEHIND: Row = row(Code::MetadataNodeBehind, "UllageHealthFinding");
+const SETTINGS: &str =
+    "metadata_memory = '512MiB'\nraft.keep_log_bytes = 16000\nraft.snapshot_after_bytes = 32000";
+/// Small enough to be stored inline, so that it adds to the log and to the snapshot.
+const OBJECT_BYTES: u64 = 4000;
+const OBJECTS: usize = 500;
+
+async fn metric(node: &Node, name: &str) -> anyhow::Result<f64> {
+    let page = node.daemon.metrics().await?;
+    metrics::sum(&page, &format!("ullage_metad_raft_{name}"), "").with_context(|| format!("no metric {name}"))
+}
+
+async fn write(cluster: &Cluster, number: usize) -> anyhow::Result<()> {
+    let key = (number % OBJECTS).to_string();
+    put(cluster, &key, Content::new(1, &key, OBJECT_BYTES)).await
+}
+
+/// Starts `node` so that the last step of every snapshot transfer takes twelve seconds.
+fn start_with_slow_transfers(node: &mut Node) -> anyhow::Result<()> {
+    let strace = find("strace").context("strace is not installed")?;
+    let options =
+        "-D -f -qq --seccomp-bpf -o /dev/null -e trace=/^rename -e inject=/^rename:delay_enter=12s -P";
+    node.wrapper = vec![strace.display().to_string()];
+    node.wrapper.extend(options.split(' ').map(str::to_owned));
+    node.wrapper
+        .push(node.data().join("state/incoming").display().to_string());
+    node.spawn()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_nodes_are_reported_and_catch_up_under_write_load() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metad_settings: SETTINGS.to_owned(),
+        ..plan(3, 2)
+    })
+    .await?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let mut drill = Drill::begin(&cluster).await?;
+    let voter = (cluster.wait_for_leader(0).await? + 1) % 3;
+    cluster.metads[voter].kill()?;
+    for number in 0..OBJECTS {
+        write(&cluster, number).await?;
+    }
+    settle::until(settle::deadline(), async || {
+        let bytes = metric(&cluster.metads[cluster.leader(0)?], "log_bytes").await?;
+        ensure!(
+            bytes < 100_000.0,
+            "{bytes} bytes of log are held for an offline node"
+        );
+        Ok(())
+    })
+    .await?;
+
+    let learner = cluster.add_metad()?;
+    for node in [voter, learner] {
+        start_with_slow_transfers(&mut cluster.metads[node])?;
+    }
+    let load = async {
+        let mut pace = tokio::time::interval(Duration::from_millis(100));
+        for number in 0.. {
+            pace.tick().await;
+            write(&cluster, number).await?;
+        }
+        anyhow::Ok(())
+    };
+    let checks = async {
+        settle::until(settle::deadline(), async || {
+            let status = drill::status(&cluster)?.to_string();
+            for code in [Code::MetadataNodeBehind, Code::MetadataNodeJoining] {
+                ensure!(status.contains(code.name()), "{status}");
+            }
+            let spare = metric(&cluster.metads[cluster.leader(0)?], "spare_voters").await?;
+            ensure!(spare < 1.0, "the voter that is behind counts as a spare");
+            Ok(())
+        })
+        .await?;
+        drill.expect_in_metrics(&cluster, &[BEHIND]).await?;
+        settle::until(settle::deadline(), async || {
+            let members = cluster.admin(0).members()?.members;
+            let indexes = || members.iter().map(|member| member.matched_index.unwrap_or(0));
+            let lag = indexes().max().unwrap_or(0) - indexes().min().unwrap_or(0);
+            ensure!(members.len() == 4 && lag < 5, "{members:?}");
+            Ok(())
+        })
+        .await
+    };
+    tokio::select! {
+        result = load => result?,
+        result = checks => result?,
+    }
+    drill.end(&cluster).await
+}
