@@ -64,12 +64,16 @@ pub struct MetadConfig {
     pub restore_from: Option<PathBuf>,
 }
 
-/// The block cache size of a node that runs as its own process.
-const PROCESS_CACHE_BYTES: usize = 128 * 1024 * 1024;
-/// The size of such a node's cache of recently written rows.
-const PROCESS_RECENT_BYTES: usize = 128 * 1024 * 1024;
-/// The memtable limit of such a node. Larger memtables reduce write amplification.
-const PROCESS_WRITE_BUFFER_BYTES: usize = 128 * 1024 * 1024;
+const MIB: usize = 1024 * 1024;
+/// The `metadata_memory` of a node that is not part of a standalone store.
+const MEMORY_BYTES_DEFAULT: u64 = 1 << 30;
+const MEMORY_BYTES_MIN: u64 = 512 << 20;
+/// The memory that a node needs for requests, replication and compactions.
+const WORKING_MEMORY_BYTES: usize = 256 * MIB;
+/// The maximum size of the cache of recently written rows.
+const RECENT_BYTES_MAX: usize = 128 * MIB;
+/// The maximum size of all memtables.
+const WRITE_BUFFER_BYTES_MAX: usize = 256 * MIB;
 
 impl MetadConfig {
     /// Returns the timeouts for offline vendors.
@@ -83,10 +87,20 @@ impl MetadConfig {
     /// Applies the larger memory limits of a node that runs as its own process.
     #[must_use]
     pub fn for_dedicated_process(self) -> Self {
+        self.with_memory(MEMORY_BYTES_DEFAULT)
+    }
+
+    /// Sizes the caches and memtables so that the whole node uses at most `bytes`.
+    fn with_memory(self, bytes: u64) -> Self {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        let write_buffer_bytes = WRITE_BUFFER_BYTES_MAX.min(bytes / 8);
+        let recent_bytes = RECENT_BYTES_MAX.min(bytes / 8);
+        let fragmentation_bytes = bytes / 8;
+        let other_bytes = WORKING_MEMORY_BYTES + fragmentation_bytes + write_buffer_bytes + recent_bytes;
         Self {
-            cache_bytes: PROCESS_CACHE_BYTES,
-            write_buffer_bytes: PROCESS_WRITE_BUFFER_BYTES,
-            recent_bytes: PROCESS_RECENT_BYTES,
+            cache_bytes: bytes.saturating_sub(other_bytes),
+            write_buffer_bytes,
+            recent_bytes,
             ..self
         }
     }
@@ -162,6 +176,11 @@ settings! {
         /// The minimum is 100 ms. See [trying rules out](../using-s3/lifecycle.md#trying-rules-out).
         #[setting(Milliseconds, standalone, shown_default = "24h")]
         pub lifecycle_day_ms: Option<u64>,
+        /// Memory for the metadata service, at least 512 MiB. Most of it is used as a cache.
+        ///
+        /// See [metadata at scale](../operating/metadata-at-scale.md#sizing).
+        #[setting(Size, standalone, shown_default = "1 GiB; a standalone store uses small caches")]
+        pub metadata_memory: Option<u64>,
         /// Timeouts and log sizes for Raft replication.
         #[setting(Section)]
         pub raft: RaftSection,
@@ -194,9 +213,13 @@ settings! {
         #[setting(Milliseconds, shown_default = ELECTION_MAX_MS_DEFAULT)]
         pub election_max_ms: Option<u64>,
         /// Amount of log written since the last snapshot that triggers the next one.
+        ///
+        /// If 1/128 of the metadata's size is more, that amount applies.
         #[setting(Size, shown_default = SNAPSHOT_AFTER_BYTES_DEFAULT)]
         pub snapshot_after_bytes: Option<u64>,
         /// Amount of log that is kept after a snapshot, so that a node that was offline can catch up without one.
+        ///
+        /// The leader keeps more [while a node is catching up](../operating/metadata-at-scale.md#adding-or-replacing-a-node).
         #[setting(Size, shown_default = KEEP_LOG_BYTES_DEFAULT)]
         pub keep_log_bytes: Option<u64>,
         /// Whether the leader automatically promotes nodes at the addresses in `peers` to voters, and replaces a voter that has lost
@@ -285,6 +308,7 @@ impl MetadFile {
             ));
         }
         check_lifecycle_day(self.lifecycle_day_ms)?;
+        check_memory(self.metadata_memory)?;
         self.check_peers()?;
         self.check_timings()
     }
@@ -363,6 +387,20 @@ pub fn check_lifecycle_day(day_ms: Option<u64>) -> Result<(), Error> {
     }
 }
 
+/// Validates the `metadata_memory` setting.
+pub fn check_memory(bytes: Option<u64>) -> Result<(), Error> {
+    match bytes {
+        Some(bytes) if bytes < MEMORY_BYTES_MIN => Err(invalid_setting(
+            "metadata_memory",
+            format!(
+                "{bytes} bytes is less than the minimum of {} MiB",
+                MEMORY_BYTES_MIN >> 20
+            ),
+        )),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the host part of a `host:port` address.
 fn host<'a>(key: &'static str, address: &'a str) -> Result<&'a str, Error> {
     let parts = address.rsplit_once(':');
@@ -391,7 +429,10 @@ impl MetadFile {
         config.dead_ms = vendors.dead_ms.unwrap_or(config.dead_ms);
         config.lost_after_ms = vendors.lost_after_ms.unwrap_or(config.lost_after_ms);
         config.audits_per_day = vendors.audits_per_day.unwrap_or(config.audits_per_day);
-        config
+        match self.metadata_memory {
+            Some(bytes) => config.with_memory(bytes),
+            None => config,
+        }
     }
 }
 
@@ -471,6 +512,17 @@ mod tests {
     }
 
     #[test]
+    fn additional_memory_goes_to_the_block_cache() {
+        let mib = |setting: &str| {
+            let node = parse(&format!("{MINIMAL}\n{setting}")).unwrap().node();
+            [node.cache_bytes, node.write_buffer_bytes, node.recent_bytes].map(|bytes| bytes >> 20)
+        };
+        assert_eq!(mib("metadata_memory = '512MiB'"), [64, 64, 64]);
+        assert_eq!(mib(""), [384, 128, 128]);
+        assert_eq!(mib("metadata_memory = '8 GiB'"), [6528, 256, 128]);
+    }
+
+    #[test]
     fn error_names_unknown_or_missing_key() {
         assert!(rejection_reason(&format!("{MINIMAL}\nlisten_at = \"x\""), "file").contains("listen_at"));
         assert!(rejection_reason(&format!("{MINIMAL}\n[raft]\nbeat = 1"), "file").contains("beat"));
@@ -497,6 +549,7 @@ mod tests {
         rejection_reason(&with("10.0.0.2", "10.0.0.3"), "peers");
         rejection_reason(&with("10.0.0.2:9310", "10.0.0.2:"), "peers");
         for (section, key) in [
+            ("metadata_memory = \"100MiB\"", "metadata_memory"),
             ("[raft]\nheartbeat_ms = 400", "raft.heartbeat_ms"),
             ("[raft]\nelection_min_ms = 1000", "raft.election_max_ms"),
             ("[vendors]\nheartbeat_ms = 4000", "vendors.heartbeat_ms"),

@@ -246,7 +246,10 @@ async fn start_metad(
         first_copies: settings.store.redundancy()?.losses_survived() + 1,
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
     };
-    let budget = Budget::shared(memory.cache.clone(), memory.write_buffers.clone());
+    let budget = match settings.metad.metadata_memory {
+        Some(_) => Budget::new(config.cache_bytes, config.write_buffer_bytes),
+        None => Budget::shared(memory.cache.clone(), memory.write_buffers.clone()),
+    };
     let budget = budget.with_recent_rows(config.recent_bytes);
     let clock = Arc::new(ullage_metad::clock::SystemClock::default());
     let mut random = OsRng.unwrap_err();

@@ -7,7 +7,7 @@ use serde::{Deserialize, Deserializer};
 use std::path::{Path, PathBuf};
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::GatewayConfig;
-use ullage_metad::config::{MetadFile, check_lifecycle_day};
+use ullage_metad::config::{MetadFile, check_lifecycle_day, check_memory};
 use ullage_model::limits::{COPIES_MAX, SEGMENT_BYTES};
 use ullage_settings::format::{Count, Directory, Size};
 use ullage_settings::{Declared, Flags, Setting, settings};
@@ -177,7 +177,9 @@ impl Settings {
                 "--device-capacity {capacity}: a device needs at least {DEVICE_BYTES_MIN} bytes"
             ));
         }
-        if let Err(error) = check_lifecycle_day(self.metad.lifecycle_day_ms) {
+        if let Err(error) =
+            check_lifecycle_day(self.metad.lifecycle_day_ms).and(check_memory(self.metad.metadata_memory))
+        {
             return bad(error.to_string());
         }
         // An exposed listener is reported below, in terms of flags.
