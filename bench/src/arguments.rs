@@ -129,6 +129,8 @@ pub enum Commands {
         #[arg(long)]
         json: bool,
     },
+    /// Fill a metadata node with objects, measure how its costs grow, and add a replica under write load.
+    Objects(crate::objects::Options),
     /// Measure the cost of building a snapshot on three metadata nodes and transferring it to a fourth, empty
     /// node.
     Snapshot {

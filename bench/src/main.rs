@@ -15,6 +15,7 @@ mod disk;
 mod erasure;
 mod garage;
 mod links;
+mod objects;
 mod peers;
 mod repair;
 mod report;
@@ -173,6 +174,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             Ok(())
         }
+        Commands::Objects(options) => runtime(1)?.block_on(objects::run(&options)),
         Commands::Peers(options) => peers::run(&options),
         Commands::Import(options) => runtime(2)?.block_on(peers::import::run(&options)),
         Commands::Erasure(options) => erasure::run(&options),

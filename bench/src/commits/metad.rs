@@ -14,13 +14,15 @@ use tokio::task::JoinSet;
 use ullage_gateway::cluster::metad_client::MetadClient as _;
 use ullage_gateway::cluster::network::NetworkMetad;
 use ullage_gateway::environment::SystemRandomness;
+use ullage_gateway::kek::Kek;
 use ullage_integration::cluster::{Cluster, Plan};
 use ullage_integration::daemon::ready_deadline;
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec;
 use ullage_model::command::SessionCommand;
-use ullage_model::ids::{BlobId, BucketId, KekId, SessionId};
+use ullage_model::ids::{BlobId, BucketId, SessionId};
+use ullage_model::limits::LEASE_MS_MAX;
 use ullage_model::namespace::lookup::{ByteRange, ObjectLookup, PageSize};
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, FinalizeObject};
 use ullage_model::namespace::rows::{Metadata, ROOT_USER, WrappedKey};
@@ -28,7 +30,8 @@ use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::metad::{
-    MetadError, OpenSessionRequest, RenewSessionReply, RenewSessionRequest, SubmitRequest,
+    AllocateRequest, MetadError, OpenSessionRequest, ProvisionalFat, RenewSessionReply, RenewSessionRequest,
+    SubmitRequest,
 };
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
@@ -39,7 +42,7 @@ use ullage_transport::network::TokioNetwork;
 use super::{COMMAND_BYTES, KEYS, Service};
 
 /// The number of simulated gateways that the clients share. Each has its own session.
-const SESSIONS: usize = 2;
+pub const SESSIONS: usize = 2;
 /// How often each session is renewed. A renewal also discards the stored outcomes of finished sequences.
 const RENEWAL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long to retry a command that was definitely not applied, as gateway sessions do.
@@ -57,6 +60,9 @@ pub struct Metad {
     bucket: BucketRef,
     plaintext_bytes: u64,
     keys: u64,
+    kek: Kek,
+    /// The time of the last commit, and the longest interval between two commits.
+    pauses: Mutex<(Option<Instant>, Duration)>,
     // Dropping this stops the session renewals.
     _renewals: JoinSet<()>,
 }
@@ -119,7 +125,14 @@ impl Metad {
         for node in &mut cluster.metads {
             node.wait_ready(ready_deadline()).await?;
         }
+        Self::connect(cluster, keys).await
+    }
+
+    /// Opens the sessions on a running cluster, creates the bucket, and stores `keys` keys.
+    pub async fn connect(cluster: Cluster, keys: u64) -> anyhow::Result<Self> {
         let mut metad = Self {
+            kek: Kek::read(&cluster.kek())?,
+            pauses: Mutex::default(),
             cluster,
             sessions: Vec::new(),
             bucket: BucketRef {
@@ -143,8 +156,8 @@ impl Metad {
     async fn open_session(&mut self, number: usize) -> anyhow::Result<()> {
         let request = OpenSessionRequest {
             gateway: format!("bench-{number}"),
-            kek: KekId(1),
-            kek_value: Bytes::from_static(b"the benchmark's"),
+            kek: self.kek.id(),
+            kek_value: self.kek.check_value().clone(),
         };
         let service = Arc::new(service(&self.cluster)?);
         let opened = service
@@ -189,13 +202,7 @@ impl Metad {
             reply => bail!("unexpected reply to CreateBucket: {reply:?}"),
         };
         let query = Query::Bucket("bench".to_owned());
-        let reply = self
-            .session(0)
-            .service
-            .query(query)
-            .await
-            .context("cannot look up the bucket")?;
-        let QueryResponse::Bucket(Some(found)) = reply.response else {
+        let QueryResponse::Bucket(Some(found)) = self.query(query).await? else {
             bail!("bucket not found after it was created")
         };
         Ok(BucketRef {
@@ -216,6 +223,63 @@ impl Metad {
         &mut self.cluster
     }
 
+    pub fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    pub fn bucket(&self) -> BucketId {
+        self.bucket.bucket
+    }
+
+    /// Returns the longest time without any commit since the previous call.
+    pub fn take_longest_pause(&self) -> Duration {
+        std::mem::take(&mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner)).1
+    }
+
+    /// Leases `bytes` on each vendor to the session of `client`, for as long as a lease can last.
+    pub async fn lease(&self, client: usize, bytes: u64) -> anyhow::Result<ProvisionalFat> {
+        let session = self.session(client);
+        let sequence = session.next.fetch_add(1, Ordering::Relaxed);
+        let request = AllocateRequest {
+            session: session.session,
+            sequence,
+            class: ullage_integration::admin_json::DEFAULT_CLASS.to_owned(),
+            bytes,
+            min_bytes: bytes,
+            avoid: Vec::new(),
+        };
+        let fat = session
+            .service
+            .allocate(request)
+            .await
+            .context("cannot lease space")?;
+        session.finish(sequence);
+        let renewal = SessionCommand::RenewLease {
+            lease: fat.lease,
+            duration_ms: LEASE_MS_MAX,
+        };
+        match self.submit(client, renewal).await? {
+            Reply::Deadline(_) => Ok(fat),
+            reply => bail!("unexpected reply to RenewLease: {reply:?}"),
+        }
+    }
+
+    pub async fn query(&self, query: Query) -> anyhow::Result<QueryResponse> {
+        let reply = self.session(0).service.query(query).await;
+        Ok(reply.context("a query failed")?.response)
+    }
+
+    /// Commits an object in the session of `client`.
+    pub async fn store(&self, client: usize, object: FinalizeObject) -> anyhow::Result<()> {
+        match self
+            .submit(client, SessionCommand::FinalizeObject(object))
+            .await?
+        {
+            Reply::Stored { .. } => Ok(()),
+            reply => bail!("unexpected reply to a commit: {reply:?}"),
+        }
+    }
+
     /// Stores `count` keys, up to the total number of keys, using many concurrent clients.
     pub async fn store_keys(&self, count: u64) -> anyhow::Result<()> {
         const WRITERS: u64 = 512;
@@ -233,10 +297,11 @@ impl Metad {
         &self.sessions[client % self.sessions.len()]
     }
 
-    fn finalize(&self, client: usize, number: u64) -> SessionCommand {
+    /// Returns an inline object with a new blob ID.
+    pub fn object(&self, client: usize, number: u64) -> FinalizeObject {
         let session = self.session(client);
         let sealed = usize::try_from(stored_bytes(self.plaintext_bytes)).unwrap_or(0);
-        SessionCommand::FinalizeObject(FinalizeObject {
+        FinalizeObject {
             actor: ROOT,
             bucket: self.bucket,
             key: key(number),
@@ -255,18 +320,18 @@ impl Metad {
                 plaintext_bytes: self.plaintext_bytes,
                 sealed: Bytes::from(vec![0x5a; sealed]),
                 key: WrappedKey {
-                    kek: KekId(1),
+                    kek: self.kek.id(),
                     bytes: Bytes::from_static(&[0x5a; 48]),
                 },
             },
-        })
+        }
     }
 
     fn request(&self, client: usize, sequence: u64, number: u64) -> SubmitRequest {
         SubmitRequest {
             session: self.session(client).session,
             sequence,
-            command: self.finalize(client, number),
+            command: SessionCommand::FinalizeObject(self.object(client, number)),
         }
     }
 
@@ -290,6 +355,12 @@ impl Metad {
         session.finish(sequence);
         let reply = reply.context("cannot submit a command")?;
         session.observed.fetch_max(reply.index, Ordering::Relaxed);
+        let (last, longest) = &mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        *longest = last
+            .replace(now)
+            .map_or(Duration::ZERO, |last| now - last)
+            .max(*longest);
         Ok(reply.reply)
     }
 }
@@ -305,10 +376,7 @@ impl Service for Metad {
     }
 
     async fn commit(&self, client: usize, number: u64) -> anyhow::Result<()> {
-        match self.submit(client, self.finalize(client, number)).await? {
-            Reply::Stored { .. } => Ok(()),
-            reply => bail!("unexpected reply to a commit: {reply:?}"),
-        }
+        self.store(client, self.object(client, number)).await
     }
 
     async fn read(&self, client: usize, number: u64) -> anyhow::Result<()> {

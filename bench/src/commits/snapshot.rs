@@ -10,12 +10,16 @@ use ullage_integration::daemon::ready_deadline;
 use ullage_integration::metrics;
 use ullage_integration::process::anonymous_bytes;
 
+use super::Service as _;
 use super::metad::Metad;
 
 /// The amount of log that the nodes retain. It is small enough that a new node needs a snapshot.
 const KEEP_LOG_BYTES: u64 = 16 << 20;
 /// The nodes build a snapshot after this many bytes of log.
 const SNAPSHOT_AFTER_BYTES: u64 = 64 << 20;
+/// The number of snapshots during which commits are observed, and the clients that write meanwhile.
+const SNAPSHOTS: usize = 5;
+const WRITERS: usize = 64;
 const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// How long to wait for a snapshot after enough log has been written.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,6 +32,8 @@ pub struct Report {
     pub bytes: f64,
     /// The time that each node took to build its last snapshot while commits continued.
     pub made_seconds: Vec<f64>,
+    /// The longest time without a commit, for each of several consecutive snapshots.
+    pub pause_seconds: Vec<f64>,
     /// The time from the leader's offer of the snapshot until the new node had installed it.
     pub given_seconds: f64,
     /// The time from starting the new node's process until it was ready.
@@ -49,11 +55,34 @@ pub async fn measure(directory: &Path, keys: u64) -> anyhow::Result<Report> {
     );
     eprintln!("storing {keys} keys …");
     let mut metad = Metad::start_with(directory, &[], settings, keys).await?;
-    let before = snapshot_totals(metad.nodes()).await?;
-    eprintln!("waiting for a snapshot of all keys …");
-    let made_seconds = build_snapshots(&mut metad, &before).await?;
+    eprintln!("waiting for {SNAPSHOTS} snapshots of all keys …");
+    let (mut made_seconds, mut pause_seconds) = (Vec::new(), Vec::new());
+    let observe = async {
+        metad.take_longest_pause();
+        for _ in 0..SNAPSHOTS {
+            made_seconds = next_snapshots(metad.cluster()).await?;
+            pause_seconds.push(metad.take_longest_pause().as_secs_f64());
+        }
+        anyhow::Ok(())
+    };
+    tokio::select! {
+        result = observe => result?,
+        result = overwrite(&metad, keys) => result?,
+    }
     eprintln!("starting a new node …");
-    transfer_to_new_node(metad.nodes(), keys, made_seconds).await
+    transfer_to_new_node(metad.nodes(), keys, made_seconds, pause_seconds).await
+}
+
+/// Overwrites random keys until a commit fails.
+async fn overwrite(metad: &Metad, keys: u64) -> anyhow::Result<()> {
+    let writer = async |client: usize| -> anyhow::Result<()> {
+        loop {
+            metad.commit(client, rand::random_range(0..keys.max(1))).await?;
+        }
+    };
+    futures::future::try_join_all((0..WRITERS).map(writer))
+        .await
+        .map(drop)
 }
 
 /// Returns, for each node, the number of snapshots built and their total build time in seconds.
@@ -68,18 +97,18 @@ async fn snapshot_totals(cluster: &Cluster) -> anyhow::Result<Vec<(f64, f64)>> {
     Ok(all)
 }
 
-async fn read_metric(node: &Node, metric: &str) -> anyhow::Result<f64> {
+pub async fn read_metric(node: &Node, metric: &str) -> anyhow::Result<f64> {
     let page = node.daemon.metrics().await?;
     metrics::sum(&page, metric, "")
         .with_context(|| format!("{} does not export the metric {metric}", node.name))
 }
 
-/// Writes until every node has built at least one more snapshot than in `before`. Returns each node's mean
-/// build time for the new snapshots, in seconds.
-async fn build_snapshots(metad: &mut Metad, before: &[(f64, f64)]) -> anyhow::Result<Vec<f64>> {
+/// Waits until every node has built another snapshot. Returns each node's build time, in seconds.
+async fn next_snapshots(cluster: &Cluster) -> anyhow::Result<Vec<f64>> {
+    let before = snapshot_totals(cluster).await?;
     let started = Instant::now();
     loop {
-        let now = snapshot_totals(metad.nodes()).await?;
+        let now = snapshot_totals(cluster).await?;
         let new = || {
             before
                 .iter()
@@ -93,8 +122,7 @@ async fn build_snapshots(metad: &mut Metad, before: &[(f64, f64)]) -> anyhow::Re
             started.elapsed() < ready_deadline() + SNAPSHOT_TIMEOUT,
             "timed out waiting for snapshots: {now:?}"
         );
-        // 64 MiB of log is about 130,000 commits.
-        metad.store_keys(50_000).await?;
+        tokio::time::sleep(Duration::from_secs(1)).await;
     }
 }
 
@@ -103,6 +131,7 @@ async fn transfer_to_new_node(
     cluster: &mut Cluster,
     keys: u64,
     made_seconds: Vec<f64>,
+    pause_seconds: Vec<f64>,
 ) -> anyhow::Result<Report> {
     let memory = |nodes: &[Node]| -> anyhow::Result<Vec<u64>> {
         nodes
@@ -148,6 +177,7 @@ async fn transfer_to_new_node(
         keys,
         bytes,
         made_seconds,
+        pause_seconds,
         given_seconds,
         ready_seconds,
         memory_before,
@@ -173,12 +203,14 @@ impl Report {
             .collect();
         format!(
             "{} keys, snapshot size {:.0} MB\nbuild time on each node, with commits running: \
-             {}\ntransferred to a new node and installed in {:.2} s; the node was ready {:.2} s after it \
+             {}\nlongest time without a commit, for each snapshot: {:.3?} s\n\
+             transferred to a new node and installed in {:.2} s; the node was ready {:.2} s after it \
              started\nanonymous memory of the existing nodes: {} before, peak {}; peak of the new node: \
              {}",
             self.keys,
             self.bytes / 1e6,
             build_times.join(", "),
+            self.pause_seconds,
             self.given_seconds,
             self.ready_seconds,
             mb(&self.memory_before),
