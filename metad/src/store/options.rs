@@ -289,7 +289,12 @@ pub(super) fn state_columns(budget: &Budget) -> Vec<ColumnFamilyDescriptor> {
         // Nearly every command looks up a row in these columns that does not exist.
         if matches!(
             name,
-            Column::Live | Column::Versions | Column::Blobs | Column::Inline
+            Column::Live
+                | Column::Versions
+                | Column::Blobs
+                | Column::Inline
+                | Column::Chunks
+                | Column::Copies
         ) {
             options.set_memtable_whole_key_filtering(true);
             options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER_RATIO);

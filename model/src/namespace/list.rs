@@ -102,7 +102,7 @@ impl<'a> Page<'a> {
             return Ok(bound.map_or(ScanAction::End, ScanAction::Seek));
         }
         let row: LiveRow = decode_row(Column::Live, value)?;
-        self.last = Some(key.to_owned());
+        key.clone_into(self.last.get_or_insert_default());
         self.reply.objects.push((key.to_owned(), row));
         Ok(ScanAction::NextRow)
     }
