@@ -24,7 +24,10 @@ use writer::Writer;
 const VENDOR_SETTINGS: &str = "vendors.stale_ms = '100h'\nvendors.dead_ms = '200h'\nvendors.lost_after_ms = '200h'\n\
                                vendors.audits_per_day = 0";
 const FIRST_ROW_OBJECTS: u64 = 1_000_000;
-const PAGES: u64 = 1000;
+/// A row measures the last half of its objects, up to this many. Compactions come in bursts, so a short range
+/// would not be representative.
+const ROW_OBJECTS_MAX: u64 = 10_000_000;
+const PAGES: u64 = 500;
 const KEYS_PER_PAGE: usize = 1000;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3600);
 
@@ -52,15 +55,14 @@ pub async fn run(options: &Options) -> anyhow::Result<()> {
     let mut metad = start(options).await?;
     let writer = Writer::new(&metad, options.chunked_percent).await?;
     println!(
-        "| objects | commits/s | CPU per commit | longest pause | list page, p50 | p99 | peak memory | tables |\n\
-         |---|---|---|---|---|---|---|---|"
+        "| objects | commits/s | CPU per commit | longest pause | list page, p50 | p99 | cached, p50 | peak memory | tables |\n\
+         |---|---|---|---|---|---|---|---|---|"
     );
     let (mut stored, mut size) = (0, options.objects.min(FIRST_ROW_OBJECTS));
     while stored < options.objects {
-        // Compactions come in bursts, so a shorter range would not be representative.
-        let half = stored.max(size / 2);
-        writer.write(stored..half, None).await?;
-        print_row(&metad, &writer, half..size).await?;
+        let first = stored.max(size - ROW_OBJECTS_MAX.min(size / 2));
+        writer.write(stored..first, None).await?;
+        print_row(&metad, &writer, first..size).await?;
         (stored, size) = (size, options.objects.min(size * 10));
     }
     join_replica(&mut metad, options).await
@@ -99,18 +101,19 @@ async fn print_row(metad: &Metad, writer: &Writer<'_>, serials: Range<u64>) -> a
     let rate = commits / started.elapsed().as_secs_f64();
     let cpu = processor_time(pid)?.saturating_sub(cpu_before).div_f64(commits);
     let pause = metad.take_longest_pause();
-    let pages = list_pages(metad).await?;
+    let (pages, cached) = (list_pages(metad).await?, list_pages(metad).await?);
     println!(
-        "| {serials:?} | {rate:.0} | {cpu:.1?} | {pause:.0?} | {:.2?} | {:.2?} | {} MiB | {} MB |",
+        "| {serials:?} | {rate:.0} | {cpu:.1?} | {pause:.0?} | {:.2?} | {:.2?} | {:.2?} | {} MiB | {} MB |",
         pages.quantile(0.5),
         pages.quantile(0.99),
+        cached.quantile(0.5),
         peak_memory_mib(node)?,
         disk_bytes(&node.data().join("state/db-1")) / 1_000_000,
     );
     Ok(())
 }
 
-/// Lists pages from all over the bucket, one at a time.
+/// Lists the same pages each time, from all over the bucket, one at a time.
 async fn list_pages(metad: &Metad) -> anyhow::Result<Latencies> {
     let mut latencies = Latencies::default();
     for page in 0..PAGES {
