@@ -233,7 +233,12 @@ impl Metad {
 
     /// Returns the longest time without any commit since the previous call.
     pub fn take_longest_pause(&self) -> Duration {
-        std::mem::take(&mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner)).1
+        std::mem::take(&mut self.pauses.lock().unwrap_or_else(PoisonError::into_inner).1)
+    }
+
+    /// Starts to measure pauses, so that the time before a load does not count as one.
+    pub fn reset_pauses(&self) {
+        *self.pauses.lock().unwrap_or_else(PoisonError::into_inner) = (None, Duration::ZERO);
     }
 
     /// Leases `bytes` on each vendor to the session of `client`, for as long as a lease can last.

@@ -58,7 +58,7 @@ pub async fn measure(directory: &Path, keys: u64) -> anyhow::Result<Report> {
     eprintln!("waiting for {SNAPSHOTS} snapshots of all keys …");
     let (mut made_seconds, mut pause_seconds) = (Vec::new(), Vec::new());
     let observe = async {
-        metad.take_longest_pause();
+        metad.reset_pauses();
         for _ in 0..SNAPSHOTS {
             made_seconds = next_snapshots(metad.cluster()).await?;
             pause_seconds.push(metad.take_longest_pause().as_secs_f64());

@@ -94,7 +94,7 @@ async fn start(options: &Options) -> anyhow::Result<Metad> {
 async fn print_row(metad: &Metad, writer: &Writer<'_>, serials: Range<u64>) -> anyhow::Result<()> {
     let node = &metad.cluster().metads[0];
     let pid = node.daemon.pid()?;
-    metad.take_longest_pause();
+    metad.reset_pauses();
     let (started, cpu_before) = (Instant::now(), processor_time(pid)?);
     writer.write(serials.clone(), None).await?;
     let commits = (serials.end - serials.start) as f64;
@@ -148,7 +148,7 @@ async fn join_replica(metad: &mut Metad, options: &Options) -> anyhow::Result<()
     let writer = Writer::new(metad, options.chunked_percent).await?;
     let (started, first_index) = (Instant::now(), metric(leader, "applied_index").await?);
     let mut log_bytes: f64 = 0.0;
-    metad.take_longest_pause();
+    metad.reset_pauses();
     let caught_up = async {
         loop {
             let index = metric(leader, "applied_index").await?;

@@ -5,7 +5,8 @@
 //! Sending a large snapshot takes so long that the entries after it would be purged meanwhile, and the member
 //! would need one snapshot after another. The leader therefore holds the entries that a responding member
 //! still lacks. The extra log is limited by the free disk space, and by the size of the state: beyond that,
-//! a new snapshot is the shorter way.
+//! a new snapshot is the shorter way. The exception is a member that is already receiving entries, for which
+//! openraft postpones the purge however slow it is.
 //!
 //! The same task flushes tombstones to keep scans of the state fast after mass deletions.
 
