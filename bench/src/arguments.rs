@@ -167,6 +167,8 @@ pub enum Commands {
     /// Compare a 4+2 erasure-coded class with three copies, on two clusters of eight vendors: disk usage,
     /// throughput, repair, conversion and the gateway's memory.
     Erasure(Erasure),
+    /// Measure the leader and a gateway with up to 10,000 simulated vendors, and fail if a goal is missed.
+    Vendors(crate::vendors::Options),
     /// Measure writes and reads with vendors on emulated Internet links, and fail if a goal is missed.
     /// Requires root. Measures the binary at ULLAGE_BIN, or the one in this program's directory.
     #[command(alias = "lines")]

@@ -23,6 +23,7 @@ mod run;
 mod stats;
 mod table;
 mod target;
+mod vendors;
 mod workload;
 
 use std::net::SocketAddr;
@@ -117,6 +118,7 @@ fn run(command: Commands) -> anyhow::Result<()> {
             }
             finish(&output, Some(&directory), measured)
         }
+        Commands::Vendors(options) => vendors::run(&options),
         Commands::Repair {
             directory,
             size,

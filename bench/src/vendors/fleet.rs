@@ -1,0 +1,190 @@
+//! Simulated vendors. Each has its own keys, enrols with an invitation, and keeps its own mutual TLS
+//! connection to the leader. It sends heartbeats at the interval that the leader sets, and confirms closing
+//! leases. It stores nothing.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use ed25519_dalek::{Signer as _, SigningKey};
+use tokio::time::{Instant, sleep, sleep_until};
+use ullage_model::fat::rows::{Characteristics, DeviceReport, DeviceState};
+use ullage_model::fat::vendor::RegisterRequest;
+use ullage_model::ids::{DeviceId, VendorId};
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
+use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
+use ullage_protocol::metad::MetadError;
+use ullage_protocol::rebuild::RebuildReport;
+use ullage_protocol::routes;
+use ullage_transport::api::Api;
+use ullage_transport::certificate_authority::Fingerprint;
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::credentials::{Chain, Credentials, TlsKey};
+use ullage_transport::metad_nodes::MetadNodes;
+use ullage_transport::network::{Listener, Network as _, TokioNetwork};
+use ullage_transport::server::{ServerLimits, serve};
+
+pub const DEVICE_CLASS: &str = "simulated";
+/// This many vendors accept connections, so that they pass a gateway's reachability checks. The others share
+/// a port that never responds, which saves a file descriptor each.
+pub const LISTENERS: usize = 1024;
+const DEVICES: u32 = 2;
+const DEVICE_BYTES: u64 = 4 << 40;
+const ZONES: usize = 50;
+/// The timeout and the retry pause of the real agent.
+const CALL_TIMEOUT: Duration = Duration::from_secs(9);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const ENROL_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub struct Fleet {
+    /// The metadata nodes, with the leader first.
+    metad: Vec<String>,
+    shared_port: String,
+    pub heartbeats: AtomicU64,
+    pub failed_heartbeats: AtomicU64,
+    pub confirmed_closes: AtomicU64,
+}
+
+impl Fleet {
+    pub fn new(metad: Vec<String>, shared_port: String) -> Self {
+        Self {
+            metad,
+            shared_port,
+            heartbeats: AtomicU64::new(0),
+            failed_heartbeats: AtomicU64::new(0),
+            confirmed_closes: AtomicU64::new(0),
+        }
+    }
+
+    /// Enrols a vendor, which then runs until the current runtime stops.
+    pub async fn add(self: Arc<Self>, number: usize, token: JoinToken) -> anyhow::Result<()> {
+        let (listener, address): (Option<Box<dyn Listener>>, _) = if number < LISTENERS {
+            let listener = TokioNetwork.listen("127.0.0.1:0").await?;
+            let address = listener.local_address()?.to_string();
+            (Some(listener), address)
+        } else {
+            (None, self.shared_port.clone())
+        };
+        let enrolled = self.enrol(number, address, &token).await;
+        let (vendor, credentials) = enrolled.with_context(|| format!("cannot enrol vendor {number}"))?;
+        if let Some(listener) = listener {
+            let (router, limits) = (Api::new(()).into_router(), ServerLimits::default());
+            tokio::spawn(serve(
+                listener,
+                credentials.clone(),
+                router,
+                limits,
+                Default::default(),
+            ));
+        }
+        tokio::spawn(async move { self.send_heartbeats(vendor, credentials).await });
+        Ok(())
+    }
+
+    async fn enrol(
+        &self,
+        number: usize,
+        address: String,
+        token: &JoinToken,
+    ) -> anyhow::Result<(VendorId, Credentials)> {
+        let (key, tls_key) = (SigningKey::from_bytes(&rand::random()), TlsKey::generate()?);
+        let signature = key.sign(&EnrolRequest::signed_bytes(&token.authority, &tls_key.spki()));
+        let request = EnrolRequest {
+            secret: Some(token.secret),
+            register: RegisterRequest {
+                public_key: PublicKey(key.verifying_key().to_bytes()),
+                name: format!("simulated-{number}"),
+                characteristics: Characteristics {
+                    owner: format!("owner-{number}"),
+                    region: "here".to_owned(),
+                    zone: format!("zone-{}", number % ZONES),
+                    address,
+                    ..Characteristics::default()
+                },
+                devices: devices(),
+            },
+            tls_key: tls_key.spki().into(),
+            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        };
+        let ca = Fingerprint(token.authority);
+        let (metad, started) = (self.client(Credentials::anonymous(ca)?), Instant::now());
+        let reply: EnrolReply = loop {
+            match metad.call(routes::ENROL, &request, CALL_TIMEOUT).await {
+                Err(MetadError::Overloaded | MetadError::Unavailable(_) | MetadError::Unknown(_))
+                    if started.elapsed() < ENROL_TIMEOUT =>
+                {
+                    sleep(RETRY_PAUSE).await
+                }
+                result => break result?,
+            }
+        };
+        let chain = Chain {
+            leaf: reply.certificate.to_vec(),
+            ca: reply.authority.to_vec(),
+        };
+        Ok((
+            reply.registered.vendor,
+            Credentials::enrolled(tls_key, &chain, ca)?,
+        ))
+    }
+
+    async fn send_heartbeats(&self, vendor: VendorId, credentials: Credentials) {
+        let metad = self.client(credentials);
+        let mut heartbeat = Heartbeat {
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+            audits: Some(Vec::new()),
+            rebuilds: Some(RebuildReport::default()),
+            ..Heartbeat::new(vendor, devices())
+        };
+        loop {
+            let started = Instant::now();
+            let call = metad.call::<_, HeartbeatReply>(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT);
+            let Ok(reply) = call.await else {
+                self.failed_heartbeats.fetch_add(1, Relaxed);
+                sleep(RETRY_PAUSE).await;
+                continue;
+            };
+            self.heartbeats.fetch_add(1, Relaxed);
+            self.confirmed_closes
+                .fetch_add(heartbeat.outcomes.len() as u64, Relaxed);
+            heartbeat.incarnation = Some(ullage_model::ids::ClusterIncarnation {
+                founded: reply.founded,
+                epoch: reply.epoch,
+            });
+            if let Some(directory) = reply.directory {
+                heartbeat.directory = directory.revision;
+            }
+            let closed = reply.close.into_iter();
+            heartbeat.outcomes = closed
+                .map(|lease| CommandOutcome::LeaseClosed { lease })
+                .collect();
+            if heartbeat.outcomes.is_empty() {
+                sleep_until(started + Duration::from_millis(reply.interval_ms)).await;
+            }
+        }
+    }
+
+    fn client(&self, credentials: Credentials) -> MetadNodes {
+        let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
+        MetadNodes::new(
+            client.for_slow_links(),
+            0,
+            self.metad.clone(),
+            Box::new(rand::random),
+        )
+    }
+}
+
+fn devices() -> Vec<DeviceReport> {
+    let device = |number| DeviceReport {
+        device: DeviceId(number),
+        class: DEVICE_CLASS.to_owned(),
+        capacity: DEVICE_BYTES,
+        free: DEVICE_BYTES,
+        state: DeviceState::Healthy,
+    };
+    (0..DEVICES).map(device).collect()
+}
