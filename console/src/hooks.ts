@@ -15,12 +15,13 @@ export interface Resource<T> {
 
 /**
  * Loads on mount, and discards the data and reloads whenever `keys` (JSON values) change. With `intervalMs`, it
- * polls that long after each response, except while the tab is hidden.
+ * polls that long after each response, except while the tab is hidden. `slowdown` multiplies the interval for a
+ * large response.
  */
 export function useLoad<T>(
   load: (signal: AbortSignal) => Promise<T>,
   keys: unknown[],
-  { intervalMs }: { intervalMs?: number } = {},
+  { intervalMs, slowdown }: { intervalMs?: number; slowdown?: (data: T) => number } = {},
 ): Resource<T> {
   const key = JSON.stringify(keys);
   const [state, setState] = useState<{ key: string; data?: T; error?: unknown }>({ key });
@@ -32,6 +33,7 @@ export function useLoad<T>(
     const controller = new AbortController();
     const { signal } = controller;
     let timer: ReturnType<typeof setTimeout> | undefined;
+    let factor = 1;
     const fail = (error: unknown) => {
       if (!signal.aborted) setState((old) => ({ key, data: old.key === key ? old.data : undefined, error }));
     };
@@ -43,12 +45,13 @@ export function useLoad<T>(
         );
       try {
         const data = await latest.current(signal);
+        factor = Math.max(1, slowdown?.(data) ?? 1);
         if (!signal.aborted) setState({ key, data });
       } catch (error) {
         fail(error);
       }
       clearTimeout(timer);
-      if (intervalMs && !signal.aborted) timer = setTimeout(runWhenVisible, intervalMs);
+      if (intervalMs && !signal.aborted) timer = setTimeout(runWhenVisible, intervalMs * factor);
     };
     const runWhenVisible = () => {
       if (document.hidden) document.addEventListener("visibilitychange", run, { once: true, signal });

@@ -136,6 +136,29 @@ test("a non-root user sees how their own objects are stored, but not other users
   });
 });
 
+test("with 10,000 vendors, the map draws those that need attention and the list finds any", () =>
+  visit(cluster, "#/nowhere", async (page) => {
+    const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");
+    const many = Array.from(
+      { length: 10_000 },
+      (_, n): Vendor => ({
+        ...template,
+        vendor: n + 1,
+        name: `store-${n}`,
+        state: n === 9999 ? "dead" : "alive",
+      }),
+    );
+    await page.route(/v1\/vendors\?/, (route) => route.fulfill({ json: many }));
+    await go(page, "#/map");
+    await page.getByText("Showing 1,000 of 10,000 vendors").waitFor();
+    assert.equal(await page.locator("[data-vendor]").count(), 1000);
+    assert.equal(await page.locator('[data-vendor="10000"]').count(), 1);
+    await go(page, "#/vendors");
+    await page.getByText("1–50 of 10,000").waitFor();
+    await page.getByLabel("Filter vendors").fill("store-7654");
+    await page.getByRole("link", { name: "store-7654" }).waitFor();
+  }));
+
 test("the map's DOM stays small with 300 vendors and 10,000 chunks", () =>
   visit(cluster, "#/nowhere", async (page) => {
     const template = (await vendors())[0] ?? assert.fail("the cluster has no vendors");

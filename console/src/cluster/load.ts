@@ -8,6 +8,8 @@ import { compareNames } from "./vendor";
 
 /** Vendors report once a second, so much faster polling would show nothing new. */
 export const REFRESH_MS = 2000;
+/** Each poll transfers all vendors, so the interval grows by `REFRESH_MS` for this many. */
+const VENDORS_PER_REFRESH = 500;
 /** Polled less often, because each estimate makes the leader evaluate thousands of copies. */
 const WHAT_IF_REFRESH_MS = 15_000;
 
@@ -20,7 +22,10 @@ export interface Cluster {
 
 /** Polls the cluster's status, vendors and paths. */
 export function useCluster(): Resource<Cluster> {
-  return useLoad(loadCluster, [], { intervalMs: REFRESH_MS });
+  return useLoad(loadCluster, [], {
+    intervalMs: REFRESH_MS,
+    slowdown: ({ vendors, removed }) => (vendors.length + removed.length) / VENDORS_PER_REFRESH,
+  });
 }
 
 /** Estimates the moves that removing these vendors would cause. The result is null if the list is empty. */

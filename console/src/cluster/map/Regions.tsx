@@ -1,18 +1,20 @@
 // The map, which groups vendors by region and zone.
 
 import { spaceOf } from "../../api/terms";
-import { formatBytes, plural } from "../../format";
+import { formatBytes, formatCount, plural } from "../../format";
 import { Name } from "../../ui";
 import { sum } from "../progress";
 import type { Vendor } from "../types";
 import { NoVendors } from "../VendorTable";
-import { groupedBy } from "../vendor";
+import { groupedBy, urgentFirst } from "../vendor";
 import { Arrows } from "./Arrows";
 import type { Arrow } from "./history";
 import { type Overlay, Tile } from "./Tile";
 
 /** About one screen of labelled tiles. With more vendors, only the gauges are drawn. */
 const LABELLED_MAX = 30;
+/** More tiles would make the page slow. */
+const DRAWN_MAX = 1000;
 /** The preferred width of a zone, including the gap. */
 const ZONE_PX = 232;
 
@@ -27,6 +29,10 @@ interface Props {
 export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props) {
   if (!vendors.length) return <NoVendors />;
   const isCompact = vendors.length > LABELLED_MAX;
+  const isInvolved = (it: Vendor) => it === selected || overlay.byVendor?.has(it.vendor);
+  const drawn = new Set(
+    [...new Set([...vendors.filter(isInvolved), ...urgentFirst(vendors)])].slice(0, DRAWN_MAX),
+  );
   const zone = ([name, members]: [string, Vendor[]]) => (
     <section key={name} class="map-zone">
       <h3>
@@ -61,9 +67,19 @@ export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props)
           vendors to see their names.
         </p>
       )}
+      {drawn.size < vendors.length && (
+        <p class="hint">
+          Showing {formatCount(drawn.size)} of {plural(vendors.length, "vendor")}, preferring those that hold
+          the object or need attention.
+        </p>
+      )}
       <div class={isCompact ? "map compact" : "map"}>
         {groupedBy("region", vendors).map(([name, members]) => {
-          const zones = groupedBy("zone", members);
+          const zones = groupedBy(
+            "zone",
+            members.filter((it) => drawn.has(it)),
+          );
+          if (!zones.length) return null;
           return (
             <section
               key={name}
