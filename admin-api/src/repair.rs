@@ -11,7 +11,7 @@ use ullage_model::health::{HealthReport, Unreadable};
 use ullage_model::ids::VendorId;
 use ullage_model::units::{self, format_bytes};
 use ullage_protocol::repair::ShutdownApproval;
-use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, VendorPressure};
+use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, VendorPressure, VendorRepairStatus};
 
 routes! {
     /// Returns the health of the cluster and the progress of repair and rebalancing.
@@ -208,16 +208,12 @@ impl RepairOverview {
         let mut fallback = fallback_for_chunks(reply.chunks.unwrap_or_default());
         let (mut vendor_count, mut statuses) = (0, Vec::new());
         let (mut used, mut capacity) = (0, 0);
-        let has_vendor_scan = |vendor| {
-            let mut plans = reply.vendors.iter();
-            plans.any(|it| it.vendor == vendor && it.plan.scan.is_some())
-        };
+        let has_vendor_scan = |vendor| report_of(&reply, vendor).is_some_and(|it| it.plan.scan.is_some());
         let mut is_scanning_vendor = false;
         let (mut leaving, mut distrusted) = (Vec::new(), Vec::new());
         let standing = |vendor| find_by_vendor(standings, vendor).copied().unwrap_or_default();
         for (row, spaces) in vendors {
-            let mut reports = reply.vendors.iter();
-            if reports.any(|it| it.vendor == row.vendor && it.leaving.is_some()) {
+            if report_of(&reply, row.vendor).is_some_and(|it| it.leaving.is_some()) {
                 leaving.push(row.name.clone());
             }
             let is_distrusted =
@@ -326,7 +322,7 @@ fn vendor_plan_status(
     (used, leased): (u64, u64),
     (now, wall): (ClusterTime, WallTime),
 ) -> VendorPlanStatus {
-    let report = reply.vendors.iter().find(|it| it.vendor == vendor);
+    let report = report_of(reply, vendor);
     let plan = report.map(|it| it.plan).unwrap_or_default();
     let rate = report.map_or(0, |it| it.bytes_per_second);
     let quarantined = report.map(|it| it.quarantined).unwrap_or_default();
@@ -404,8 +400,13 @@ pub(crate) fn plan_label(
     }
 }
 
-/// Returns a vendor's entry in a per-vendor list from the leader.
+/// Returns a vendor's entry in a per-vendor list from the leader, which is sorted by ID.
 pub(crate) fn find_by_vendor<T>(entries: &[(VendorId, T)], vendor: VendorId) -> Option<&T> {
-    let found = entries.iter().find(|(id, _)| *id == vendor);
-    found.map(|(_, entry)| entry)
+    let found = entries.binary_search_by_key(&vendor, |(id, _)| *id);
+    found.ok().map(|at| &entries[at].1)
+}
+
+pub(crate) fn report_of(reply: &RepairStatusReply, vendor: VendorId) -> Option<&VendorRepairStatus> {
+    let found = reply.vendors.binary_search_by_key(&vendor, |it| it.vendor);
+    found.ok().map(|at| &reply.vendors[at])
 }

@@ -1,6 +1,6 @@
 //! Vendors with their devices and space, and how they join and leave the cluster.
 
-use crate::repair::{describe_shutdown, find_by_vendor, plan_label};
+use crate::repair::{describe_shutdown, find_by_vendor, plan_label, report_of};
 use crate::route::routes;
 use crate::trust::Probation;
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,7 @@ routes! {
     /// Lists all vendors with their devices.
     ListVendors = GET "/v1/vendors", Root, query(
         /// `false` omits the devices' paths, so that an unresponsive vendor cannot delay the response.
+        /// It is the default with more than 128 vendors.
         device_paths: Option<bool> = opt_out,
     ) -> Vec<Vendor>;
 
@@ -229,7 +230,7 @@ impl Vendor {
         reports: &VendorReports,
     ) -> Self {
         let (id, repair) = (row.vendor, reports.repair.as_ref());
-        let report = repair.and_then(|it| it.vendors.iter().find(|it| it.vendor == id));
+        let report = repair.and_then(|it| report_of(it, id));
         let plan = report.map(|it| it.plan).unwrap_or_default();
         let quarantined = report.map(|it| it.quarantined).unwrap_or_default();
         let lost_after = repair.and_then(|it| find_by_vendor(&it.lost_after, id));

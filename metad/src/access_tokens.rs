@@ -21,7 +21,7 @@ use ullage_transport::fsync;
 /// A cached read token is replaced after this time, which is half of its lifetime.
 const READ_TOKEN_REUSE_MS: u64 = ACCESS_TOKEN_TTL_MS / 2;
 /// The capacity of the read token cache. A full cache is cleared, and tokens are signed again on demand.
-const READ_TOKENS_MAX: usize = 65_536;
+const READ_TOKENS_MAX: usize = 262_144;
 
 /// The session and vendor for which a token is issued, and the time of issue.
 #[derive(Clone, Copy, Debug)]

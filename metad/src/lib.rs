@@ -11,6 +11,7 @@ pub mod access_tokens;
 pub mod backup;
 pub mod clock;
 pub mod config;
+mod connections;
 pub mod error;
 mod health;
 pub mod http;

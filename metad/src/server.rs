@@ -192,7 +192,10 @@ impl Node {
             let ready = Arc::new(AtomicBool::new(false));
             let health = health_of(&metad, &ready, registry);
             let router = http::router(&metad, metrics);
-            let limits = ServerLimits::default();
+            let limits = ServerLimits {
+                connections: crate::connections::limit(),
+                ..ServerLimits::default()
+            };
             let tasks = vec![
                 tokio::spawn(serve(
                     listener,

@@ -157,6 +157,8 @@ codes! {
     InlineSpaceFull = "inline_space_full", Info, unhealthy: false;
     /// The disk of a metadata node is full.
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
+    /// The metadata leader may open too few files to hold a connection from every vendor.
+    MetadataFileLimit = "metadata_file_limit", Warning, unhealthy: false;
     /// The last backup of the metadata is more than a day old.
     BackupOld = "backup_old", Warning, unhealthy: false;
     /// The metadata has never been backed up.

@@ -173,7 +173,12 @@ pub const LEASES_PER_SESSION: usize = 1024;
 /// Sessions that have rows, both live and ended. Ended sessions are retained for [`OUTCOME_KEPT_MS`].
 pub const SESSIONS_MAX: usize = 4096;
 /// Vendors that have ever registered. Their rows are never removed.
-pub const VENDORS_MAX: u64 = 4096;
+pub const VENDORS_MAX: u64 = 32_768;
+/// [`VENDORS_MAX`] below format level 7.
+pub const VENDORS_MAX_BEFORE_LEVEL_7: u64 = 4096;
+/// The most vendors that one placement, heartbeat or step of a task normally considers. A cluster in which
+/// more have registered is *large*: see docs/internals/decisions/many-vendors.md.
+pub const SMALL_CLUSTER_VENDORS: usize = 128;
 /// Metadata nodes that have rows, including those that left recently.
 pub const MEMBERS_MAX: usize = 64;
 /// Invitations that have been neither used nor removed.

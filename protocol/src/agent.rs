@@ -25,6 +25,9 @@ use ullage_model::traffic::TrafficReport;
 pub use level4::{Heartbeat4, HeartbeatReply4};
 pub use level5::{Heartbeat5, HeartbeatReply5};
 
+/// The shortest interval between a vendor's routine comparisons of its copies with the FAT.
+pub const COMPARE_INTERVAL_MS: u64 = 3_600_000;
+
 /// The reply to an agent's registration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegisterReply {
@@ -261,6 +264,8 @@ pub struct HeartbeatReply {
     pub rebuild: Vec<RebuildOrder>,
     /// The number of lost chunks, if the vendor has quarantined copies. It offers them again when this rises.
     pub lost_chunks: u64,
+    /// How much longer than [`COMPARE_INTERVAL_MS`] the vendor waits between comparisons with the FAT, in ms.
+    pub compare_delay_ms: u64,
 }
 
 /// [`HeartbeatReply`] at format level 3.

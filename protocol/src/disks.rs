@@ -64,7 +64,7 @@ impl SpaceReport {
     /// The devices of `vendor`; empty if it has not reported.
     #[must_use]
     pub fn of(&self, vendor: VendorId) -> &[DeviceSpace] {
-        let found = self.vendors.iter().find(|(id, _)| *id == vendor);
-        found.map_or(&[], |(_, devices)| devices.as_slice())
+        let found = self.vendors.binary_search_by_key(&vendor, |(id, _)| *id);
+        found.map_or(&[], |at| self.vendors[at].1.as_slice())
     }
 }

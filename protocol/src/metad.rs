@@ -7,7 +7,7 @@ use crate::chunk::AccessToken;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::codec::{follows, versioned};
+use ullage_model::codec::{extends, follows, versioned};
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ClassRow, ClassRow1, ClassRow2, ClassRow3, InlineRow, LeaseRow, VendorRow};
@@ -49,7 +49,32 @@ pub struct RenewSessionRequest {
     pub acknowledged_below: u64,
     /// See `SessionRow::observed_index`.
     pub observed_index: u64,
+    pub vendors: VendorSelection,
 }
+
+/// The vendors that a gateway requests. A small cluster always returns all of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VendorSelection {
+    #[default]
+    All,
+    /// These vendors, those of the session's leases, and some whose reachability the leader wants checked.
+    InUse(Vec<VendorId>),
+    /// Only these vendors. The session is not renewed.
+    Lookup(Vec<VendorId>),
+}
+
+/// [`RenewSessionRequest`] before format level 7.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RenewSessionRequest1 {
+    pub session: SessionId,
+    pub acknowledged_below: u64,
+    pub observed_index: u64,
+}
+
+extends!(RenewSessionRequest1 {
+    session, acknowledged_below, observed_index
+} by RenewSessionRequest { vendors: VendorSelection::All });
+follows!(RenewSessionRequest after RenewSessionRequest1, level 7);
 
 /// The information that a gateway needs about a vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,7 +84,7 @@ pub struct VendorInfo {
     pub read_token: AccessToken,
 }
 
-/// The cluster state that a gateway needs. It is small, so each renewal replaces all of it.
+/// The cluster state that a gateway needs. Each renewal replaces all of it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewSessionReply {
     /// The current cluster time.
@@ -80,6 +105,10 @@ pub struct RenewSessionReply {
     pub trust: TrustRules,
     /// The number of chunks that await conversion.
     pub unconverted: u64,
+    /// `vendors`, `traffic` and `trust` cover only the requested [`VendorSelection`].
+    pub is_partial: bool,
+    /// All revoked vendors, in a partial reply to [`VendorSelection::InUse`].
+    pub revoked: Vec<VendorId>,
 }
 
 /// [`RenewSessionReply`] at format levels 5 and 6.
@@ -107,6 +136,8 @@ impl From<RenewSessionReply3> for RenewSessionReply {
             traffic: Vec::new(),
             trust: TrustRules::default(),
             unconverted: 0,
+            is_partial: false,
+            revoked: Vec::new(),
         }
     }
 }
@@ -410,7 +441,7 @@ pub enum MetadError {
 versioned!(
     OpenSessionRequest,
     OpenSessionReply,
-    RenewSessionRequest,
+    RenewSessionRequest1 as "RenewSessionRequest",
     RenewSessionReply1 as "RenewSessionReply",
     AllocateRequest,
     AllocateReservedRequest,

@@ -82,7 +82,7 @@ impl Health {
                 READY,
                 get(move || async move { check_response("ready\n", ready()) }),
             )
-            .route(METRICS, get(move || async move { metrics_response(&registry) }))
+            .route(METRICS, get(move || scrape(registry)))
     }
 }
 
@@ -97,6 +97,12 @@ fn check_response(ok_text: &'static str, result: Result<(), &'static str>) -> Re
         Ok(()) => (StatusCode::OK, ok_text).into_response(),
         Err(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")).into_response(),
     }
+}
+
+/// A collector may read thousands of rows, which must not delay other requests.
+async fn scrape(registry: Registry) -> Response {
+    let response = tokio::task::spawn_blocking(move || metrics_response(&registry)).await;
+    response.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
 }
 
 fn metrics_response(registry: &Registry) -> Response {

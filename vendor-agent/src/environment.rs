@@ -230,6 +230,10 @@ pub trait PeerSender: Send + Sync + 'static {
     fn set_gateways(&self, addresses: Vec<String>) {
         let _ = addresses;
     }
+    /// Resolves when a chunk is waiting for an address that the next heartbeat response may provide.
+    fn address_needed(&self) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::pending())
+    }
     /// Updates the addresses of the vendors. A no-op for implementations that use no addresses.
     fn set_addresses(&self, addresses: &[(VendorId, String)]) {
         let _ = addresses;

@@ -177,6 +177,7 @@ impl Heartbeats {
                 biased;
                 () = tokio::time::sleep_until(started + pause) => {}
                 () = triggered => {}
+                () = self.peers.address_needed(), if is_responding => {}
             }
         }
     }
@@ -330,6 +331,7 @@ impl Heartbeats {
             self.membership.services.set_directory(directory);
         }
         self.peers.set_gateways(reply.gateways.addresses);
+        self.maintenance.comparer.set_delay(reply.compare_delay_ms);
         self.data_path.traffic.set_urgent(reply.urgent);
         self.maintenance.sender.queue.set_orders(reply.send);
         self.maintenance.rebuilder.queue.set_orders(reply.rebuild);

@@ -181,6 +181,7 @@ impl Metad {
                     session: session.session,
                     acknowledged_below: session.finished_below(),
                     observed_index: session.observed.load(Ordering::Relaxed),
+                    vendors: Default::default(),
                 };
                 // A failed renewal is retried on the next tick. If the session expires, commits fail.
                 let _: Result<RenewSessionReply, _> = session.service.renew_session(request).await;

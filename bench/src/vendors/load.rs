@@ -19,7 +19,9 @@ use ullage_model::command::SessionCommand;
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
 use ullage_model::limits::LEASE_MS;
 use ullage_model::reply::Reply;
-use ullage_protocol::metad::{AllocateRequest, OpenSessionRequest, RenewSessionRequest, SubmitRequest};
+use ullage_protocol::metad::{
+    AllocateRequest, OpenSessionRequest, RenewSessionRequest, SubmitRequest, VendorSelection,
+};
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::Credentials;
@@ -109,11 +111,11 @@ impl<'a> Session<'a> {
 
     /// Renews the session as a gateway that uses `vendors` does. Returns the size of the response in bytes.
     pub async fn renew(&self, vendors: Vec<VendorId>) -> anyhow::Result<usize> {
-        drop(vendors);
         let request = RenewSessionRequest {
             session: self.id,
             acknowledged_below: self.sequence.load(Relaxed).saturating_sub(UNACKNOWLEDGED),
             observed_index: u64::MAX,
+            vendors: VendorSelection::InUse(vendors),
         };
         Ok(codec::encode(&self.metad.renew_session(request).await?).len())
     }

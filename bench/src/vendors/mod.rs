@@ -138,7 +138,8 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<Ve
     let (mut results, mut enrolled) = (Vec::new(), 0);
     for &size in &options.vendors {
         let started = Instant::now();
-        let enrol = async |number: usize| {
+        let (metad, fleet) = (&metad, &fleet);
+        let enrol = |number: usize| async move {
             let token = metad
                 .invite(InviteRequest {
                     ttl_ms: INVITE_MS_DEFAULT,
@@ -148,9 +149,9 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<Ve
             if (number + 1).is_multiple_of(1000) {
                 eprintln!("enrolling vendor {} of {size}", number + 1);
             }
-            vendors.spawn(Arc::clone(&fleet).add(number, token)).await?
+            vendors.spawn(Arc::clone(fleet).add(number, token)).await?
         };
-        let enrolments = futures::stream::iter(enrolled..size).map(|number| enrol(number));
+        let enrolments = futures::stream::iter(enrolled..size).map(enrol);
         enrolments
             .buffer_unordered(CONCURRENT_ENROLMENTS)
             .try_collect::<()>()
@@ -158,7 +159,7 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<Ve
         enrolled = size;
         println!("{size} simulated vendors, enrolled in {:.1?}", started.elapsed());
         tokio::time::sleep(WARM_UP).await;
-        let result = Box::pin(measure(&cluster, &metad, &fleet, options)).await?;
+        let result = Box::pin(measure(&cluster, metad, fleet, options)).await?;
         for (name, value) in &result.figures {
             println!("  {name:<36}{value:>12.2}");
         }

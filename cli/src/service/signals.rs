@@ -14,6 +14,7 @@ pub fn serve<F>(service: impl FnOnce(CancellationToken) -> F) -> anyhow::Result<
 where
     F: Future<Output = anyhow::Result<()>>,
 {
+    raise_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     runtime.block_on(async {
@@ -36,4 +37,14 @@ where
         });
         service(stop).await
     })
+}
+
+/// Every vendor holds a connection, and the usual soft limit is only 1,024 files.
+fn raise_file_limit() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum.or(limit.current);
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::warn!(%error, "cannot raise the limit on open files to the hard limit");
+    }
 }

@@ -67,6 +67,12 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     /// Updates the client's list of vendors, including their addresses, after a session renewal.
     fn update_vendors(&self, _vendors: &[VendorInfo]) {}
 
+    /// Adds vendors and revocations to that list.
+    fn add_vendors(&self, _vendors: &[VendorInfo], _revoked: &[VendorId]) {}
+
+    /// Configures how the client finds the vendors of relays and listings, which a partial view may lack.
+    fn set_lookup(&self, _lookup: VendorLookup) {}
+
     /// Returns how much longer a request to `to` may take than on a local network, based on the measured
     /// round trip.
     fn allowance(&self, _to: VendorId) -> Duration {
@@ -92,5 +98,16 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
     /// Measures the path to `to`. Returns `None` if there is no path to measure.
     fn probe(&self, _to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         None
+    }
+}
+
+type LookupFuture = BoxFuture<'static, Result<(), crate::error::Error>>;
+
+/// Adds a vendor to the gateway's view, and so to the client's list.
+pub struct VendorLookup(pub(super) Box<dyn Fn(VendorId) -> LookupFuture + Send + Sync>);
+
+impl std::fmt::Debug for VendorLookup {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("VendorLookup")
     }
 }

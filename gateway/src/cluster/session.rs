@@ -17,6 +17,7 @@
 pub(crate) mod importing;
 pub(crate) mod origin;
 mod reserve;
+mod vendors;
 
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::class_verdicts::{ClassVerdictCache, ClassVerdicts};
@@ -72,6 +73,8 @@ pub struct ClusterView {
     /// When it was requested, on the same clock. It includes every change that was completed before then.
     pub requested_at: Duration,
     pub vendors: BTreeMap<VendorId, Arc<VendorInfo>>,
+    /// The view has only the vendors in use: see [`Session::use_vendors`].
+    pub is_partial: bool,
     /// All classes by name, defined or built in.
     pub classes: BTreeMap<String, Arc<ClassRow>>,
     /// The names in `classes` that have no definition, and follow `STANDARD`.
@@ -126,6 +129,7 @@ impl ClusterView {
             traffic: reply.traffic.into_iter().collect(),
             trust: reply.trust,
             unconverted: reply.unconverted,
+            is_partial: reply.is_partial,
         }
     }
 
@@ -199,6 +203,7 @@ pub struct Session {
     pub sequences: Arc<Sequences>,
     /// Wakes the keeper when work is due early.
     pub wake: Arc<Notify>,
+    pub(crate) vendors_in_use: vendors::VendorsInUse,
     context: Arc<GatewayContext>,
     blobs: AtomicU64,
     ended: AtomicBool,
@@ -225,6 +230,7 @@ impl Session {
             sequences: Arc::new(Sequences::default()),
             wake,
             context,
+            vendors_in_use: vendors::VendorsInUse::default(),
             blobs: AtomicU64::new(0),
             ended: AtomicBool::new(false),
             view: RwLock::new(Arc::new(view)),
@@ -520,7 +526,11 @@ impl Session {
                 None => self.context.metad.allocate(request),
             };
             match response.await {
-                Ok(fat) => return Ok(fat),
+                Ok(fat) => {
+                    // Writes treat unknown vendors as offline. If this fails, the keeper returns the lease.
+                    let vendors: Vec<VendorId> = fat.rows.iter().map(|row| row.vendor).collect();
+                    return self.use_vendors(&vendors).await.map(|_| fat);
+                }
                 Err(MetadError::Refused(rejection))
                     if is_outdated_choice(&rejection) && outdated < OUTDATED_CHOICE_RETRIES =>
                 {

@@ -16,6 +16,7 @@
 //! the gateway does not know is returned, but only once the response that would have delivered it must have
 //! been lost.
 
+use crate::cluster::agent_client::VendorLookup;
 use crate::cluster::kek_rotation;
 use crate::cluster::leases::{LeaseAction, LeasePool};
 use crate::cluster::session::{ClusterView, GatewayContext, Session};
@@ -34,7 +35,9 @@ use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, LEASE_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_protocol::metad::{MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest};
+use ullage_protocol::metad::{
+    MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, VendorSelection,
+};
 
 /// Holds the current session and runs its background tasks.
 #[derive(Debug)]
@@ -61,7 +64,7 @@ impl SessionKeeper {
     pub async fn open(context: Arc<GatewayContext>, gateway: String) -> Result<Arc<Self>, Error> {
         let wake = Arc::new(Notify::new());
         let session = open_session(&context, &gateway, &wake).await?;
-        Ok(Arc::new(Self {
+        let keeper = Arc::new(Self {
             context,
             gateway,
             current: RwLock::new(session),
@@ -70,7 +73,22 @@ impl SessionKeeper {
             renewing: tokio::sync::Mutex::new(()),
             last_failure: Mutex::default(),
             unknown_leases: Mutex::default(),
-        }))
+        });
+        let weak = Arc::downgrade(&keeper);
+        keeper
+            .context
+            .agents
+            .set_lookup(VendorLookup(Box::new(move |vendor| {
+                let session = weak.upgrade().map(|keeper| keeper.session());
+                Box::pin(async move {
+                    session
+                        .ok_or(Error::SessionLost)?
+                        .use_vendors(&[vendor])
+                        .await
+                        .map(drop)
+                })
+            })));
+        Ok(keeper)
     }
 
     /// Returns the current session, which may have ended.
@@ -122,11 +140,13 @@ impl SessionKeeper {
         let now = self.context.clock.monotonic();
         self.check_failure_since(called_at)?;
         let session = self.session();
+        let updating = session.vendors_in_use.updating.lock().await;
         let acknowledged_below = session.sequences.acknowledged_below();
         let request = RenewSessionRequest {
             session: session.id,
             acknowledged_below,
             observed_index: session.readers.observed_index(now),
+            vendors: session.vendors_in_use.selection(now),
         };
         match self.context.metad.renew_session(request).await {
             Ok(reply) => {
@@ -137,7 +157,7 @@ impl SessionKeeper {
             }
             Err(MetadError::Refused(Rejection::SessionGone)) => {
                 session.mark_ended();
-                drop(guard);
+                drop((updating, guard));
                 self.reopen().await
             }
             Err(error) => Err(self.record_failure(now, error.into())),
@@ -185,6 +205,10 @@ impl SessionKeeper {
     /// # Errors
     /// As [`SessionKeeper::renew`].
     pub async fn ensure_vendors_known(&self, vendors: &[VendorId]) -> Result<bool, Error> {
+        let session = self.session();
+        if session.view().is_partial {
+            return session.use_vendors(vendors).await;
+        }
         let knows_all = |keeper: &Self| {
             let view = keeper.session().view();
             vendors.iter().all(|vendor| view.vendors.contains_key(vendor))
@@ -193,6 +217,8 @@ impl SessionKeeper {
             return Ok(false);
         }
         self.renew_unless(knows_all).await?;
+        // The cluster may have just become large.
+        self.session().use_vendors(vendors).await?;
         Ok(true)
     }
 
@@ -406,6 +432,10 @@ impl SessionKeeper {
         metrics
             .lease_unused_bytes
             .set(i64::try_from(unused).unwrap_or(i64::MAX));
+        if session.view().is_partial {
+            // Remove the series of vendors that have left the view.
+            metrics.path_score.reset();
+        }
         let states = session.view().states();
         for path in self.context.paths.view(&states, self.context.clock.monotonic()) {
             let vendor = path.vendor.0.to_string();
@@ -454,6 +484,7 @@ async fn renew_lease(session: &Session, lease_pool: &LeasePool, lease: LeaseId) 
 /// Passes the vendors' addresses to the agent client, and their names to the log.
 fn update_vendors(context: &GatewayContext, reply: &RenewSessionReply) {
     context.agents.update_vendors(&reply.vendors);
+    context.agents.add_vendors(&[], &reply.revoked);
     context.paths.update_traffic(&reply.traffic);
     for info in &reply.vendors {
         ullage_transport::vendor_names::record(info.row.vendor, &info.row.name);
@@ -470,6 +501,7 @@ async fn open_session(
         session: opened.session,
         acknowledged_below: 1,
         observed_index: 0,
+        vendors: VendorSelection::InUse(Vec::new()),
     };
     let requested_at = context.clock.monotonic();
     let reply = context.metad.renew_session(request).await?;

@@ -743,6 +743,7 @@ async fn only_metadata_nodes_may_forward_calls_for_other_identities() -> anyhow:
         session: opened.session,
         acknowledged_below: 0,
         observed_index: 0,
+        vendors: Default::default(),
     };
     let end = EndSessionRequest {
         session: opened.session,

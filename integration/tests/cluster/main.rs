@@ -35,6 +35,7 @@ mod import;
 mod join_key;
 mod kek_rotation;
 mod leader;
+mod many_vendors;
 mod monitoring;
 mod network;
 mod node_faults;

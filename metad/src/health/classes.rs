@@ -3,7 +3,7 @@
 use super::Inputs;
 use crate::leader::leadership::Leadership;
 use crate::node::DEFAULT_CLASS;
-use ullage_model::fat::capacity::full_chunk_rule;
+use ullage_model::fat::capacity::{chunk_space, full_chunk_rule};
 use ullage_model::fat::choice;
 use ullage_model::fat::choice::Outlook;
 use ullage_model::fat::rows::{ClassRow, VendorState};
@@ -34,7 +34,23 @@ pub(super) fn impaired(
 ) -> Result<Vec<(String, Finding)>, StoreError> {
     let mut impaired = Vec::new();
     for class in query::classes(rows)? {
-        let outlook = choice::outlook(rows, &class, &|vendor| leadership.load_of(vendor))?;
+        let load = |vendor| leadership.load_of(vendor);
+        // More vendors can only improve the outlook, so a sample can show that the class is healthy.
+        if let Some(roster) = leadership.roster() {
+            let bytes = chunk_space(&class);
+            let request = choice::SpaceRequest {
+                class: &class.name,
+                bytes,
+                min_bytes: bytes,
+                avoid: &[],
+                for_moves: false,
+            };
+            let sample = roster.vendors.sample_for_lease(&class, &request, 0);
+            if choice::choose_rows_among(rows, &class, &sample, &request, &load)?.is_some() {
+                continue;
+            }
+        }
+        let outlook = choice::outlook(rows, &class, &load)?;
         impaired.extend(evaluate(&class, &outlook).map(|finding| (class.name, finding)));
     }
     Ok(impaired)

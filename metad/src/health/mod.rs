@@ -9,6 +9,7 @@ mod prices;
 mod probation;
 
 mod classes;
+mod connections;
 mod conversion;
 mod data;
 mod departures;
@@ -87,6 +88,7 @@ impl Metad {
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
+        connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
         membership::check(&inputs, &mut findings);
         reachability::check(&inputs, &mut findings);

@@ -1,4 +1,4 @@
-//! The leader's background task for health. It advances the scans, evaluates health once a second for the
+//! The leader's background task for health. It advances the scans, evaluates health periodically for the
 //! metric and for vendors' heartbeats, and logs findings as they appear and clear.
 //!
 //! A new leader has no reports from vendors or from the other metadata nodes. It publishes nothing until all
@@ -9,6 +9,7 @@ use super::classes;
 use crate::error::Error;
 use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
+use crate::leader::pacing;
 use crate::node::{DEFAULT_CLASS, Metad};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use ullage_model::health::{Finding, Severity};
 use ullage_model::health_log::FindingLog;
 use ullage_model::store::{Read, StoreError};
 
-const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const WARM_UP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// A step of a scan is followed by a pause this many times as long, and at least [`STEP_PAUSE_MIN`].
 const STEP_PAUSE_FACTOR: u32 = 3;
@@ -36,7 +37,7 @@ pub(super) async fn run(metad: Arc<Metad>) {
         while metad.group.leader_term() == Some(leadership.term) {
             if let Err(error) = round(&metad, &leadership, &mut log).await {
                 tracing::warn!(%error, "cannot evaluate health; retrying");
-                sleep(EVALUATION_INTERVAL).await;
+                sleep(RETRY_INTERVAL).await;
             }
         }
     }
@@ -45,7 +46,7 @@ pub(super) async fn run(metad: Arc<Metad>) {
 /// Evaluates health once, and uses the time until the next evaluation for the scans.
 async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut FindingLog) -> Result<(), Error> {
     let state = &leadership.health;
-    let next_round = Instant::now() + EVALUATION_INTERVAL;
+    let next_round = Instant::now() + pacing::health_interval(leadership.roster_size());
     let impaired = offload(metad, leadership, |metad, leadership| {
         classes::impaired(leadership, &metad.stale().snapshot())
     });
@@ -70,7 +71,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     if state.started.elapsed() >= LOG_DELAY {
         log_changes(log, &report.findings, state.started.elapsed());
     }
-    state.report.send_replace(Some(Arc::new(report)));
+    state.publish(report);
     while is_scanning && Instant::now() < next_round {
         let started = Instant::now();
         is_scanning = step_scans(metad, leadership, &wanted).await?;

@@ -98,6 +98,12 @@ impl Admission {
         self.take_token(&self.enrolments, now)
     }
 
+    /// Returns the token of an enrolment that succeeded, so that many vendors can join at once.
+    pub(super) fn refund_enrolment(&self) {
+        let mut bucket = self.enrolments.lock().unwrap_or_else(PoisonError::into_inner);
+        bucket.taken = bucket.taken.saturating_sub(1);
+    }
+
     /// Takes a token for one join key attempt, if one is available. `now` is monotonic time.
     pub(super) fn may_join(&self, now: Duration) -> bool {
         self.take_token(&self.joins, now)

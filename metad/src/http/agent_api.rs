@@ -100,10 +100,16 @@ fn enrol(api: Api<State>) -> Api<State> {
                 state.metad.check_enrolment(&request)?;
                 Ok(context)
             });
+            let took_token = context.as_ref().is_ok_and(|context| !context.forwarded);
+            let admission = Arc::clone(&state.admission);
             let enrolled = state.call_leader(route.path, context, request, |metad, context, request| {
                 async move { metad.enrol(request, context.principal).await }.boxed()
             });
-            enrolled.await
+            let enrolled = enrolled.await;
+            if took_token && enrolled.is_ok() {
+                admission.refund_enrolment();
+            }
+            enrolled
         }
         .boxed()
     })

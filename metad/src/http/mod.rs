@@ -30,6 +30,8 @@ use ullage_transport::identity::Callers;
 const COMMAND_CALL_BYTES: usize = COMMAND_BYTES_MAX + 64 * 1024;
 /// The size limit of a request that contains only a few numbers and names.
 const SMALL_CALL_BYTES: usize = 64 * 1024;
+/// The size limit of a request that can list the ids of `limits::VENDORS_MAX` vendors.
+const VENDOR_LIST_CALL_BYTES: usize = 512 * 1024;
 /// The size limit of a request in which a vendor describes itself.
 const VENDOR_CALL_BYTES: usize = 256 * 1024;
 /// The size limit of a vendor's heartbeat, which has up to `limits::COPIES_PER_REPORT` copies of each kind.
@@ -42,10 +44,10 @@ const VENDORS: Callers = Callers::VENDOR.and(Callers::METAD);
 /// The routes for gateways, vendors and enrolling vendors. Raft's routes are in [`raft::PEER_ROUTES`].
 pub const ROUTES: &[Route] = &[
     route(routes::SESSION_OPEN, GATEWAYS, SMALL_CALL_BYTES),
-    route(routes::SESSION_RENEW, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::SESSION_RENEW, GATEWAYS, VENDOR_LIST_CALL_BYTES),
     route(routes::SESSION_END, GATEWAYS, SMALL_CALL_BYTES),
-    route(routes::ALLOCATE, GATEWAYS, SMALL_CALL_BYTES),
-    route(routes::ALLOCATE_RESERVED, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::ALLOCATE, GATEWAYS, VENDOR_LIST_CALL_BYTES),
+    route(routes::ALLOCATE_RESERVED, GATEWAYS, VENDOR_LIST_CALL_BYTES),
     route(routes::RESERVE, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::SUBMIT, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::SUBMIT_MANY, GATEWAYS, COMMAND_CALL_BYTES),

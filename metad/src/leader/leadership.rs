@@ -3,15 +3,21 @@
 //! unreplicated state.
 
 use super::audits::{Audits, FinishedAudit};
-use super::health::HealthState;
+use super::health::{HealthState, lock};
+use super::heartbeat_state::HeartbeatState;
 use super::moves::Moves;
+use super::roster::Roster;
 use super::soft_state::SoftState;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::Command;
 use ullage_model::fat::choice::VendorLoad;
-use ullage_model::fat::query;
-use ullage_model::fat::rows::{AuditOutcome, VendorRow, VendorState};
-use ullage_model::ids::VendorId;
+use ullage_model::fat::query::{self, DeletionPermit};
+use ullage_model::fat::rows::{AuditOutcome, SessionRow, SessionState, VendorRow, VendorState};
+use ullage_model::ids::{SessionId, VendorId};
+use ullage_model::limits::{MOVER_INSTANCE, READER_MS};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
 
@@ -29,9 +35,23 @@ pub(crate) struct Leadership {
     pub(crate) audits: Audits,
     /// The last health findings, and the scans and polls behind them.
     pub(crate) health: HealthState,
+    /// See [`Leadership::roster`].
+    pub(crate) roster: Mutex<Option<Arc<Roster>>>,
+    /// The state that the heartbeats of a large cluster share, and when it was confirmed.
+    pub(crate) heartbeat_state: tokio::sync::Mutex<Option<(Duration, Arc<HeartbeatState>)>>,
 }
 
 impl Leadership {
+    /// Returns a recent snapshot of all vendors if the cluster is large, and `None` if it is small.
+    pub(crate) fn roster(&self) -> Option<Arc<Roster>> {
+        lock(&self.roster).clone()
+    }
+
+    /// Returns the number of vendors in the roster, or 0 in a small cluster.
+    pub(crate) fn roster_size(&self) -> usize {
+        self.roster().map_or(0, |roster| roster.vendors.all.len())
+    }
+
     /// Orders a scrub if the proof was wrong, and returns the command that records the outcome.
     pub(crate) fn conclude_audit(&self, audit: FinishedAudit) -> Command {
         let FinishedAudit {
@@ -71,6 +91,24 @@ impl Leadership {
             None => row.state == VendorState::Healthy,
         });
         Ok(!has_compared && query::quarantine_ends(rows)? < epoch)
+    }
+
+    /// Returns which garbage no reader can still be using.
+    pub(crate) fn deletion_permit(
+        &self,
+        rows: &impl Read,
+        now: ClusterTime,
+    ) -> Result<DeletionPermit, StoreError> {
+        let sessions = query::sessions(rows)?;
+        // The mover's session is ignored: copies being moved are read by vendors, which report a missing copy
+        // themselves.
+        let reads = |row: &&SessionRow| row.state == SessionState::Live && row.instance != MOVER_INSTANCE;
+        let live = sessions.iter().filter(reads);
+        let live: BTreeSet<SessionId> = live.map(|row| row.session).collect();
+        Ok(DeletionPermit {
+            below_index: self.soft.safe_index(&live),
+            released_before: ClusterTime(now.0.saturating_sub(READER_MS)),
+        })
     }
 
     /// Returns the load that the vendor last reported.

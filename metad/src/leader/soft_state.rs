@@ -28,7 +28,7 @@ const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
 pub struct LastVendorReport {
     /// When it arrived, by the leader's monotonic clock.
     pub at: Duration,
-    /// How much longer the vendor's heartbeats may take than on a local network.
+    /// How much longer the vendor's heartbeats may take than on the local network of a small cluster.
     pub allowance: Duration,
     /// The free bytes, by device class.
     pub free: BTreeMap<String, u64>,
@@ -78,6 +78,10 @@ struct DeletionOrderCursor {
 #[derive(Debug, Default)]
 pub struct SoftState {
     vendors: Mutex<BTreeMap<VendorId, LastVendorReport>>,
+    /// See [`SoftState::heartbeat_stretch`].
+    heartbeat_stretch: Mutex<Duration>,
+    /// An index of the reports, because the move planner needs these in every step.
+    offload_requests: Mutex<BTreeMap<VendorId, OffloadRequest>>,
     observed: Mutex<BTreeMap<SessionId, u64>>,
     orders: Mutex<BTreeMap<VendorId, DeletionOrderCursor>>,
     recalled: Mutex<BTreeMap<LeaseId, Duration>>,
@@ -119,6 +123,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl SoftState {
+    /// Returns the most that is added to the configured heartbeat interval. Timeouts are extended by as much.
+    pub(crate) fn heartbeat_stretch(&self) -> Duration {
+        *lock(&self.heartbeat_stretch)
+    }
+
+    pub(crate) fn set_heartbeat_stretch(&self, stretch: Duration) {
+        *lock(&self.heartbeat_stretch) = stretch;
+    }
+
+    /// Returns [`LastVendorReport::at`] and [`LastVendorReport::allowance`] without copying the report.
+    pub(crate) fn last_contact(&self, vendor: VendorId) -> Option<(Duration, Duration)> {
+        lock(&self.vendors)
+            .get(&vendor)
+            .map(|report| (report.at, report.allowance))
+    }
+
     /// Records a heartbeat. Returns true if the previous one arrived within `steady`. An unresponsive vendor
     /// is only restored once its heartbeats are steady, because the state of a flapping vendor would
     /// otherwise change endlessly.
@@ -133,7 +153,7 @@ impl SoftState {
         }
         let report = LastVendorReport {
             at,
-            allowance: heartbeat.line.allowance(),
+            allowance: heartbeat.line.allowance() + self.heartbeat_stretch(),
             free,
             in_flight_bytes: heartbeat.in_flight_bytes,
             offload_request: heartbeat.offload.clone(),
@@ -149,6 +169,10 @@ impl SoftState {
             disks: heartbeat.disks.clone(),
             scrubs: heartbeat.scrubs.clone(),
             traffic: heartbeat.traffic,
+        };
+        match &heartbeat.offload {
+            Some(request) => lock(&self.offload_requests).insert(heartbeat.vendor, request.clone()),
+            None => lock(&self.offload_requests).remove(&heartbeat.vendor),
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, report);
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
@@ -231,11 +255,7 @@ impl SoftState {
     /// Returns the vendors' offload requests.
     #[must_use]
     pub fn offload_requests(&self) -> Vec<(VendorId, OffloadRequest)> {
-        let vendors = lock(&self.vendors);
-        let requests = vendors
-            .iter()
-            .filter_map(|(vendor, report)| Some((*vendor, report.offload_request.clone()?)));
-        requests.collect()
+        lock(&self.offload_requests).clone().into_iter().collect()
     }
 
     /// Records that all of a session's reads that started before `index` was applied have finished.

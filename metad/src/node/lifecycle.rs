@@ -113,7 +113,7 @@ impl Metad {
             group,
             proposer,
             reads,
-            token_signer,
+            token_signer: Arc::new(token_signer),
             leadership: std::sync::Mutex::default(),
             taking_over: Mutex::default(),
             bootstrapped_cluster: AtomicBool::new(false),

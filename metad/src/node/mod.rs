@@ -2,6 +2,7 @@
 //! calls share. The calls themselves are in [`crate::service`], which also starts the node.
 
 mod lifecycle;
+mod roster;
 mod take_over;
 mod task_states;
 
@@ -66,7 +67,7 @@ pub struct Metad {
     pub(crate) group: Arc<Group>,
     pub(crate) proposer: Proposer,
     pub(crate) reads: Reads,
-    token_signer: AccessTokenSigner,
+    token_signer: Arc<AccessTokenSigner>,
     leadership: std::sync::Mutex<Option<Arc<Leadership>>>,
     taking_over: Mutex<()>,
     bootstrapped_cluster: AtomicBool,
@@ -220,7 +221,7 @@ impl Metad {
         random.next_u64()
     }
 
-    pub(crate) fn token_signer(&self) -> &AccessTokenSigner {
+    pub(crate) fn token_signer(&self) -> &Arc<AccessTokenSigner> {
         &self.token_signer
     }
 

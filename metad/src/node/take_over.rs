@@ -111,7 +111,11 @@ impl Metad {
             moves: Moves::default(),
             audits: Audits::default(),
             health: HealthState::default(),
+            roster: Default::default(),
+            heartbeat_state: Default::default(),
         });
+        // Otherwise the first heartbeats of a large cluster would each read all vendors.
+        self.refresh_roster(&leadership).await?;
         let mut current = self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
         *current = Some(Arc::clone(&leadership));
         Ok(leadership)

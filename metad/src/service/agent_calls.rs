@@ -12,24 +12,26 @@
 use super::directory::directory_for;
 use super::member_calls::is_signed;
 use super::unavailable;
+use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
+use crate::leader::pacing::jittered_ms;
 use crate::leader::soft_state::DeletionOrderPosition;
 use crate::node::Metad;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::fat::query::{self, DeletionPermit};
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
-use ullage_model::fat::rows::{SessionRow, SessionState, VendorRow, VendorState};
+use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{ClusterIncarnation, CopyId, SessionId, VendorId};
+use ullage_model::ids::{ClusterIncarnation, CopyId, VendorId};
 use ullage_model::limits::{
-    COPIES_PER_BATCH, COPIES_PER_OFFLOAD_REQUEST, COPIES_PER_REPORT, DEVICES_PER_VENDOR, MOVER_INSTANCE,
-    OUTCOMES_PER_REPORT, READER_MS, SENDS_PER_REPLY,
+    COPIES_PER_BATCH, COPIES_PER_OFFLOAD_REQUEST, COPIES_PER_REPORT, DEVICES_PER_VENDOR, OUTCOMES_PER_REPORT,
+    SENDS_PER_REPLY,
 };
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -132,6 +134,9 @@ impl Metad {
         leadership.moves.lock().heartbeat(&heartbeat, self.clock().now());
         let offline = row.state != VendorState::Healthy;
         let mut all_accepted = true;
+        // An agent before format level 7 does not call when it lacks an address, so it keeps the short interval.
+        let may_wait =
+            heartbeat.rebuilds.is_some() && !(offline || heartbeat.leaving || heartbeat.is_unready);
         if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
             all_accepted &= self
                 .propose_from_report(vendor, Command::UpdateDevices { vendor, devices })
@@ -207,6 +212,8 @@ impl Metad {
             reply.interval_ms = reply.interval_ms.min(self.config().stale_ms / 4).max(1);
         } else if busy && all_accepted {
             reply.interval_ms = BUSY_MS.min(reply.interval_ms);
+        } else if may_wait && reply.send.is_empty() && reply.rebuild.is_empty() {
+            reply.interval_ms += jittered_ms(leadership.soft.heartbeat_stretch(), || self.random());
         }
         Ok(reply)
     }
@@ -298,7 +305,8 @@ impl Metad {
     pub async fn compare(&self, request: CompareRequest) -> Result<CompareReply, MetadError> {
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;
-        query::compare(&state.snapshot(), &request).map_err(unavailable)
+        self.offload(move || query::compare(&state.snapshot(), &request).map_err(unavailable))
+            .await?
     }
 
     /// Records the vendor's software release if it has changed.
@@ -420,36 +428,39 @@ impl Metad {
         known: u64,
     ) -> Result<(HeartbeatReply, bool), MetadError> {
         let vendor = row.vendor;
-        let state = self.confirmed(leadership).await?;
+        let shared = self.shared_heartbeat_state(leadership).await?;
+        let state = match shared {
+            Some(_) => self.stale(),
+            None => self.confirmed(leadership).await?,
+        };
         let rows = state.snapshot();
-        let cluster_time = query::cluster_time(&rows).map_err(unavailable)?;
-        let epoch = query::cluster(&rows)
-            .map_err(unavailable)?
-            .map(|row| row.epoch)
-            .unwrap_or_default();
-        let permit = leadership
-            .deletion_permit(&rows, cluster_time)
-            .map_err(unavailable)?;
+        let common = match shared {
+            Some(shared) => shared,
+            None => Arc::new(HeartbeatState::read(&rows, leadership).map_err(unavailable)?),
+        };
         let deletions = leadership
-            .next_deletion_orders(&rows, (vendor, has_missing_device), &permit)
+            .next_deletion_orders(&rows, (vendor, has_missing_device), &common.permit)
             .map_err(unavailable)?;
         let (signed, _) =
             query::partition_by_receipt(&rows, vendor, deletions.clone()).map_err(unavailable)?;
-        let close = query::leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY).map_err(unavailable)?;
+        let close = common
+            .leases_to_confirm(&rows, vendor, CLOSES_PER_REPLY)
+            .map_err(unavailable)?;
         // Orders that are waiting for a missing device do not justify faster heartbeats.
         let busy =
             deletions.len() == COPIES_PER_BATCH && !has_missing_device || close.len() == CLOSES_PER_REPLY;
         let send = leadership.moves.orders(vendor);
         let rebuild = leadership.moves.rebuild_orders(vendor);
-        let directory = directory_for(&rows, row, traffic, (&send, &rebuild)).map_err(unavailable)?;
+        let directory =
+            directory_for(&rows, &common, row, traffic, (&send, &rebuild)).map_err(unavailable)?;
         let reply = HeartbeatReply {
-            epoch,
+            epoch: common.incarnation.epoch,
             term: leadership.term,
-            cluster_time,
-            issuers: query::issuers(&rows).map_err(unavailable)?,
-            revoked: query::revoked(&rows).map_err(unavailable)?,
+            cluster_time: common.cluster_time,
+            issuers: common.issuers.clone(),
+            revoked: common.revoked.clone(),
             directory: (directory.revision != known).then_some(directory),
-            closed: query::closed_leases(&rows).map_err(unavailable)?,
+            closed: common.closed.clone(),
             close,
             deletions: deletions.into_iter().map(|(_, copy)| copy).collect(),
             interval_ms: self.config().heartbeat_ms,
@@ -458,9 +469,10 @@ impl Metad {
             send,
             rebuild,
             lost_chunks: 0,
+            compare_delay_ms: jittered_ms(common.compare_delay, || self.random()),
             leave: None,
-            quarantine_ends: query::quarantine_ends(&rows).map_err(unavailable)?,
-            founded: query::incarnation(&rows).map_err(unavailable)?.founded,
+            quarantine_ends: common.quarantine_ends,
+            founded: common.incarnation.founded,
             audits: leadership.audits.orders(vendor),
             receipts: signed.into_iter().map(|(_, copy)| copy).collect(),
             findings: leadership.health.findings_about(vendor),
@@ -510,24 +522,6 @@ impl Leadership {
         );
         soft.issued(vendor, &deletions);
         Ok(deletions)
-    }
-
-    /// Returns which garbage no reader can still be using.
-    pub(crate) fn deletion_permit(
-        &self,
-        rows: &impl Read,
-        now: ClusterTime,
-    ) -> Result<DeletionPermit, StoreError> {
-        let sessions = query::sessions(rows)?;
-        // The mover's session is ignored: copies being moved are read by vendors, which report a missing copy
-        // themselves.
-        let reads = |row: &&SessionRow| row.state == SessionState::Live && row.instance != MOVER_INSTANCE;
-        let live = sessions.iter().filter(reads);
-        let live: BTreeSet<SessionId> = live.map(|row| row.session).collect();
-        Ok(DeletionPermit {
-            below_index: self.soft.safe_index(&live),
-            released_before: ClusterTime(now.0.saturating_sub(READER_MS)),
-        })
     }
 }
 

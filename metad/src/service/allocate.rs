@@ -15,7 +15,7 @@ use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, recalling_helps};
+use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps};
 use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
@@ -208,7 +208,7 @@ impl Metad {
         // Serialize choices: two choices on the same state could lock the same bytes, and the second would be
         // rejected.
         let _guard = self.lock_allocation().await?;
-        let rows = match self.choose_now(leadership, space_request)? {
+        let rows = match self.choose_now(leadership, space_request).await? {
             Ok(rows) => rows,
             Err(shortage) => return Ok(Err(shortage)),
         };
@@ -242,7 +242,7 @@ impl Metad {
         }
     }
 
-    fn choose_now(
+    async fn choose_now(
         &self,
         leadership: &Leadership,
         space_request: LeaseRequest<'_>,
@@ -252,7 +252,23 @@ impl Metad {
         }
         let state = self.stale();
         let load = |vendor| leadership.load_of(vendor);
-        choose_rows(&**state, &choice(space_request.request), &load).map_err(unavailable)
+        let request = choice(space_request.request);
+        if let Some(roster) = leadership.roster()
+            && let Some(class) = query::class(&**state, request.class).map_err(unavailable)?
+        {
+            let sample = roster.vendors.sample_for_lease(&class, &request, self.random());
+            if let Some(chosen) =
+                choose_rows_among(&**state, &class, &sample, &request, &load).map_err(unavailable)?
+            {
+                return Ok(Ok(chosen));
+            }
+            // Reading all vendors takes too long for a thread that serves other calls.
+            let (leadership, request) = (self.leading().await?, space_request.request.clone());
+            let choose =
+                move || choose_rows(&**state, &choice(&request), &|vendor| leadership.load_of(vendor));
+            return self.offload(choose).await?.map_err(unavailable);
+        }
+        choose_rows(&**state, &request, &load).map_err(unavailable)
     }
 
     /// Returns whether space may become available shortly, and waits briefly if so. The first call recalls

@@ -1,6 +1,7 @@
 //! Metrics that are read from the state on each scrape: space, vendors, leases, sessions and backlogs. Counts
 //! that require a scan of rows are capped.
 
+use super::vendor_series::{OTHERS, VendorSeries};
 use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, usable_space};
 use crate::error::Error;
 use crate::node::Metad;
@@ -100,6 +101,10 @@ fn single_gauge(name: &str, help: &str) -> prometheus::Result<IntGauge> {
 
 fn to_i64(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
+}
+
+fn add(gauge: &IntGauge, value: u64) {
+    gauge.set(gauge.get().saturating_add(to_i64(value)));
 }
 
 impl Gauges {
@@ -315,6 +320,7 @@ impl Gauges {
                 spaces.iter_mut().for_each(|(_, space)| space.discard_free());
             }
         }
+        let series = VendorSeries::read(metad, &rows)?;
         let releases = query::vendor_releases(&rows)?;
         let admitted = vendors.iter().map(|(vendor, _)| vendor);
         let admitted = admitted.filter(|vendor| vendor.state != VendorState::Revoked);
@@ -323,12 +329,11 @@ impl Gauges {
             let release = releases.get(&vendor.vendor).map_or("", String::as_str);
             // The name of a revoked vendor may have been reused by another.
             let is_named = vendor.state != VendorState::Revoked || !names.contains(vendor.name.as_str());
-            self.read_vendor(vendor, release, is_named);
+            let has_series = series.includes(vendor.vendor);
+            self.read_vendor(vendor, release, is_named && has_series);
             for (class, space) in spaces.iter().filter(|_| is_named) {
-                let (name, class) = (vendor.name.as_str(), class.as_str());
-                self.capacity
-                    .with_label_values(&[name, class])
-                    .set(to_i64(space.capacity));
+                let (name, class) = (if has_series { &vendor.name } else { OTHERS }, class.as_str());
+                add(&self.capacity.with_label_values(&[name, class]), space.capacity);
                 for (state, bytes) in [
                     ("free", space.free()),
                     ("reserved", space.reserved),
@@ -336,9 +341,7 @@ impl Gauges {
                     ("used", space.used),
                     ("erasing", space.deleting),
                 ] {
-                    self.space
-                        .with_label_values(&[name, class, state])
-                        .set(to_i64(bytes));
+                    add(&self.space.with_label_values(&[name, class, state]), bytes);
                 }
             }
         }
@@ -373,7 +376,7 @@ impl Gauges {
         self.disk_low.set(i64::from(metad.space().is_low()));
         self.disk_capacity.set(to_i64(metad.space().capacity_bytes()));
         self.read_group(metad);
-        self.read_repair(metad, &rows, &vendors)?;
+        self.read_repair(metad, &rows, &vendors, &series)?;
         self.read_usable_space(&rows, metad.without_unreachable(vendors))
     }
 
@@ -413,7 +416,7 @@ impl Gauges {
                     .set(i64::from(is_in));
             }
         }
-        if vendor.state != VendorState::Revoked {
+        if is_named && vendor.state != VendorState::Revoked {
             self.vendor_info
                 .with_label_values(&[
                     name,
@@ -454,6 +457,7 @@ impl Gauges {
         metad: &Metad,
         rows: &impl Read,
         vendors: &[VendorWithSpace],
+        series: &VendorSeries,
     ) -> Result<(), StoreError> {
         let counts = query::chunk_counts(rows)?;
         for (copies, chunks) in [
@@ -477,7 +481,7 @@ impl Gauges {
         for gauge in [&self.moves, &self.scrubbed, &self.vendor_last_seen] {
             gauge.reset();
         }
-        self.read_audits(rows, vendors)?;
+        self.read_audits(rows, vendors, series)?;
         // Only the leader has the remaining values, so only the leader exports them.
         let Some(leadership) = metad.active_leadership() else {
             return Ok(());
@@ -502,28 +506,37 @@ impl Gauges {
             let Some(seen) = seen.filter(|_| row.state != VendorState::Revoked) else {
                 continue;
             };
-            let ago = metad.clock().now().saturating_sub(seen.at);
-            self.vendor_last_seen
-                .with_label_values(&[&row.name])
-                .set(to_i64(wall.saturating_sub(ago).as_secs()));
+            let has_series = series.includes(row.vendor);
+            if has_series {
+                let seen_at = wall.saturating_sub(metad.clock().now().saturating_sub(seen.at));
+                self.vendor_last_seen
+                    .with_label_values(&[&row.name])
+                    .set(to_i64(seen_at.as_secs()));
+            }
             if let Some(age) = seen.scrub.finished_ago_s {
-                self.scrubbed.with_label_values(&[&row.name]).set(to_i64(age));
+                let oldest = self
+                    .scrubbed
+                    .with_label_values(&[if has_series { &row.name } else { OTHERS }]);
+                oldest.set(oldest.get().max(to_i64(age)));
             }
         }
         Ok(())
     }
 
-    fn read_audits(&self, rows: &impl Read, vendors: &[VendorWithSpace]) -> Result<(), StoreError> {
+    fn read_audits(
+        &self,
+        rows: &impl Read,
+        vendors: &[VendorWithSpace],
+        series: &VendorSeries,
+    ) -> Result<(), StoreError> {
         for gauge in [&self.audits, &self.distrusted] {
             gauge.reset();
         }
-        let standings = query::standings(rows)?;
         let admitted = vendors
             .iter()
-            .filter(|(row, _)| row.state != VendorState::Revoked);
+            .filter(|(row, _)| row.state != VendorState::Revoked && series.includes(row.vendor));
         for (row, _) in admitted {
-            let mut known = standings.iter().filter(|(vendor, _)| *vendor == row.vendor);
-            let standing = known.next().map(|(_, standing)| *standing).unwrap_or_default();
+            let standing = query::standing(rows, row.vendor)?;
             for (outcome, audits) in [
                 ("passed", standing.audits.passed),
                 ("wrong", standing.audits.wrong),

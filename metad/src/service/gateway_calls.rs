@@ -9,7 +9,7 @@
 //! When the metadata disk is nearly full, commands that add data are rejected and the others proceed.
 
 use super::batch_cache::BatchRowCache;
-use super::unavailable;
+use super::{gateway_vendors, unavailable};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
 use crate::leader::leadership::Leadership;
@@ -29,11 +29,11 @@ use ullage_model::namespace::tenant_limits::LimitsCommand;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
-use ullage_model::traffic::TrafficReport;
+use ullage_model::store::StoreError;
 use ullage_protocol::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, QueryManyReply, QueryManyRequest, QueryReply,
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
-    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult, VendorInfo,
+    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult, VendorInfo, VendorSelection,
 };
 
 /// A renewal is proposed to Raft once this much of the session's TTL has passed. In between, the gateway's
@@ -114,12 +114,16 @@ impl Metad {
             session,
             acknowledged_below,
             observed_index,
+            vendors,
         } = request;
         let leadership = self.leading().await?;
         let row = query::session(&**self.stale(), session)
             .map_err(unavailable)?
             .filter(|row| row.state == SessionState::Live)
             .ok_or(MetadError::Refused(Rejection::SessionGone))?;
+        if matches!(vendors, VendorSelection::Lookup(_)) {
+            return self.renewal_reply(leadership, session, vendors).await;
+        }
         let now = query::cluster_time(&**self.stale()).map_err(unavailable)?;
         let window_used = acknowledged_below.saturating_sub(row.window_start);
         if now.since(row.renewed) >= RENEWAL_INTERVAL_MS
@@ -136,49 +140,59 @@ impl Metad {
             }
         }
         leadership.soft.observed(session, observed_index);
-        self.renewal_reply(&leadership, session).await
+        self.renewal_reply(leadership, session, vendors).await
     }
 
     /// Reads the state with quorum confirmation, so that a gateway never relies on a deposed leader.
     async fn renewal_reply(
         &self,
-        leadership: &Leadership,
+        leadership: Arc<Leadership>,
         session: SessionId,
+        selection: VendorSelection,
     ) -> Result<RenewSessionReply, MetadError> {
         let index = self.group.applied_index();
-        let state = self.confirmed(leadership).await?;
-        let rows = state.snapshot();
-        let now = query::cluster_time(&rows).map_err(unavailable)?;
-        let vendors = query::vendor_rows(&rows).map_err(unavailable)?;
-        let cluster = self.cluster();
-        let info = |row: ullage_model::fat::rows::VendorRow| VendorInfo {
-            read_token: self.token_signer().read(TokenScope {
-                cluster,
-                session,
-                vendor: row.vendor,
-                now,
-            }),
-            row,
+        let state = self.confirmed(&leadership).await?;
+        let (cluster, signer) = (self.cluster(), Arc::clone(self.token_signer()));
+        let is_large = leadership.roster().is_some();
+        let read = move || -> Result<RenewSessionReply, StoreError> {
+            let rows = state.snapshot();
+            let now = query::cluster_time(&rows)?;
+            let selected = gateway_vendors::select(&rows, &leadership, session, selection)?;
+            let info = |row: ullage_model::fat::rows::VendorRow| VendorInfo {
+                read_token: signer.read(TokenScope {
+                    cluster,
+                    session,
+                    vendor: row.vendor,
+                    now,
+                }),
+                row,
+            };
+            let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
+            let mut classes = query::classes(&rows)?;
+            for class in &mut classes {
+                class.write_quorum = placement::write_quorum(class, level);
+            }
+            Ok(RenewSessionReply {
+                unconverted: query::unconverted_count(&rows)?,
+                cluster_time: now,
+                index,
+                leases: query::session_leases(&rows, session)?,
+                vendors: selected.vendors.into_iter().map(info).collect(),
+                classes,
+                inline: query::inline(&rows)?,
+                traffic: selected.traffic,
+                format_level: level,
+                trust: selected.trust,
+                is_partial: selected.is_partial,
+                revoked: selected.revoked,
+            })
         };
-        let level = query::cluster(&rows)
-            .map_err(unavailable)?
-            .map_or(0, |row| row.format_level);
-        let mut classes = query::classes(&rows).map_err(unavailable)?;
-        for class in &mut classes {
-            class.write_quorum = placement::write_quorum(class, level);
-        }
-        Ok(RenewSessionReply {
-            unconverted: query::unconverted_count(&rows).map_err(unavailable)?,
-            cluster_time: now,
-            index,
-            leases: query::session_leases(&rows, session).map_err(unavailable)?,
-            vendors: vendors.into_iter().map(info).collect(),
-            classes,
-            inline: query::inline(&rows).map_err(unavailable)?,
-            traffic: leadership.soft.traffic(TrafficReport::has_limits),
-            format_level: level,
-            trust: query::trust_rules(&rows).map_err(unavailable)?,
-        })
+        let reply = if is_large {
+            self.offload(read).await?
+        } else {
+            read()
+        };
+        reply.map_err(unavailable)
     }
 
     /// Decides a session's command. A rejection is returned as a reply.

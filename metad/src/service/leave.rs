@@ -47,7 +47,8 @@ impl Metad {
             && query::placement_scan(&rows)?.is_none()
             && !(has_shards && is_scanning_vendor(&rows)?);
         let now = self.clock().now();
-        let timeout = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED;
+        let timeout = Duration::from_millis(self.config().heartbeat_ms) * HEARTBEATS_MISSED
+            + leadership.soft.heartbeat_stretch();
         let neighbour = |row: &VendorRow| {
             let last_seen = leadership.soft.vendor(row.vendor);
             let zone = placement::zone(row).filter(|_| by_zone);
@@ -61,14 +62,14 @@ impl Metad {
             }
         };
         let mut others = Vec::new();
-        for other in query::vendor_rows(&rows)? {
+        let plans: std::collections::BTreeMap<_, _> = query::vendor_plans(&rows)?.into_iter().collect();
+        for (other, used) in query::vendors(&rows)? {
             if other.vendor == row.vendor {
                 continue;
             }
             // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
             // their copies.
-            let plan = query::vendor_plan(&rows, other.vendor)?;
-            let used = query::spaces(&rows, other.vendor)?;
+            let plan = plans.get(&other.vendor).copied().unwrap_or_default();
             let is_empty = used.iter().all(|(_, space)| space.used == 0);
             let is_drained = plan.drain.is_some() && is_empty;
             let is_lost = plan.declared_lost || other.state == VendorState::Revoked;

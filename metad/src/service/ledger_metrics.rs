@@ -1,5 +1,6 @@
 //! Metrics of the vendors' open ledgers, read from the state on each scrape.
 
+use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -92,8 +93,14 @@ impl Gauges {
         let rows = state.snapshot();
         // The name of a removed vendor may have been reused by another.
         let removed: BTreeSet<VendorId> = query::revoked(&rows)?.into_iter().collect();
-        for ledger in ullage_model::fat::ledger::open_periods(&rows)? {
+        let series = VendorSeries::read(metad, &rows)?;
+        for mut ledger in ullage_model::fat::ledger::open_periods(&rows)? {
             if removed.contains(&ledger.vendor) {
+                continue;
+            }
+            if !series.includes(ledger.vendor) {
+                (ledger.name, ledger.owner) = (OTHERS.to_owned(), OTHERS.to_owned());
+                self.read_ledger(&ledger);
                 continue;
             }
             self.read_ledger(&ledger);
@@ -114,7 +121,7 @@ impl Gauges {
             owed += amount(byte_ms, ledger.price);
             self.byte_seconds
                 .with_label_values(&[name, &tally.device_class])
-                .set(to_f64(byte_ms) / 1000.0);
+                .add(to_f64(byte_ms) / 1000.0);
             for (direction, bytes) in [
                 ("written", tally.written_bytes),
                 ("read", tally.read_bytes),
@@ -138,7 +145,7 @@ impl Gauges {
         }
         self.amount
             .with_label_values(&[name, &ledger.owner])
-            .set(to_f64(owed));
+            .add(to_f64(owed));
     }
 }
 

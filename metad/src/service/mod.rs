@@ -11,6 +11,8 @@ mod deletions;
 mod device_updates;
 mod directory;
 mod gateway_calls;
+mod gateway_vendors;
+mod heartbeat_state;
 mod joining;
 mod leave;
 mod ledger_metrics;
@@ -28,6 +30,7 @@ mod scrubs;
 mod stalls;
 mod traffic_metrics;
 mod usable_space;
+mod vendor_series;
 
 use crate::clock::Clock;
 use crate::config::MetadConfig;
@@ -120,6 +123,9 @@ impl Metad {
             metad.tasks().push(tokio::spawn(background_tasks));
             let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
             metad.tasks().push(tokio::spawn(health));
+            metad
+                .tasks()
+                .push(tokio::spawn(Arc::clone(&metad).keep_roster_fresh()));
             if metad.space.is_enabled() {
                 let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
                 metad.tasks().push(tokio::spawn(watch));

@@ -43,7 +43,11 @@ impl Metad {
     pub(super) fn record_heartbeat_for_reachability(&self, leadership: &Leadership, vendor: VendorId) {
         let gap = Duration::from_millis(self.config().heartbeat_ms.saturating_mul(3));
         let reachability = &leadership.soft.reachability;
-        reachability.heartbeat(vendor, self.clock().now(), gap.max(HEARTBEAT_GAP_MIN));
+        reachability.heartbeat(
+            vendor,
+            self.clock().now(),
+            gap.max(HEARTBEAT_GAP_MIN) + leadership.soft.heartbeat_stretch(),
+        );
     }
 
     /// Whether the vendor is stale or dead, and must stay so until a gateway has reached it.

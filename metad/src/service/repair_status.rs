@@ -1,8 +1,10 @@
 //! Reports the status of repair and rebalancing to operators.
 
 use super::unavailable;
+use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
@@ -22,9 +24,21 @@ impl Metad {
     ///
     /// # Errors
     /// Fails if this node is not the leader, or the state cannot be read.
-    pub async fn repair_status(&self) -> Result<RepairStatusReply, MetadError> {
+    pub async fn repair_status(self: &Arc<Self>) -> Result<RepairStatusReply, MetadError> {
         let leadership = self.leading().await?;
         leadership.health.warmed_up().await;
+        if leadership.roster().is_none() {
+            return self.read_repair_status(&leadership);
+        }
+        let (metad, permit) = (Arc::clone(self), self.long_query()?);
+        let read = move || {
+            let _permit = permit;
+            metad.read_repair_status(&leadership)
+        };
+        self.offload(read).await?
+    }
+
+    fn read_repair_status(&self, leadership: &Leadership) -> Result<RepairStatusReply, MetadError> {
         let state = self.stale();
         let rows = state.snapshot();
         let now = self.clock().now();
@@ -67,6 +81,11 @@ impl Metad {
             let counts = query::chunk_counts(&rows)?;
             // A separate statement, so that the lock is released before the health checks take it.
             let waiting = leadership.moves.lock().waiting.clone();
+            // A large cluster is too expensive to evaluate for each request.
+            let health = match leadership.roster().and(leadership.health.last_report()) {
+                Some(report) => Arc::unwrap_or_clone(report),
+                None => self.evaluate_health(leadership, &rows)?,
+            };
             Ok(RepairStatusReply {
                 chunks: (level >= REPAIR_LEVEL).then_some(counts),
                 scanning: query::placement_scan(&rows)?.is_some(),
@@ -75,7 +94,7 @@ impl Metad {
                 waiting: waiting.into_iter().collect(),
                 oldest_ms: oldest_under_replicated_ms(&rows)?,
                 backup: query::backup_time(&rows)?,
-                health: Some(crate::health::bounded(self.evaluate_health(&leadership, &rows)?)),
+                health: Some(crate::health::bounded(health)),
                 space: leadership.soft.space.report(),
                 scrubs: leadership.soft.scrub_reports(),
                 traffic: leadership

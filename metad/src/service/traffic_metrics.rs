@@ -1,6 +1,7 @@
 //! The monthly traffic of vendors, as they last reported it to this leader, and the offline vendors that
 //! repair waits for.
 
+use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
@@ -46,13 +47,20 @@ impl TrafficCollector {
         let state = metad.stale();
         let rows = state.snapshot();
         let (timeouts, now) = (metad.config().vendor_timeouts(), query::cluster_time(&rows)?);
+        let series = VendorSeries::read(metad, &rows)?;
         for row in query::vendor_rows(&rows)? {
             if row.state != VendorState::Revoked {
                 let plan = query::vendor_plan(&rows, row.vendor)?;
                 let setting = lost_after::get(&rows, (&row, &plan), timeouts, now)?;
                 let is_expected = setting.is_some_and(|setting| setting.remaining_ms.is_some());
-                let gauge = self.expected_back.with_label_values(&[row.name.as_str()]);
-                gauge.set(i64::from(is_expected));
+                let name = if series.includes(row.vendor) {
+                    &row.name
+                } else {
+                    OTHERS
+                };
+                self.expected_back
+                    .with_label_values(&[name])
+                    .add(i64::from(is_expected));
             }
         }
         let Some(leadership) = metad.active_leadership() else {
@@ -64,6 +72,9 @@ impl TrafficCollector {
             .soft
             .traffic(|report| *report != TrafficReport::default())
         {
+            if !series.includes(vendor) {
+                continue;
+            }
             let Some(row) = query::vendor(&rows, vendor)?.filter(|row| row.state != VendorState::Revoked)
             else {
                 continue;

@@ -13,6 +13,7 @@
 //! same copy again. Vendors that are revoked, declared lost or in maintenance are not audited. The schedule
 //! is not replicated, so a new leader picks new times.
 
+use super::vendor_pages::VendorPages;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use crate::leader::audits::OpenAudit;
@@ -38,6 +39,7 @@ const REQUESTED_AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 /// Chooses the copies to audit and commits the outcomes.
 #[derive(Debug, Default)]
 pub(super) struct AuditScheduler {
+    pages: VendorPages,
     /// The time of each vendor's next audit, by the leader's clock.
     due: BTreeMap<VendorId, Duration>,
     /// When each vendor's last requested audit started.
@@ -56,19 +58,16 @@ impl Task for AuditScheduler {
         if level < AUDITS_LEVEL || per_day == 0 {
             return Ok(TaskAction::Idle);
         }
-        let vendors = query::vendor_rows(&rows)?;
-        self.due
-            .retain(|vendor, _| vendors.iter().any(|row| row.vendor == *vendor));
+        let Some(vendors) = self.pages.current(context, &rows)? else {
+            return Ok(TaskAction::Idle);
+        };
         let mut any_ended = false;
         for row in &vendors {
             any_ended |= self.poll_vendor(context, &rows, row, DAY / per_day)?;
         }
+        let next = self.pages.advance(context, &vendors);
         // Run again to commit the outcomes of the audits that just ended.
-        Ok(if any_ended {
-            TaskAction::Continue
-        } else {
-            TaskAction::Idle
-        })
+        Ok(if any_ended { TaskAction::Continue } else { next })
     }
 
     fn handle_reply(&mut self, _context: &TaskContext<'_>, reply: Reply) -> bool {

@@ -22,6 +22,7 @@ mod reservations;
 mod scans;
 mod sessions;
 mod unbacked;
+mod vendor_pages;
 mod vendors;
 
 use crate::error::Error;
@@ -39,6 +40,8 @@ const STEPS_PER_ROUND: usize = 256;
 const TIME_SLICES_PER_TICK: u32 = 4;
 /// The minimum time between two rounds, however often the loop is woken.
 const ROUND_INTERVAL_MIN: Duration = Duration::from_millis(10);
+/// The same in a large cluster, where each round reads the plans of many offline and draining vendors.
+const LARGE_ROUND_INTERVAL_MIN: Duration = Duration::from_millis(50);
 /// The longest pause between two steps of a long-running task. Each step is followed by a pause of the same
 /// length, so that the Raft group is free for other commands half of the time.
 const STEP_PAUSE_MAX: Duration = Duration::from_millis(20);
@@ -93,7 +96,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
     vec![
         ("cluster_time", Box::<clock::ClusterClock>::default()),
         ("accounts", Box::<ledgers::LedgerSettlement>::default()),
-        ("silent_vendors", Box::new(vendors::UnresponsiveVendors)),
+        ("silent_vendors", Box::<vendors::UnresponsiveVendors>::default()),
         ("drained_vendors", Box::new(drained::DrainedVendors)),
         ("departures", Box::<departures::Departures>::default()),
         ("ended_sessions", Box::<sessions::EndedSessions>::default()),
@@ -144,9 +147,17 @@ pub(crate) async fn run(metad: Arc<Metad>, mut stop: tokio::sync::watch::Receive
             _ = stop.wait_for(|stopped| *stopped) => return,
             () = round => {}
         }
+        let is_large = metad
+            .active_leadership()
+            .is_some_and(|leadership| leadership.roster().is_some());
+        let pause = if is_large {
+            LARGE_ROUND_INTERVAL_MIN
+        } else {
+            ROUND_INTERVAL_MIN
+        };
         tokio::select! {
             _ = stop.wait_for(|stopped| *stopped) => return,
-            () = tokio::time::sleep(ROUND_INTERVAL_MIN) => {}
+            () = tokio::time::sleep(pause) => {}
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Marks unresponsive vendors as stale, then as dead, and finally declares them lost.
 
+use super::vendor_pages::VendorPages;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use std::time::Duration;
@@ -8,11 +9,16 @@ use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{lost_after, query};
 use ullage_protocol::link::ALLOWANCE_MAX;
 
+/// After an election, thousands of vendors may have to reconnect. They get this multiple of the heartbeat stretch.
+const RECONNECT_STRETCHES: u32 = 3;
+
 /// Updates the state of vendors from which this leader has received no heartbeat for long enough in its own
 /// term. A dead vendor is declared lost, and its chunks are re-replicated, once the configured timeout has
 /// expired and unless it is in maintenance.
-#[derive(Debug)]
-pub(super) struct UnresponsiveVendors;
+#[derive(Debug, Default)]
+pub(super) struct UnresponsiveVendors {
+    pages: VendorPages,
+}
 
 impl Task for UnresponsiveVendors {
     fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
@@ -24,7 +30,11 @@ impl Task for UnresponsiveVendors {
         let now = context.metad.clock().now();
         let state = context.metad.stale();
         let time = query::cluster_time(&**state)?;
-        for row in query::vendor_rows(&**state)? {
+        let Some(page) = self.pages.current(context, &**state)? else {
+            return Ok(TaskAction::Idle);
+        };
+        let reconnect = context.leadership.soft.heartbeat_stretch() * RECONNECT_STRETCHES;
+        for row in &page {
             ullage_transport::vendor_names::record(row.vendor, &row.name);
             // Check this before reading the last heartbeat, so that a registration that ends in between
             // counts as contact.
@@ -33,14 +43,14 @@ impl Task for UnresponsiveVendors {
             }
             let vendor = row.vendor;
             let since = context.leadership.since;
-            let last_seen = match context.leadership.soft.vendor(vendor) {
-                Some(report) => report.at.max(since) + report.allowance,
+            let last_seen = match context.leadership.soft.last_contact(vendor) {
+                Some((at, allowance)) => at.max(since) + allowance,
                 // The vendor's link has not been reported yet, and is probably slow.
-                None if row.characteristics.is_outbound_only() => since + ALLOWANCE_MAX,
-                None => since,
+                None if row.characteristics.is_outbound_only() => since + reconnect + ALLOWANCE_MAX,
+                None => since + reconnect,
             };
             // An unreachable vendor is as useless as an unresponsive one, so it goes through the same states.
-            let unreachable = context.leadership.soft.reachability.evaluate(&row, now);
+            let unreachable = context.leadership.soft.reachability.evaluate(row, now);
             let unreachable = unreachable.map_or(Duration::ZERO, |verdict| verdict.duration(now).max(stale));
             let silence = now.saturating_sub(last_seen).max(unreachable);
             let new_state = match row.state {
@@ -57,7 +67,7 @@ impl Task for UnresponsiveVendors {
                         && silence >= dead
                     {
                         let custom_timeout =
-                            lost_after::get(&**state, (&row, &plan), config.vendor_timeouts(), time)?;
+                            lost_after::get(&**state, (row, &plan), config.vendor_timeouts(), time)?;
                         if custom_timeout.is_some_and(|custom_timeout| custom_timeout.remaining_ms.is_some())
                         {
                             tracing::info!(%vendor, name = row.name,
@@ -77,6 +87,6 @@ impl Task for UnresponsiveVendors {
                 state: new_state,
             }));
         }
-        Ok(TaskAction::Idle)
+        Ok(self.pages.advance(context, &page))
     }
 }

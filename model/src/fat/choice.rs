@@ -24,7 +24,7 @@ use crate::ids::VendorId;
 use crate::limits::{COPIES_MAX, VENDORS_PER_LEASE};
 use crate::store::{Read, StoreError};
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A new lease takes at most a vendor's free space divided by this number and by the number of gateways.
 const FREE_SPACE_DIVISOR: u64 = 8;
@@ -116,7 +116,7 @@ impl Eligible {
         let limits = Limits::of(&rule);
         let complete = match view {
             SpaceView::Reserved(_) => rule.copies,
-            SpaceView::Free | SpaceView::AfterRecall(_) => class.parity_shards() + 1,
+            SpaceView::Free | SpaceView::FreeAt(_) | SpaceView::AfterRecall(_) => class.parity_shards() + 1,
         } as usize;
         let mut sites = sites(&self.candidates);
         sites.extend(query::sites(
@@ -176,6 +176,29 @@ pub fn choose_rows(
         return Ok(Err(Shortage::NoSuchClass(request.class.to_owned())));
     };
     choose_from(rows, &class, request, load, SpaceView::Free)
+}
+
+/// Like [`choose_rows`], but reads and considers only `vendors`. Unless the space is for moves, returns `None`
+/// if they cannot provide all copies and zones, because other vendors might.
+pub fn choose_rows_among(
+    rows: &dyn Read,
+    class: &ClassRow,
+    vendors: &[VendorId],
+    request: &SpaceRequest<'_>,
+    load: &dyn Fn(VendorId) -> VendorLoad,
+) -> Result<Option<ChosenRows>, StoreError> {
+    let Ok(chosen) = choose_from(rows, class, request, load, SpaceView::FreeAt(vendors))? else {
+        return Ok(None);
+    };
+    let vendors = query::vendors_by_id(rows, chosen.iter().map(|(vendor, ..)| *vendor))?;
+    let sites = query::sites(rows, &vendors)?;
+    let is_satisfied = |rule: &ClassRow| {
+        let (copies, zones) = (rule.copies as usize, placement::required_zones(rule));
+        Limits::of(rule).select(&[], &sites, copies, zones).is_some()
+    };
+    let is_enough =
+        request.for_moves || is_satisfied(&class.rule_for(None)) && is_satisfied(&full_chunk_rule(class));
+    Ok(is_enough.then_some(chosen))
 }
 
 /// Like [`choose_rows`], but chooses from the space that is held for a reservation of `class`.
@@ -238,6 +261,8 @@ pub fn recalling_helps(
 pub(super) enum SpaceView<'a> {
     /// The space that is currently free.
     Free,
+    /// The free space of these vendors. Other vendors are ignored.
+    FreeAt(&'a [VendorId]),
     /// The space that would be free if all leases were recalled. The listed space is excluded, because it
     /// would return to reservations.
     AfterRecall(&'a [VendorReservation]),
@@ -246,11 +271,16 @@ pub(super) enum SpaceView<'a> {
 }
 
 impl SpaceView<'_> {
-    fn includes(self, vendor: VendorId) -> bool {
-        match self {
-            Self::Free | Self::AfterRecall(_) => true,
-            Self::Reserved(reserved) => reserved.iter().any(|space| space.vendor == vendor),
-        }
+    fn vendors(self, rows: &dyn Read) -> Result<Vec<query::VendorWithSpace>, StoreError> {
+        let listed = match self {
+            Self::Free | Self::AfterRecall(_) => return query::vendors(rows),
+            Self::FreeAt(vendors) => query::vendors_by_id(rows, vendors.iter().copied())?,
+            Self::Reserved(reserved) => {
+                query::vendors_by_id(rows, reserved.iter().map(|space| space.vendor))?
+            }
+        };
+        let with_space = |row: VendorRow| query::spaces(rows, row.vendor).map(|spaces| (row, spaces));
+        listed.into_iter().map(with_space).collect()
     }
 
     /// Returns the space row of one vendor and device class as this view sees it.
@@ -262,7 +292,7 @@ impl SpaceView<'_> {
             here.map_or(0, |reserved| reserved.bytes)
         };
         match self {
-            Self::Free => space,
+            Self::Free | Self::FreeAt(_) => space,
             Self::AfterRecall(reserved) => SpaceRow {
                 leased: here(reserved).min(space.leased),
                 ..space
@@ -335,11 +365,9 @@ fn eligible(
     let mut all = Eligible::default();
     let left_out = &mut all.left_out;
     let now = query::cluster_time(rows)?;
-    for row in query::vendor_rows(rows)? {
-        if !view.includes(row.vendor) {
-            continue;
-        }
-        if request.avoid.contains(&row.vendor) {
+    let avoid: BTreeSet<VendorId> = request.avoid.iter().copied().collect();
+    for (row, spaces) in view.vendors(rows)? {
+        if avoid.contains(&row.vendor) {
             left_out.avoided += 1;
             continue;
         }
@@ -366,8 +394,7 @@ fn eligible(
             left_out.count(&unfit);
             continue;
         }
-        let spaces = query::spaces(rows, row.vendor)?.into_iter();
-        let spaces = spaces.map(|(device_class, space)| {
+        let spaces = spaces.into_iter().map(|(device_class, space)| {
             let space = view.space(row.vendor, &device_class, space);
             (device_class, space)
         });
@@ -479,7 +506,10 @@ fn distrusted_last(
     request: &SpaceRequest<'_>,
     candidates: &mut Vec<Candidate>,
 ) -> Result<(), StoreError> {
-    let distrusted = query::distrusted(rows)?;
+    let mut distrusted = BTreeSet::new();
+    for vendor in candidates.iter().map(|candidate| candidate.row.vendor) {
+        distrusted.extend(query::standing(rows, vendor)?.distrusted.map(|_| vendor));
+    }
     let is_trusted = |candidate: &Candidate| !distrusted.contains(&candidate.row.vendor);
     candidates.sort_by_key(|candidate| (!is_trusted(candidate), candidate.rank));
     let trusted = candidates.partition_point(is_trusted);

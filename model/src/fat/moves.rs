@@ -12,6 +12,7 @@
 //!
 //! [`shards`] decides which shard of an erasure-coded chunk the step concerns.
 
+mod sample;
 mod shards;
 
 use crate::cluster_time::ClusterTime;
@@ -28,7 +29,7 @@ use crate::store::{Read, StoreError};
 use crate::traffic::TrafficState;
 use crate::units::max_disk_space;
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Everything about a vendor that affects placement.
@@ -102,15 +103,17 @@ impl Vendors {
     pub(crate) fn read_with(rows: &dyn Read, with_availability: bool) -> Result<Self, StoreError> {
         let mut all = Vec::new();
         let distrusted = query::distrusted(rows)?;
+        let plans: BTreeMap<_, _> = query::vendor_plans(rows)?.into_iter().collect();
+        let trust: BTreeMap<_, _> = query::vendors_trust(rows)?.into_iter().collect();
         for (row, spaces) in query::vendors(rows)? {
-            let plan = query::vendor_plan(rows, row.vendor)?;
+            let plan = plans.get(&row.vendor).copied().unwrap_or_default();
             let availability = match with_availability {
                 true => ledger::availability(rows, row.vendor)?,
                 false => None,
             };
             all.push(VendorView {
                 distrusted: distrusted.contains(&row.vendor),
-                trust: query::vendor_trust(rows, row.vendor)?,
+                trust: trust.get(&row.vendor).copied().unwrap_or_default(),
                 row,
                 plan,
                 spaces,
@@ -386,8 +389,26 @@ pub fn sources(vendors: &Vendors, chunk: &StoredChunk) -> Sources {
 
 /// Returns the vendors that may receive another copy: trusted vendors first, then those in zones without a
 /// copy, then those with the most space. The copy that is being replaced is ignored.
+///
+/// A large cluster is searched in full only if a sample has no trusted target.
 fn targets(
     vendors: &Vendors,
+    class: &ClassRow,
+    chunk: &StoredChunk,
+    placing: Placing,
+) -> Result<Vec<VendorId>, Obstacle> {
+    if vendors.is_large() {
+        let mut sample = vendors.sample_for_chunk(chunk).filter(|view| !view.distrusted);
+        if let Ok(found) = targets_among(vendors, &mut sample, class, chunk, placing) {
+            return Ok(found);
+        }
+    }
+    targets_among(vendors, &mut vendors.all.iter(), class, chunk, placing)
+}
+
+fn targets_among<'a>(
+    vendors: &'a Vendors,
+    candidates: &mut dyn Iterator<Item = &'a VendorView>,
     class: &ClassRow,
     chunk: &StoredChunk,
     Placing {
@@ -418,7 +439,7 @@ fn targets(
             && placement::has_devices_for(class, &view.row)
             && (!new_zone || zone.is_some_and(|zone| !zones.contains(&zone)))
     };
-    let fit: Vec<&VendorView> = vendors.all.iter().filter(fit).collect();
+    let fit: Vec<&VendorView> = candidates.filter(fit).collect();
     if fit.is_empty() {
         return Err(Obstacle::NoVendor);
     }

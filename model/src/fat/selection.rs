@@ -84,12 +84,13 @@ pub fn explain_move(vendors: &Vendors, class: &ClassRow, chunk: &StoredChunk, to
             figure,
         }
     };
-    let others = vendors.all.iter().filter(|view| {
+    let others = vendors.sample_for_chunk(chunk).filter(|view| {
         let vendor = view.row.vendor;
-        vendor == to
-            || (view.row.state != VendorState::Revoked && copies.iter().all(|copy| copy.vendor != vendor))
+        vendor != to
+            && view.row.state != VendorState::Revoked
+            && copies.iter().all(|copy| copy.vendor != vendor)
     });
-    let mut evaluated: Vec<EvaluatedVendor> = others.map(evaluate).collect();
+    let mut evaluated: Vec<EvaluatedVendor> = others.chain(vendors.get(to)).map(evaluate).collect();
     evaluated.sort_by_key(|it| (it.verdict, Reverse(it.figure), it.vendor));
     let mut selection = Selection::default();
     evaluated.into_iter().for_each(|it| selection.add(it));

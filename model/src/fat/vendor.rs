@@ -6,7 +6,7 @@ use crate::fat::rows::{
 };
 use crate::fat::{ADMIN_LEVEL, cluster, keys, ledger, plan, prices, query};
 use crate::ids::VendorId;
-use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX};
+use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
 use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_level};
 use crate::reply::Reply;
 use crate::signature::PublicKey;
@@ -208,11 +208,14 @@ pub fn require_admitted(rows: &dyn Read, vendor: VendorId) -> Result<VendorRow, 
 }
 
 fn mint(step: &mut Step<'_>) -> Result<VendorId, TransitionError> {
-    // The counter jumps when the metadata is restored, so it does not give the number of vendors.
-    let is_full = match step.level >= NAMES_LEVEL {
-        true => query::vendor_rows(step)?.len() as u64 >= VENDORS_MAX,
-        false => query::counters(step)?.is_some_and(|counters| counters.vendor > VENDORS_MAX),
+    let limit = if step.level >= ADMIN_LEVEL {
+        VENDORS_MAX
+    } else {
+        VENDORS_MAX_BEFORE_LEVEL_7
     };
+    // The counter jumps when the metadata is restored, so it is only an upper bound on the number of vendors.
+    let is_full = query::counters(step)?.is_some_and(|counters| counters.vendor > limit)
+        && (step.level < NAMES_LEVEL || query::count_vendors(step, limit)? >= limit);
     if is_full {
         return Err(VendorReason::TooManyVendors.into());
     }

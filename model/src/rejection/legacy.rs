@@ -18,7 +18,7 @@ use crate::limits::{
     LEASE_MS_MAX, LEASES_PER_RESERVATION, LEASES_PER_SESSION, MAINTENANCE_MS_MAX, MEMBERS_MAX,
     PART_BYTES_MAX, PIECES_MAX, REGIONS_PER_CLASS, RESERVATIONS_MAX, RESERVATIONS_PER_USER, SESSIONS_MAX,
     SYSTEM_HEADERS_BYTES_MAX, TAG_VALUE_CHARACTERS_MAX, TAGS_PER_OBJECT, TRANSFERS_PER_REPORT,
-    USER_METADATA_BYTES_MAX, VENDORS_MAX, VENDORS_PER_LEASE, VENDORS_PER_RESERVATION,
+    USER_METADATA_BYTES_MAX, VENDORS_MAX_BEFORE_LEVEL_7, VENDORS_PER_LEASE, VENDORS_PER_RESERVATION,
 };
 
 /// Returns the released rejection for `reason`.
@@ -123,7 +123,7 @@ fn class_reason(reason: &ClassReason) -> Option<String> {
 
 fn vendor_reason(reason: &VendorReason) -> Option<String> {
     Some(match reason {
-        VendorReason::TooManyVendors => format!("more than {VENDORS_MAX} vendors"),
+        VendorReason::TooManyVendors => format!("more than {VENDORS_MAX_BEFORE_LEVEL_7} vendors"),
         VendorReason::TooManyDevices => format!("more than {DEVICES_PER_VENDOR} devices"),
         VendorReason::DeviceTooLarge { device } => format!("{device} is greater than a device may be"),
         VendorReason::DuplicateDevice { device } => format!("{device} is named twice"),

@@ -25,6 +25,7 @@ mod garbage_collection;
 mod leases;
 mod ledgers;
 mod lifecycle;
+mod many_vendors;
 mod membership;
 mod names;
 mod placement_history;

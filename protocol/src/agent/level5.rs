@@ -72,6 +72,6 @@ extends!(HeartbeatReply5 {
     leave, quarantine_ends, founded, audits, receipts
 } by HeartbeatReply {
     findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),
-    urgent: Vec::new(), rebuild: Vec::new(), lost_chunks: 0
+    urgent: Vec::new(), rebuild: Vec::new(), lost_chunks: 0, compare_delay_ms: 0
 });
 follows!(HeartbeatReply after HeartbeatReply5, level 7);

@@ -149,6 +149,7 @@ fn heartbeat_reply() {
         urgent: vec![CopyId::default().chunk],
         rebuild: vec![super::rebuilds::order()],
         lost_chunks: 3,
+        compare_delay_ms: 300,
         ..old.clone().into()
     };
     check("health", &old);

@@ -30,7 +30,8 @@ use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{CommandOutcome, Directory, Heartbeat4, HeartbeatReply4};
 use ullage_protocol::chunk::AccessToken;
 use ullage_protocol::metad::{
-    AllocateRequest, QueryReply, RenewSessionReply, RenewSessionReply2, RenewSessionReply3, VendorInfo,
+    AllocateRequest, QueryReply, RenewSessionReply, RenewSessionReply2, RenewSessionReply3,
+    RenewSessionRequest, RenewSessionRequest1, VendorInfo, VendorSelection,
 };
 use ullage_protocol::repair::{
     MoveStatistics, OffloadRequest, QuarantineUsage, RepairStatusReply2, ScrubState, ShutdownApproval,
@@ -457,9 +458,30 @@ fn session_lease_and_status_messages_of_older_gateways() {
             on_probation: vec![VENDOR],
             owner_assigned: vec![VENDOR; 2],
         },
+        is_partial: true,
+        revoked: vec![VENDOR],
         ..released.into()
     };
     check("sample", &renewed);
+    let released = RenewSessionRequest1 {
+        session: SESSION,
+        acknowledged_below: 300,
+        observed_index: 301,
+    };
+    check("sample", &released);
+    for (name, vendors) in [
+        ("all", VendorSelection::All),
+        ("in_use", VendorSelection::InUse(vec![VENDOR])),
+        ("lookup", VendorSelection::Lookup(vec![VENDOR])),
+    ] {
+        check(
+            name,
+            &RenewSessionRequest {
+                vendors,
+                ..released.clone().into()
+            },
+        );
+    }
     let allocate = AllocateRequest {
         session: SESSION,
         sequence: 300,

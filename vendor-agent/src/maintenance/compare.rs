@@ -22,17 +22,19 @@ use crate::storage::local_fat::CopyEntry;
 use crate::storage::{Storage, delete};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::fat::query::CopyVerdict;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
 use ullage_model::ids::CopyId;
 use ullage_model::limits::COPIES_PER_BATCH;
+use ullage_protocol::agent::COMPARE_INTERVAL_MS;
 
 /// The delay after startup, which allows closed leases to be reconciled first.
 const INITIAL_DELAY: Duration = Duration::from_secs(30);
-/// The interval between two comparisons.
-const COMPARE_INTERVAL: Duration = Duration::from_secs(3600);
+/// The interval between two comparisons, unless the leader extends it.
+const COMPARE_INTERVAL: Duration = Duration::from_millis(COMPARE_INTERVAL_MS);
 /// The delay after a comparison that could not be finished.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after the first comparison that found quarantined copies. In the meantime other vendors report
@@ -74,9 +76,15 @@ pub(crate) struct Comparer {
     pub(super) quarantine: Arc<Quarantine>,
     pub(super) offers: Offers,
     pub(super) metad: Arc<dyn MetadClient>,
+    pub(super) delay_ms: AtomicU64,
 }
 
 impl Comparer {
+    /// Extends the interval between routine comparisons, as the leader requests to limit the cluster's rate.
+    pub(crate) fn set_delay(&self, delay_ms: u64) {
+        self.delay_ms.store(delay_ms, Ordering::Relaxed);
+    }
+
     /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
@@ -93,7 +101,7 @@ impl Comparer {
                         tracing::warn!(?summary, "the local FAT differed from the FAT");
                     }
                     match summary.quarantined {
-                        0 => COMPARE_INTERVAL,
+                        0 => COMPARE_INTERVAL + Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)),
                         _ => {
                             let pause = (started.elapsed() * 10).clamp(reoffer_delay, COMPARE_INTERVAL);
                             reoffer_delay = COMPARE_INTERVAL.min(2 * reoffer_delay);

@@ -88,6 +88,7 @@ impl Maintenance {
             report: Arc::clone(report),
         });
         let comparer = Arc::new(Comparer {
+            delay_ms: Default::default(),
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
             leases: Arc::clone(leases),

@@ -179,7 +179,12 @@ impl EnrolmentState {
         // Connect without a certificate, because an expired one would be rejected before the request reaches
         // the route.
         let anonymous = Credentials::anonymous(self.ca_fingerprint)?.with_wall_clock(Arc::clone(wall));
-        let client = Client::new(network, anonymous, ClientLimits::default()).for_slow_links();
+        // A metadata node accepts few anonymous connections, so an idle one would block other enrolments.
+        let limits = ClientLimits {
+            idle: Duration::from_secs(2),
+            ..ClientLimits::default()
+        };
+        let client = Client::new(network, anonymous, limits).for_slow_links();
         Ok(Enroller {
             name: config.name.clone(),
             characteristics: config.characteristics(),

@@ -173,6 +173,10 @@ impl PeerSender for NetworkPeers {
         self.routes.learn_gateways(addresses);
     }
 
+    fn address_needed(&self) -> BoxFuture<'_, ()> {
+        self.routes.address_needed.notified().boxed()
+    }
+
     fn set_addresses(&self, addresses: &[(VendorId, String)]) {
         self.routes.learn_vendors(addresses);
     }

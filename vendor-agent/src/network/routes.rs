@@ -34,6 +34,8 @@ pub(super) struct Routes {
     /// Wakes waiting transfers in a fixed order. A `watch` channel wakes them in random order, which a
     /// simulation cannot replay.
     changed: Notify,
+    /// Triggers a heartbeat.
+    pub(super) address_needed: Notify,
     /// The time of each route's last failure, by destination and by the address that was called.
     failures: Shared<BTreeMap<(VendorId, String), Instant>>,
     /// Distributes relayed copies over the gateways in round-robin order.
@@ -60,9 +62,12 @@ impl Routes {
         self.gateways.subscribe()
     }
 
-    /// Returns the direct route. A gateway may learn of a new vendor before this agent does, so this waits
-    /// briefly.
+    /// Returns the direct route. A gateway may learn of a new vendor before this agent does, so this
+    /// requests a heartbeat and waits briefly.
     pub(super) async fn direct(&self, vendor: VendorId) -> Result<Target, ChunkRejection> {
+        if !self.has_address(vendor) {
+            self.address_needed.notify_one();
+        }
         // After a timeout there is no address, which is reported below.
         let _ = timeout(ADDRESS_WAIT, self.wait_until(|| self.has_address(vendor))).await;
         let unknown = || ChunkRejection::Link(format!("the address of {vendor} is not known"));

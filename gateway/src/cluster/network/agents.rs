@@ -7,7 +7,9 @@
 
 use super::vendor_port::PortState;
 use super::{CHANNEL_CALLS, CHANNEL_READS, CHANNEL_WRITES, probing, put};
-use crate::cluster::agent_client::{AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream};
+use crate::cluster::agent_client::{
+    AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream, VendorLookup,
+};
 use crate::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use crate::environment::{Clock, Randomness};
 use crate::limits::{LOCAL_FAT_TIMEOUT, PROOF_TIMEOUT, REFUSAL_BYTES_MAX};
@@ -18,7 +20,7 @@ use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::Duration;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
@@ -38,6 +40,7 @@ pub struct NetworkAgents {
     pub(super) client: Client,
     pub(super) port: Arc<PortState>,
     addresses: Arc<RwLock<BTreeMap<VendorId, String>>>,
+    lookup: Arc<OnceLock<VendorLookup>>,
     prober: Arc<probing::PathProber>,
     local: Option<Arc<dyn AgentClient>>,
 }
@@ -56,6 +59,7 @@ impl NetworkAgents {
             client,
             port: Arc::default(),
             addresses: Arc::default(),
+            lookup: Arc::default(),
             local: None,
         }
     }
@@ -68,6 +72,16 @@ impl NetworkAgents {
 
     fn local(&self, vendor: VendorId) -> Option<&dyn AgentClient> {
         self.local.as_deref().filter(|local| local.is_local(vendor))
+    }
+
+    /// Makes `vendor` known to this client, if it exists and the gateway's view is partial.
+    pub(super) async fn look_up(&self, vendor: VendorId) -> Result<(), ChunkRejection> {
+        let Some(VendorLookup(lookup)) = self.lookup.get() else {
+            return Ok(());
+        };
+        lookup(vendor)
+            .await
+            .map_err(|error| ChunkRejection::Link(format!("cannot look up {vendor}: {error}")))
     }
 
     fn target(&self, vendor: VendorId, channel: u8) -> Option<Target> {
@@ -96,6 +110,9 @@ impl NetworkAgents {
         after: Option<CopyId>,
         limit: usize,
     ) -> Result<ListCopiesReply, LocalFatError> {
+        self.look_up(vendor)
+            .await
+            .map_err(|error| LocalFatError::Failed(error.to_string()))?;
         let target = self.target(vendor, CHANNEL_CALLS);
         let target = target.ok_or(LocalFatError::Unreachable(vendor))?;
         let request = ListCopiesRequest {
@@ -183,15 +200,23 @@ impl AgentClient for NetworkAgents {
     }
 
     fn update_vendors(&self, vendors: &[VendorInfo]) {
-        let addresses_by_vendor = vendors.iter().filter_map(|info| {
-            let address = &info.row.characteristics.address;
-            (!address.is_empty()).then(|| (info.row.vendor, address.clone()))
-        });
-        let addresses_by_vendor: BTreeMap<VendorId, String> = addresses_by_vendor.collect();
+        let addresses_by_vendor: BTreeMap<VendorId, String> = addresses(vendors).collect();
         self.prober
             .retain_vendors(|vendor| addresses_by_vendor.contains_key(&vendor));
         *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses_by_vendor;
         self.port.update_vendors(vendors, &self.client);
+    }
+
+    fn add_vendors(&self, vendors: &[VendorInfo], revoked: &[VendorId]) {
+        self.addresses
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .extend(addresses(vendors));
+        self.port.add_vendors(vendors, revoked, &self.client);
+    }
+
+    fn set_lookup(&self, lookup: VendorLookup) {
+        self.lookup.get_or_init(|| lookup);
     }
 
     fn vendor_port(&self) -> Option<String> {
@@ -280,6 +305,13 @@ impl LocalFats for NetworkAgents {
         }
         .boxed()
     }
+}
+
+fn addresses(vendors: &[VendorInfo]) -> impl Iterator<Item = (VendorId, String)> {
+    vendors.iter().filter_map(|info| {
+        let address = &info.row.characteristics.address;
+        (!address.is_empty()).then(|| (info.row.vendor, address.clone()))
+    })
 }
 
 fn headers(request_id: u64) -> HeaderMap {

@@ -98,7 +98,7 @@ impl Relay {
     /// Handles `CHUNK_PUT` from a vendor.
     pub(super) async fn put(self: Arc<Self>, peer: Peer, request: StreamRequest) -> StreamResponse {
         let level = level_of(request.headers());
-        let slot = match self.admit(peer) {
+        let slot = match self.admit(peer).await {
             Ok(slot) => slot,
             Err(rejection) => return error_response(&rejection, level),
         };
@@ -115,7 +115,7 @@ impl Relay {
     /// Handles `SHARD_READ` from a vendor.
     pub(super) async fn read_shard(self: Arc<Self>, peer: Peer, request: StreamRequest) -> StreamResponse {
         let level = level_of(request.headers());
-        let slot = match self.admit(peer) {
+        let slot = match self.admit(peer).await {
             Ok(slot) => slot,
             Err(rejection) => return error_response(&rejection, level),
         };
@@ -178,6 +178,7 @@ impl Relay {
             let reason = format!("{sender} cannot read on behalf of {}", request.reader);
             return Err(ChunkRejection::AccessToken(reason));
         }
+        self.agents.look_up(request.source).await?;
         let target = self.agents.known_target(request.source, CHANNEL_READS)?;
         let body = Full::new(codec::encode(&request));
         let body = body.map_err(|never: Infallible| match never {}).boxed_unsync();
@@ -188,10 +189,11 @@ impl Relay {
         success_body(opened.await).await
     }
 
-    fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRejection> {
+    async fn admit(self: &Arc<Self>, peer: Peer) -> Result<Slot, ChunkRejection> {
         let Peer::Authenticated(Identity::Vendor(sender)) = peer else {
             return Err(ChunkRejection::AccessToken(format!("{peer} is not a vendor")));
         };
+        self.agents.look_up(sender).await?;
         match self.agents.port.is_revoked(sender) {
             Some(false) => {}
             Some(true) => return Err(ChunkRejection::AccessToken(format!("{sender} is revoked"))),
@@ -228,6 +230,7 @@ impl Relay {
         if header.plaintext_bytes > CHUNK_BYTES_MAX {
             return Err(ChunkRejection::Header("the chunk is too long".to_owned()));
         }
+        self.agents.look_up(hop.vendor).await?;
         let target = self.agents.known_target(hop.vendor, CHANNEL_WRITES)?;
         let relayed_bytes = self.relayed_bytes.clone();
         let expected = stored_bytes(header.plaintext_bytes) + DIGEST_BYTES;

@@ -81,17 +81,38 @@ impl PortState {
         let Some((_, connected)) = self.open.get() else {
             return;
         };
-        let rows = || vendors.iter().map(|info| &info.row);
-        let revoked = rows().map(|row| (row.vendor, row.state == VendorState::Revoked));
-        *self.revoked.write().unwrap_or_else(PoisonError::into_inner) = revoked.collect();
-        for row in rows().filter(|row| row.state == VendorState::Revoked) {
-            for channel in 0..CONNECTIONS_PER_GATEWAY {
-                client.disconnect(&reverse::target(row.vendor, channel));
-            }
-        }
-        let count = rows().filter(|row| client.is_connected(&reverse::target(row.vendor, CHANNEL_CALLS)));
-        connected.set(i64::try_from(count.count()).unwrap_or(i64::MAX));
+        *self.revoked.write().unwrap_or_else(PoisonError::into_inner) =
+            disconnect_revoked(vendors, &[], client);
+        connected.set(i64::try_from(client.count_reversed(CHANNEL_CALLS)).unwrap_or(i64::MAX));
     }
+
+    /// Like [`PortState::update_vendors`], but keeps the vendors that are already known.
+    pub(super) fn add_vendors(&self, vendors: &[VendorInfo], revoked: &[VendorId], client: &Client) {
+        if self.open.get().is_some() {
+            let mut known = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
+            known.extend(disconnect_revoked(vendors, revoked, client));
+        }
+    }
+}
+
+/// Closes the connections of revoked vendors, and returns whether each vendor is revoked.
+fn disconnect_revoked(
+    vendors: &[VendorInfo],
+    revoked: &[VendorId],
+    client: &Client,
+) -> BTreeMap<VendorId, bool> {
+    let listed = vendors
+        .iter()
+        .map(|info| (info.row.vendor, info.row.state == VendorState::Revoked));
+    let all: BTreeMap<_, _> = listed
+        .chain(revoked.iter().map(|vendor| (*vendor, true)))
+        .collect();
+    for (vendor, _) in all.iter().filter(|(_, is_revoked)| **is_revoked) {
+        for channel in 0..CONNECTIONS_PER_GATEWAY {
+            client.disconnect(&reverse::target(*vendor, channel));
+        }
+    }
+    all
 }
 
 /// A vendor port that is bound but not served yet.

@@ -84,6 +84,11 @@ pub(super) fn run_index(frame: u64) -> u64 {
     frame * FRAME_BYTES / SEGMENT_BYTES.1
 }
 
+async fn use_holders(session: &Session, chunk: &ChunkRow) -> Result<bool, Error> {
+    let vendors: Vec<VendorId> = chunk.copies.iter().map(|copy| copy.vendor).collect();
+    session.use_vendors(&vendors).await
+}
+
 /// Fetches a segment, and looks up its location again if no copy can be read. `stripe_memory` is given
 /// for a segment that covers a whole degraded chunk, and holds its shards while they are decoded.
 ///
@@ -97,6 +102,7 @@ pub async fn fetch(
     reservation: Arc<Reservation>,
     stripe_memory: Option<Reservation>,
 ) -> Result<Bytes, Error> {
+    use_holders(&session, &segment.row).await?;
     let capacity = usize::try_from(segment.span.plaintext_bytes()).unwrap_or(usize::MAX);
     let mut buffer = engine.pool.take(capacity, Some(reservation));
     if let (Some(_memory), Some(shape)) = (stripe_memory, segment.row.shape()) {
@@ -108,6 +114,9 @@ pub async fn fetch(
     }
     let mut relocations = 0;
     while buffer.bytes.len() < capacity {
+        if relocations > 0 {
+            use_holders(&session, &segment.row).await?;
+        }
         let before = buffer.bytes.len();
         let attempt = FetchAttempt::new(&engine, &session, &segment, &mut buffer.bytes);
         let Err(failure) = attempt.run().await else {

@@ -478,6 +478,7 @@ mod tests {
             traffic: BTreeMap::new(),
             trust: ullage_model::fat::site::TrustRules::default(),
             unconverted: 0,
+            is_partial: false,
         }
     }
 

@@ -471,7 +471,7 @@ impl<'a> ChunkSender<'a> {
             !self.tried.contains(vendor)
                 && !matches!(view.state(*vendor), VendorState::Dead | VendorState::Revoked)
         };
-        if self.resends > RESENDS_PER_CHUNK || !view.vendors.keys().any(untried) {
+        if self.resends > RESENDS_PER_CHUNK || !(view.is_partial || view.vendors.keys().any(untried)) {
             return Err(Error::NotStored(self.last_fault.clone()));
         }
         let kept: Vec<VendorId> = self

@@ -174,6 +174,7 @@ impl Store {
         copy: CopyId,
     ) -> Result<DeletionRecheck, Error> {
         let session = self.engine.keeper.live_session().await?;
+        session.use_vendors(&[vendor]).await?;
         let Some(info) = session.view().vendors.get(&vendor).cloned() else {
             return Ok(DeletionRecheck::Unknown);
         };

@@ -42,6 +42,9 @@ impl Store {
         copies: BTreeMap<VendorId, Vec<ProvenCopy>>,
     ) -> Result<Vec<(VendorId, VendorProof)>, Error> {
         let session = self.engine.keeper.live_session().await?;
+        session
+            .use_vendors(&copies.keys().copied().collect::<Vec<_>>())
+            .await?;
         let view = session.view();
         let proofs = copies.into_iter().map(|(vendor, copies)| {
             let (session, info) = (&session, view.vendors.get(&vendor));

@@ -5,7 +5,7 @@ mod scans;
 
 use name_conflicts::NameConflicts;
 use scans::{ClassSearch, UnreadableScan};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,7 +24,9 @@ const WARM_UP: Duration = Duration::from_secs(3);
 pub(crate) struct HealthState {
     pub(crate) started: Instant,
     /// The last periodic evaluation; `None` during the warm-up.
-    pub(crate) report: watch::Sender<Option<Arc<HealthReport>>>,
+    report: watch::Sender<Option<Arc<HealthReport>>>,
+    /// The findings of that evaluation, for heartbeat responses.
+    by_vendor: Mutex<BTreeMap<VendorId, Vec<Finding>>>,
     pub(crate) unreadable: Mutex<UnreadableScan>,
     pub(crate) classes: Mutex<ClassSearch>,
     pub(crate) name_conflicts: Mutex<NameConflicts>,
@@ -40,6 +42,7 @@ impl Default for HealthState {
         Self {
             started: Instant::now(),
             report: watch::Sender::new(None),
+            by_vendor: Mutex::default(),
             unreadable: Mutex::default(),
             classes: Mutex::default(),
             name_conflicts: Mutex::default(),
@@ -69,18 +72,24 @@ impl HealthState {
         }
     }
 
+    pub(crate) fn publish(&self, report: HealthReport) {
+        let mut by_vendor: BTreeMap<VendorId, Vec<Finding>> = BTreeMap::new();
+        for finding in &report.findings {
+            if let Some(vendor) = finding.subject.vendor() {
+                by_vendor.entry(vendor).or_default().push(finding.clone());
+            }
+        }
+        *lock(&self.by_vendor) = by_vendor;
+        self.report.send_replace(Some(Arc::new(report)));
+    }
+
     pub(crate) fn last_report(&self) -> Option<Arc<HealthReport>> {
         self.report.borrow().clone()
     }
 
     /// Returns the findings about `vendor` and its devices from the last periodic evaluation.
     pub(crate) fn findings_about(&self, vendor: VendorId) -> Vec<Finding> {
-        let report = self.last_report();
-        let findings = report.iter().flat_map(|report| &report.findings);
-        findings
-            .filter(|finding| finding.subject.vendor() == Some(vendor))
-            .cloned()
-            .collect()
+        lock(&self.by_vendor).get(&vendor).cloned().unwrap_or_default()
     }
 
     /// Whether new data must be rejected, because it could only be committed with a follower whose disk is

@@ -21,7 +21,7 @@ mod progress;
 mod rebuilders;
 mod tally;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
@@ -37,7 +37,7 @@ pub(crate) use progress::Progress;
 pub(crate) use rebuilders::Rebuilders;
 pub(crate) use tally::Tally;
 
-/// The limit on moves in flight in the whole cluster.
+/// The limit on moves in flight in a small cluster. `Roster::move_scale` multiplies it.
 pub(crate) const IN_FLIGHT_MAX: usize = 256;
 /// The limit on moves in flight from one vendor, and to one vendor. A slow link gets fewer (`links.rs`).
 const IN_FLIGHT_PER_VENDOR: usize = 16;
@@ -84,6 +84,8 @@ pub(crate) struct Inner {
     pub(crate) session: Option<SessionId>,
     pub(crate) leases: MoveLeases,
     in_flight: BTreeMap<ChunkLocation, InFlight>,
+    /// The keys of `in_flight` for each of [`InFlight::vendors`].
+    by_vendor: BTreeMap<VendorId, BTreeSet<ChunkLocation>>,
     /// When a move last failed, by source and target. A rebuilder that failed is both.
     failed: BTreeMap<(VendorId, VendorId), Duration>,
     /// The vendors' transfer rates.
@@ -111,12 +113,17 @@ impl Inner {
         self.in_flight.values()
     }
 
+    /// Returns the moves that `vendor` sends or receives, or that replace its copy.
+    pub(crate) fn involving(&self, vendor: VendorId) -> impl Iterator<Item = &InFlight> {
+        let places = self.by_vendor.get(&vendor).into_iter().flatten();
+        places.filter_map(|place| self.in_flight.get(place))
+    }
+
     /// Returns the number of moves in flight from `vendor`, and the number to it.
     pub(crate) fn of_vendor(&self, vendor: VendorId) -> (usize, usize) {
-        let from = self.in_flight.values().filter(|it| it.is_sent_by(vendor)).count();
+        let from = self.involving(vendor).filter(|it| it.is_sent_by(vendor)).count();
         let to = self
-            .in_flight
-            .values()
+            .involving(vendor)
             .filter(|it| it.placed.vendor == vendor)
             .count();
         (from, to)
@@ -145,7 +152,19 @@ impl Inner {
 
     /// Starts a move.
     pub(crate) fn begin(&mut self, copy: InFlight) {
+        self.remove(copy.place);
+        for vendor in copy.vendors() {
+            self.by_vendor.entry(vendor).or_default().insert(copy.place);
+        }
         self.in_flight.insert(copy.place, copy);
+    }
+
+    fn remove(&mut self, place: ChunkLocation) -> Option<InFlight> {
+        let copy = self.in_flight.remove(&place)?;
+        for vendor in copy.vendors() {
+            self.by_vendor.entry(vendor).or_default().remove(&place);
+        }
+        Some(copy)
     }
 }
 
@@ -173,7 +192,7 @@ impl Moves {
     fn orders_of<T>(&self, vendor: VendorId, select: impl Fn(&Order) -> Option<T>) -> Vec<T> {
         let inner = self.lock();
         let open = inner
-            .in_flight()
+            .involving(vendor)
             .filter(|it| it.executor() == vendor && !it.is_committing);
         open.filter_map(|it| select(&it.order))
             .take(SENDS_PER_REPLY)
@@ -184,7 +203,7 @@ impl Moves {
     /// rebuild learn of its urgency from the access token.
     pub(crate) fn urgent(&self, vendor: VendorId) -> Vec<ChunkId> {
         let inner = self.lock();
-        let urgent = inner.in_flight().filter(|it| it.is_urgent);
+        let urgent = inner.involving(vendor).filter(|it| it.is_urgent);
         let own = urgent.filter(|it| it.executor() == vendor || it.placed.vendor == vendor);
         own.map(|it| it.order.header().chunk).collect()
     }
@@ -248,7 +267,7 @@ impl Drop for MoveCommitGuard<'_> {
         let mut inner = self.moves.lock();
         let same = |it: &InFlight| it.placed == self.copy.placed && it.since == self.copy.since;
         if inner.in_flight.get(&self.copy.place).is_some_and(same) {
-            inner.in_flight.remove(&self.copy.place);
+            inner.remove(self.copy.place);
             inner.leases.finish(&self.copy.placed);
         }
     }

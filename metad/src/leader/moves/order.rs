@@ -71,6 +71,14 @@ impl Order {
 }
 
 impl InFlight {
+    /// Returns the senders, the target, and the vendor whose copy is replaced.
+    pub(super) fn vendors(&self) -> impl Iterator<Item = VendorId> {
+        self.senders()
+            .map(|(_, vendor)| vendor)
+            .chain([self.placed.vendor])
+            .chain(self.instead_of)
+    }
+
     pub(crate) fn is_rebuild(&self) -> bool {
         matches!(self.order, Order::Rebuild(_))
     }

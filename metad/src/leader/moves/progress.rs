@@ -37,7 +37,11 @@ impl Inner {
                     && it.source == (report.copy, heartbeat.vendor)
                     && (it.placed.vendor, it.placed.lease) == (report.to, report.lease)
             };
-            if let Some(place) = self.in_flight.values().find(is_reported).map(|it| it.place) {
+            let place = self
+                .involving(heartbeat.vendor)
+                .find(is_reported)
+                .map(|it| it.place);
+            if let Some(place) = place {
                 self.advance(place, report.received_bytes, now);
             }
         }
@@ -47,7 +51,11 @@ impl Inner {
             let is_reported = |it: &&InFlight| {
                 it.is_rebuild() && (it.placed.vendor, it.new_copy()) == (heartbeat.vendor, report.copy)
             };
-            if let Some(place) = self.in_flight.values().find(is_reported).map(|it| it.place) {
+            let place = self
+                .involving(heartbeat.vendor)
+                .find(is_reported)
+                .map(|it| it.place);
+            if let Some(place) = place {
                 self.advance(place, report.received_bytes, now);
             }
         }
@@ -82,7 +90,7 @@ impl Inner {
     /// Whether `vendor` may be given another move to send.
     pub(crate) fn can_send(&self, vendor: VendorId, now: Duration) -> bool {
         let mut load = Load::default();
-        for copy in self.in_flight.values().filter(|it| it.is_sent_by(vendor)) {
+        for copy in self.involving(vendor).filter(|it| it.is_sent_by(vendor)) {
             load.moves += 1;
             load.bytes += copy.remaining_bytes() / copy.order.reads() as u64;
         }
@@ -92,7 +100,7 @@ impl Inner {
     /// Whether `vendor` may be given another move to receive.
     pub(crate) fn can_receive(&self, vendor: VendorId, now: Duration) -> bool {
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
-        for copy in self.in_flight.values().filter(|it| it.placed.vendor == vendor) {
+        for copy in self.involving(vendor).filter(|it| it.placed.vendor == vendor) {
             load.moves += 1;
             load.bytes += copy.remaining_bytes();
             sources.extend(
@@ -123,7 +131,7 @@ impl Inner {
             .filter(|it| it.progress.is_started && !is_overdue(it));
         let busy: BTreeSet<VendorId> = progressing.map(InFlight::executor).collect();
         for place in overdue {
-            let Some(aborted) = self.in_flight.remove(&place) else {
+            let Some(aborted) = self.remove(place) else {
                 continue;
             };
             // A move that was only queued behind others has not failed. It is planned again, preferably from

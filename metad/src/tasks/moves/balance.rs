@@ -9,7 +9,7 @@
 //!
 //! The fullest vendor is scanned first. Its copies may be unable to move (the class forbids the targets, or
 //! they hold the other copy), so each vendor has its own cursor, and a scan that finds nothing pauses while
-//! the other vendors are scanned.
+//! the other vendors are scanned. A large cluster is balanced within a sample that changes every few seconds.
 
 use super::send::{MoveRoute, SendOutcome};
 use super::{MovePlanner, PlanOutcome, PlannerInputs};
@@ -78,11 +78,11 @@ impl Pool {
     }
 }
 
-/// Returns the pools of all vendors that accept new copies and have reported their free space to this leader.
+/// Returns the pools of the sampled vendors that accept new copies and have reported their free space.
 fn pools(inputs: &PlannerInputs<'_, impl Read>, inner: &Inner) -> Vec<Pool> {
     let leadership = inputs.context.leadership;
     let mut pools = Vec::new();
-    for view in &inputs.vendors.all {
+    for view in inputs.vendors.sample() {
         let vendor = view.row.vendor;
         let report = leadership.soft.vendor(vendor);
         let Some(report) = report.filter(|_| view.takes_copies(inputs.vendors.now)) else {
@@ -95,7 +95,7 @@ fn pools(inputs: &PlannerInputs<'_, impl Read>, inner: &Inner) -> Vec<Pool> {
         for (device_class, space) in &view.spaces {
             let free = reported.get(device_class).copied().unwrap_or(0);
             let (mut used, mut committed) = (space.used, space.used.saturating_add(space.reserved));
-            for copy in inner.in_flight() {
+            for copy in inner.involving(vendor) {
                 let bytes = stored_bytes(copy.order.header().plaintext_bytes);
                 if copy.instead_of == Some(vendor) {
                     used = used.saturating_sub(bytes);
@@ -211,12 +211,17 @@ impl MovePlanner {
             let row = query::vendor(inputs.rows, vendor)?;
             is_offloading |= row.is_some_and(|row| row.state == VendorState::Healthy);
         }
-        let slots = if is_offloading { 1 } else { IN_FLIGHT_MAX };
+        let slots = if is_offloading {
+            1
+        } else {
+            IN_FLIGHT_MAX * inputs.roster.move_scale()
+        };
         let is_busy =
             inner.len() >= slots || inner.in_flight().any(|copy| copy.reason != MoveReason::Balance);
         // Below this format level, the operator cannot pause rebalancing.
         let level = query::cluster(inputs.rows)?.map_or(0, |row| row.format_level);
         if is_busy
+            || inputs.now < self.balance_paused_until
             || level < MOVE_CONTROLS_LEVEL
             || self.controls.rebalance.paused
             || !self.rebalance_throttle.allows()
@@ -253,6 +258,10 @@ impl MovePlanner {
             (cursor.after, pause) = (None, pause.max(PAUSE_AFTER_PASS));
         }
         cursor.paused_until = inputs.now + pause;
+        if inputs.vendors.is_large() {
+            // Each sample brings new sources, so their own pauses do not limit the rate.
+            self.balance_paused_until = inputs.now + PAUSE_PER_SOURCE;
+        }
         self.cursors.insert(vendor, cursor);
         Ok(PlanOutcome::More)
     }

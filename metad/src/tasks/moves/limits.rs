@@ -7,15 +7,11 @@
 
 use super::send::MoveRoute;
 use super::{PlannerInputs, RESCAN_INTERVAL};
-use crate::leader::leadership::Leadership;
 use crate::leader::moves::Inner;
-use std::collections::BTreeSet;
 use std::time::Duration;
-use ullage_model::fat::lost_after::{self, Timeouts};
-use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
+use ullage_model::fat::moves::{self, Need, Obstacle};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkCounts, CopyRow, CopyState, Health, StoredChunk, VendorState};
-use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
 
@@ -34,59 +30,11 @@ pub(super) fn pause_between_passes(counts: &ChunkCounts, postponed: u64) -> Dura
         .clamp(RESCAN_INTERVAL, PAUSE_MAX)
 }
 
-/// The constraints on moves during one planning step.
-#[derive(Debug, Default)]
-pub(super) struct Limits {
-    /// The vendors with their traffic reserves available, for urgent repair. `None` if no vendor is near its
-    /// monthly limit.
-    with_reserves: Option<Vendors>,
-    /// Offline vendors whose copies do not count because the cluster's timeout has passed, but whose own,
-    /// longer timeout has not.
-    expected_back: BTreeSet<VendorId>,
-}
-
-impl Limits {
-    /// Reads the limits, and adds each vendor's reported traffic state to `vendors`.
-    pub(super) fn read(
-        rows: &impl Read,
-        leadership: &Leadership,
-        timeouts: Timeouts,
-        vendors: &mut Vendors,
-    ) -> Result<Self, StoreError> {
-        let mut limits = Self::default();
-        let restricted = leadership.soft.traffic_states(TrafficState::NearLimit);
-        for view in &mut vendors.all {
-            view.traffic = restricted.get(&view.row.vendor).copied().unwrap_or_default();
-            if view.plan.declared_lost {
-                let setting = lost_after::get(rows, (&view.row, &view.plan), timeouts, vendors.now)?;
-                if setting.is_some_and(|setting| setting.remaining_ms.is_some()) {
-                    limits.expected_back.insert(view.row.vendor);
-                }
-            }
-        }
-        if !restricted.is_empty() {
-            let mut with_reserves = vendors.clone();
-            for view in &mut with_reserves.all {
-                if view.traffic < TrafficState::Exhausted {
-                    view.traffic = TrafficState::Normal;
-                }
-            }
-            limits.with_reserves = Some(with_reserves);
-        }
-        Ok(limits)
-    }
-
-    /// Whether any repair can be postponed.
-    pub(super) fn expects_vendors_back(&self) -> bool {
-        !self.expected_back.is_empty()
-    }
-}
-
 impl<R: Read> PlannerInputs<'_, R> {
     /// Returns the action that `chunk` needs, within the vendors' traffic limits.
     pub(super) fn need(&self, chunk: &StoredChunk) -> Result<Need, StoreError> {
         let need = moves::next_step(self.rows, self.vendors, chunk)?;
-        let (Need::Blocked(_), Some(with_reserves)) = (&need, &self.limits.with_reserves) else {
+        let (Need::Blocked(_), Some(with_reserves)) = (&need, &self.roster.with_reserves) else {
             return Ok(need);
         };
         Ok(match moves::next_step(self.rows, with_reserves, chunk)? {
@@ -109,7 +57,7 @@ impl<R: Read> PlannerInputs<'_, R> {
     /// Whether the repair of `chunk` can wait, because it has an available copy to spare and the missing
     /// ones are expected back.
     pub(super) fn is_postponed(&self, chunk: &StoredChunk) -> Result<bool, StoreError> {
-        let (copies, expected_back) = (&chunk.row.copies, &self.limits.expected_back);
+        let (copies, expected_back) = (&chunk.row.copies, &self.roster.expected_back);
         let is_expected =
             |copy: &&CopyRow| copy.state == CopyState::Offline && expected_back.contains(&copy.vendor);
         let expected = copies.iter().filter(is_expected).count();

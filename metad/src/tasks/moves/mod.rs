@@ -30,17 +30,19 @@ mod throttle;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use crate::leader::moves::{IN_FLIGHT_MAX, Inner};
-use limits::{Limits, pause_between_passes};
+use crate::leader::roster::Roster;
+use limits::pause_between_passes;
 use rebuild::RebuildRoute;
 use send::{MoveRoute, SendOutcome};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use throttle::Throttle;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::chunks::{self, REPAIR_LEVEL};
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
-use ullage_model::fat::moves::{Need, Obstacle, VendorView, Vendors};
+use ullage_model::fat::moves::{Need, Obstacle, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
 use ullage_model::fat::tolerance::may_have_shards;
@@ -52,6 +54,8 @@ use ullage_model::store::Read;
 
 /// The number of chunks examined per step.
 const PAGE: usize = 256;
+/// Pages are shorter in a large cluster, where a chunk without a target costs a search of all vendors.
+const PAGE_MIN: usize = 64;
 /// The pause after a complete pass over the queue.
 const RESCAN_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the scan looks ahead of chunks whose vendors are busy, to find chunks that can proceed in the
@@ -142,18 +146,20 @@ pub(super) struct MovePlanner {
     idle: Option<Duration>,
     /// Where rebalancing continues among the copies of each vendor.
     cursors: BTreeMap<VendorId, balance::Cursor>,
+    /// Rebalancing of a large cluster pauses until then.
+    balance_paused_until: Duration,
     /// The operator's controls as of the last step.
     controls: MoveControlsRow,
     repair_throttle: Throttle,
     rebalance_throttle: Throttle,
 }
 
-/// The inputs for one planning step, all from the same snapshot of the FAT.
+/// The inputs for one planning step. In a large cluster, the vendors are a few seconds older than `rows`.
 struct PlannerInputs<'a, R> {
     context: &'a TaskContext<'a>,
     rows: &'a R,
     vendors: &'a Vendors,
-    limits: &'a Limits,
+    roster: &'a Roster,
     now: Duration,
 }
 
@@ -182,13 +188,12 @@ impl Task for MovePlanner {
         if query::cluster(&rows)?.is_none_or(|row| row.format_level < REPAIR_LEVEL) {
             return Ok(TaskAction::Idle);
         }
-        let mut vendors = Vendors::read(&rows)?;
-        let limits = Limits::read(
-            &rows,
-            context.leadership,
-            context.metad.config().vendor_timeouts(),
-            &mut vendors,
-        )?;
+        let timeouts = context.metad.config().vendor_timeouts();
+        let roster = match context.leadership.roster() {
+            Some(roster) => roster,
+            None => Arc::new(Roster::read(&rows, &context.leadership.soft, timeouts)?),
+        };
+        let vendors = &roster.vendors;
         inner.abort_stalled(now, |vendor| {
             let view = vendors.get(vendor);
             view.is_some_and(|view| view.row.state == VendorState::Healthy)
@@ -197,8 +202,8 @@ impl Task for MovePlanner {
         let inputs = PlannerInputs {
             context,
             rows: &rows,
-            vendors: &vendors,
-            limits: &limits,
+            vendors,
+            roster: &roster,
             now,
         };
         let outcome = match self.keep_alive(&inner, &inputs) {
@@ -348,7 +353,7 @@ impl MovePlanner {
         inputs: &PlannerInputs<'_, impl Read>,
         inner: &mut Inner,
     ) -> Result<bool, Error> {
-        if !inputs.limits.expects_vendors_back() {
+        if inputs.roster.expected_back.is_empty() {
             // The pass that would correct these counts may last as long as the repair itself.
             (inner.postponed, self.scan.postponed) = (0, 0);
         }
@@ -374,15 +379,15 @@ impl MovePlanner {
         if !self.prepare_scan(inputs, inner)? {
             return Ok(PlanOutcome::Enough);
         }
-        let is_draining = |view: &VendorView| view.plan.drain.is_some() && view.fill().0 > 0;
+        let scale = inputs.roster.move_scale();
         // A lost chunk can still have shards, which a drain must move.
-        let drains_shards = inputs.vendors.all.iter().any(is_draining) && may_have_shards(inputs.rows)?;
+        let drains_shards = inputs.roster.is_draining && may_have_shards(inputs.rows)?;
         let lost = drains_shards.then_some(Health::Lost);
         for health in [Health::Last, Health::Degraded, Health::Misplaced]
             .into_iter()
             .chain(lost)
         {
-            if inner.len() >= IN_FLIGHT_MAX {
+            if inner.len() >= IN_FLIGHT_MAX * scale {
                 self.end_lookahead(inputs.now);
                 return Ok(PlanOutcome::Enough);
             }
@@ -390,7 +395,7 @@ impl MovePlanner {
                 continue;
             }
             let after = self.scan.after.get(&health).copied();
-            let page = query::unhealthy(inputs.rows, health, after, PAGE)?;
+            let page = query::unhealthy(inputs.rows, health, after, (PAGE / scale).max(PAGE_MIN))?;
             let Some((last, _)) = page.last().copied() else {
                 self.scan.finish(health);
                 continue;
@@ -487,7 +492,7 @@ impl MovePlanner {
             self.scan.postponed += postponed;
             if let Some((_, pages)) = &mut self.lookahead {
                 *pages += 1;
-                if *pages >= LOOKAHEAD_PAGES {
+                if *pages >= LOOKAHEAD_PAGES * scale {
                     *pages = 0;
                     self.scan.finished.push(health);
                 }

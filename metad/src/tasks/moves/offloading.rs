@@ -46,13 +46,12 @@ impl MovePlanner {
                 _ => BTreeSet::new(),
             };
             for copy in request.copies {
-                if inner.len()
-                    >= if urgent {
-                        URGENT_OFFLOAD_IN_FLIGHT_MAX
-                    } else {
-                        OFFLOAD_IN_FLIGHT_MAX
-                    }
-                {
+                let slots = if urgent {
+                    URGENT_OFFLOAD_IN_FLIGHT_MAX
+                } else {
+                    OFFLOAD_IN_FLIGHT_MAX
+                };
+                if inner.len() >= slots * inputs.roster.move_scale() {
                     break;
                 }
                 let Some(place) = query::copy_place(rows, vendor, copy)? else {

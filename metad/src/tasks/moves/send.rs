@@ -6,7 +6,7 @@ use crate::access_tokens::TokenScope;
 use crate::error::Error;
 use crate::leader::moves::{Candidate, InFlight, Inner, MovePlacement, Order, Progress};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::choice::{SpaceRequest, choose_rows};
+use ullage_model::fat::choice::{SpaceRequest, choose_rows_among};
 use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::rows::{ChunkLocation, Contents, MoveReason, Selection, StoredChunk, VendorState};
 use ullage_model::fat::{query, selection};
@@ -134,17 +134,15 @@ impl MovePlanner {
             if !inner.leases.may_request(&class.name, &targets, inputs.now) {
                 return Ok(Err(SendOutcome::NoSpace));
             }
-            let others = inputs.vendors.all.iter().map(|view| view.row.vendor);
-            let others: Vec<VendorId> = others.filter(|vendor| !targets.contains(vendor)).collect();
             let choice = SpaceRequest {
                 class: &class.name,
                 bytes: LEASE_BYTES_PER_VENDOR,
                 min_bytes: bytes_needed,
-                avoid: &others,
+                avoid: &[],
                 for_moves: true,
             };
             let load = |vendor| inputs.context.leadership.load_of(vendor);
-            let Ok(chosen) = choose_rows(inputs.rows, &choice, &load)? else {
+            let Some(chosen) = choose_rows_among(inputs.rows, &class, &targets, &choice, &load)? else {
                 inner.leases.record_rejection(&class.name, targets, inputs.now);
                 return Ok(Err(SendOutcome::NoSpace));
             };

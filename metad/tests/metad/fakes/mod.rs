@@ -542,6 +542,7 @@ impl Gateway {
                 session: self.session,
                 acknowledged_below: self.sequence.load(Ordering::SeqCst),
                 observed_index,
+                vendors: Default::default(),
             })
             .await
     }

@@ -42,6 +42,7 @@ fn renewal(session: SessionId) -> RenewSessionRequest {
         session,
         acknowledged_below: 0,
         observed_index: 0,
+        vendors: Default::default(),
     }
 }
 

@@ -38,6 +38,17 @@ pub fn trust_rules(rows: &dyn Read) -> Result<TrustRules, StoreError> {
     Ok(rules)
 }
 
+/// Returns the trust rules for `vendors`, which must be sorted by id.
+pub fn trust_rules_of(rows: &dyn Read, vendors: &[VendorRow]) -> Result<TrustRules, StoreError> {
+    let mut rules = TrustRules::default();
+    for vendor in vendors.iter().map(|row| row.vendor) {
+        let row = vendor_trust(rows, vendor)?;
+        rules.on_probation.extend(row.probation.map(|_| vendor));
+        rules.owner_assigned.extend(row.owner_assigned.then_some(vendor));
+    }
+    Ok(rules)
+}
+
 /// Returns the site of each of `vendors`.
 pub fn sites<'a>(
     rows: &dyn Read,

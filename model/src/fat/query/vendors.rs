@@ -1,6 +1,6 @@
 //! Queries about vendors, their space by device class, and the copies that they store.
 
-use super::{id_at_end, select};
+use super::{count, id_at_end, scan_rows, select};
 use crate::fat::keys;
 use crate::fat::rows::{ChunkLocation, SpaceRow, VendorReleaseRow, VendorRow, VendorState};
 use crate::ids::{CopyId, VendorId};
@@ -9,8 +9,8 @@ use crate::signature::PublicKey;
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
-use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, ControlFlow};
 
 /// A vendor with its space by device class.
 pub type VendorWithSpace = (VendorRow, Vec<(String, SpaceRow)>);
@@ -21,13 +21,27 @@ pub fn vendor(rows: &dyn Read, vendor: VendorId) -> Result<Option<VendorRow>, St
 
 /// Returns all vendors, sorted by id.
 pub fn vendor_rows(rows: &dyn Read) -> Result<Vec<VendorRow>, StoreError> {
-    select(
-        rows,
-        Column::Vendors,
-        &KeyRange::prefix(b"i"),
-        usize::MAX,
-        |_: &VendorRow| true,
-    )
+    vendor_page(rows, VendorId(0), usize::MAX)
+}
+
+/// Returns up to `limit` vendors whose ids are at least `from`, sorted by id.
+pub fn vendor_page(rows: &dyn Read, from: VendorId, limit: usize) -> Result<Vec<VendorRow>, StoreError> {
+    let range = KeyRange::prefix(b"i").from(Bound::Included(keys::vendor(from)));
+    select(rows, Column::Vendors, &range, limit, |_: &VendorRow| true)
+}
+
+/// Returns the rows of `vendors`, sorted by id and without duplicates.
+pub fn vendors_by_id(
+    rows: &dyn Read,
+    vendors: impl Iterator<Item = VendorId>,
+) -> Result<Vec<VendorRow>, StoreError> {
+    let vendors = vendors.collect::<BTreeSet<_>>().into_iter();
+    vendors.filter_map(|id| vendor(rows, id).transpose()).collect()
+}
+
+/// Counts the vendors, including revoked ones, up to `limit`.
+pub fn count_vendors(rows: &dyn Read, limit: u64) -> Result<u64, StoreError> {
+    count(rows, Column::Vendors, &KeyRange::prefix(b"i"), limit)
 }
 
 /// Returns the software releases of the vendors that have reported one.
@@ -98,10 +112,18 @@ pub fn copies(
 
 /// Serves `Query::Vendors`: returns all vendors with their space by device class.
 pub fn vendors(rows: &dyn Read) -> Result<Vec<VendorWithSpace>, StoreError> {
-    let found = vendor_rows(rows)?.into_iter();
-    found
-        .map(|row| spaces(rows, row.vendor).map(|spaces| (row, spaces)))
-        .collect()
+    let mut found: Vec<VendorWithSpace> = vendor_rows(rows)?
+        .into_iter()
+        .map(|row| (row, Vec::new()))
+        .collect();
+    scan_rows(rows, Column::Space, &KeyRange::all(), |key, space: SpaceRow| {
+        let (vendor, device_class) = parse_space_key(key)?;
+        if let Ok(at) = found.binary_search_by_key(&vendor, |(row, _)| row.vendor) {
+            found[at].1.push((device_class, space));
+        }
+        Ok(ControlFlow::Continue(()))
+    })?;
+    Ok(found)
 }
 
 /// Returns a vendor's space row for one device class.
@@ -113,11 +135,14 @@ pub fn space(rows: &dyn Read, vendor: VendorId, device_class: &str) -> Result<Op
 pub fn spaces(rows: &dyn Read, vendor: VendorId) -> Result<Vec<(String, SpaceRow)>, StoreError> {
     let prefix = vendor.0.to_be_bytes();
     let found = rows.rows::<SpaceRow>(Column::Space, &KeyRange::prefix(&prefix), usize::MAX)?;
-    let named = |(key, row): (Bytes, SpaceRow)| match std::str::from_utf8(&key[prefix.len()..]) {
-        Ok(device_class) => Ok((device_class.to_owned(), row)),
-        Err(_) => Err(StoreError::Inconsistent(
-            "a device class is not valid UTF-8".to_owned(),
-        )),
-    };
+    let named = |(key, row): (Bytes, SpaceRow)| Ok((parse_space_key(&key)?.1, row));
     found.into_iter().map(named).collect()
+}
+
+fn parse_space_key(key: &[u8]) -> Result<(VendorId, String), StoreError> {
+    let invalid =
+        || StoreError::Inconsistent("a space row's key is not a vendor and a device class".to_owned());
+    let (vendor, device_class) = key.split_first_chunk().ok_or_else(invalid)?;
+    let device_class = std::str::from_utf8(device_class).map_err(|_| invalid())?;
+    Ok((VendorId(u64::from_be_bytes(*vendor)), device_class.to_owned()))
 }

@@ -43,12 +43,21 @@ impl Client {
         added.map_err(|reason| reason.to_string())
     }
 
-    /// Whether there is a connection to `target`.
+    /// Counts the peers that have a reversed connection on `channel`.
     #[must_use]
-    pub fn is_connected(&self, target: &Target) -> bool {
+    pub fn count_reversed(&self, channel: u8) -> usize {
         let targets = self.pool.targets();
-        let mut open = targets.get(target).into_iter().flat_map(|entry| &entry.open);
-        open.any(|connection| !connection.usage.lock().closed)
+        let reversed = targets
+            .iter()
+            .filter(|(target, _)| target.is_reversed() && target.channel == channel);
+        reversed
+            .filter(|(_, entry)| {
+                entry
+                    .open
+                    .iter()
+                    .any(|connection| !connection.usage.lock().closed)
+            })
+            .count()
     }
 
     /// Closes the connections to `target` as soon as their calls have ended.

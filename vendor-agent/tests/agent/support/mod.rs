@@ -309,6 +309,7 @@ impl MetadClient for FakeMetad {
                 urgent: Vec::new(),
                 rebuild: state.rebuild.clone(),
                 lost_chunks: state.lost_chunks,
+                compare_delay_ms: 0,
             })
         });
         Box::pin(async move { reply })

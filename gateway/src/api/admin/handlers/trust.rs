@@ -48,8 +48,8 @@ async fn change(call: &Call, vendor: VendorId, change: TrustCommand) -> Result<V
     let all = call.store.vendors_trust().await?;
     let trust = all.iter().find(|(known, _)| *known == vendor);
     let trust = trust.map(|(_, trust)| *trust).unwrap_or_default();
-    let view = call.store.view();
+    let mut rows = call.store.vendors().await?.into_iter();
     let unknown = || AdminError::not_found(format!("there is no vendor {}", vendor.0));
-    let row = &view.vendors.get(&vendor).ok_or_else(unknown)?.row;
-    Ok(VendorTrust::new(row, &trust))
+    let (row, _) = rows.find(|(row, _)| row.vendor == vendor).ok_or_else(unknown)?;
+    Ok(VendorTrust::new(&row, &trust))
 }

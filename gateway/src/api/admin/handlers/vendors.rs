@@ -7,7 +7,7 @@ use ullage_admin_api::vendors::{
     Invitation, InviteVendor, ListVendors, RevokeVendor, RevokedVendor, Vendor, VendorReports,
 };
 use ullage_model::fat::rows::Terms;
-use ullage_model::limits::INVITE_MS_MAX;
+use ullage_model::limits::{INVITE_MS_MAX, SMALL_CLUSTER_VENDORS};
 use ullage_protocol::enrol::INVITE_MS_DEFAULT;
 
 /// Maximum number of vendors that are queried concurrently for their device paths.
@@ -27,7 +27,9 @@ async fn list(call: &Call, request: ListVendors) -> Result<Vec<Vendor>> {
         increases: call.store.prices().await?.increases,
         trust: call.store.vendors_trust().await?,
     };
-    let with_paths = request.device_paths.unwrap_or(true);
+    let with_paths = request
+        .device_paths
+        .unwrap_or(rows.len() <= SMALL_CLUSTER_VENDORS);
     let vendors = rows.map(|(row, spaces)| async move {
         let paths = match with_paths {
             true => call.local_fats.device_paths(row.vendor).await,

@@ -1,0 +1,304 @@
+//! Large clusters (docs/internals/decisions/many-vendors.md). Vendors without devices or agents make up the
+//! numbers.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use ed25519_dalek::{Signer as _, SigningKey};
+use futures::{StreamExt as _, TryStreamExt as _};
+use ullage_gateway::kek::Kek;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::http1::Body;
+use ullage_integration::{metrics, retry, seed, settle};
+use ullage_model::codec::Versioned;
+use ullage_model::fat::rows::Characteristics;
+use ullage_model::fat::vendor::RegisterRequest;
+use ullage_model::ids::VendorId;
+use ullage_model::limits::SMALL_CLUSTER_VENDORS;
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::agent::{Heartbeat, Heartbeat5, HeartbeatReply};
+use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
+use ullage_protocol::metad::{
+    EmptyMessage, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
+    RenewSessionRequest1, VendorSelection,
+};
+use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
+use ullage_protocol::rebuild::RebuildReport;
+use ullage_protocol::routes;
+use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::credentials::{Credentials, TlsKey};
+use ullage_transport::identity::Identity;
+use ullage_transport::metad_nodes::MetadNodes;
+use ullage_transport::network::TokioNetwork;
+
+const BUCKET: &str = "large";
+const IDLE_VENDORS: usize = SMALL_CLUSTER_VENDORS + 12;
+
+struct Caller(MetadNodes);
+
+impl Caller {
+    fn new(cluster: &Cluster, identity: Option<Identity>) -> anyhow::Result<Self> {
+        let ca = CertificateAuthority::derive(&ClusterSecret::read(&cluster.cluster_secret())?)?;
+        let credentials = match identity {
+            Some(identity) => Credentials::issued_by(&ca, identity, SystemTime::now())?,
+            None => Credentials::anonymous(ca.fingerprint())?,
+        };
+        let client = Client::new(Arc::new(TokioNetwork), credentials, ClientLimits::default());
+        let addresses = cluster.metads.iter().map(|node| node.address.to_string());
+        Ok(Self(MetadNodes::new(
+            client,
+            0,
+            addresses.collect(),
+            Box::new(rand::random),
+        )))
+    }
+
+    async fn call<R: Versioned>(&self, path: &str, request: &(impl Versioned + Sync)) -> anyhow::Result<R> {
+        Ok(self.0.call(path, request, settle::deadline()).await?)
+    }
+}
+
+fn plan(agents: Vec<AgentPlan>, metad_settings: &str) -> Plan {
+    Plan {
+        metads: 1,
+        gateways: 1,
+        agents,
+        metad_settings: metad_settings.to_owned(),
+        ..Plan::default()
+    }
+}
+
+/// Enrols the idle vendors with `address`, and returns their ids in order.
+async fn make_large(cluster: &mut Cluster, address: &str) -> anyhow::Result<Vec<VendorId>> {
+    let (operator, anonymous) = (
+        &Caller::new(cluster, Some(Identity::Gateway(1)))?,
+        &Caller::new(cluster, None)?,
+    );
+    let enrolments = futures::stream::iter(0..IDLE_VENDORS).map(|number| async move {
+        let InviteReply { token } = operator
+            .call(
+                routes::INVITE,
+                &InviteRequest {
+                    ttl_ms: INVITE_MS_DEFAULT,
+                },
+            )
+            .await?;
+        let (key, tls_key) = (
+            SigningKey::from_bytes(&rand::random()),
+            TlsKey::generate()?.spki(),
+        );
+        let signature = key.sign(&EnrolRequest::signed_bytes(&token.authority, &tls_key));
+        let request = EnrolRequest {
+            secret: Some(token.secret),
+            register: RegisterRequest {
+                public_key: PublicKey(key.verifying_key().to_bytes()),
+                name: format!("idle-{number}"),
+                characteristics: Characteristics {
+                    address: address.to_owned(),
+                    ..Characteristics::default()
+                },
+                devices: Vec::new(),
+            },
+            tls_key: tls_key.into(),
+            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
+        };
+        anyhow::Ok(
+            anonymous
+                .call::<EnrolReply>(routes::ENROL, &request)
+                .await?
+                .registered
+                .vendor,
+        )
+    });
+    let mut vendors: Vec<VendorId> = Box::pin(enrolments.buffered(4).try_collect()).await?;
+    vendors.sort_unstable();
+    forget_vendors(cluster).await?;
+    Ok(vendors)
+}
+
+/// Restarts the gateway until it knows no vendors, which shows that the leader treats the cluster as large.
+async fn forget_vendors(cluster: &mut Cluster) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        cluster.gateways[0].stop().await?;
+        cluster.gateways[0].restart().await?;
+        let known = cluster.admin(0).paths()?.len();
+        ensure!(known == 0, "the gateway knows {known} vendors");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use() -> anyhow::Result<()> {
+    let seed = seed::announce("gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use");
+    // A chunk waits only 2 s for the next hop's address, so agents must request it ahead of this interval.
+    let settings = "vendors.heartbeat_ms = 6000\nvendors.stale_ms = 50000\nvendors.metrics_limit = 1";
+    let mut cluster = Cluster::start(plan(vec![AgentPlan::default(); 3], settings)).await?;
+    make_large(&mut cluster, "").await?;
+    let admin = cluster.admin(0);
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    // Restarted agents no longer have the addresses from when the cluster was small.
+    for agent in &mut cluster.agents {
+        agent.kill()?;
+    }
+    cluster.restart_all().await?;
+    let content = Content::new(seed, "object", 300_000);
+    settle::until(settle::deadline(), async || {
+        retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+        let mut forwarded = 0.0;
+        for agent in &cluster.agents {
+            let page = agent.daemon.metrics().await?;
+            forwarded += metrics::sum(&page, "ullage_agent_chunks_forwarded_total", "").unwrap_or(0.0);
+        }
+        ensure!(forwarded > 0.0, "no chunk was sent through a chain");
+        Ok(())
+    })
+    .await?;
+    let page = cluster.gateways[0].daemon.metrics().await?;
+    assert_eq!(metrics::sum(&page, "ullage_gateway_links_failed_total", ""), None);
+    assert_eq!(admin.paths()?.len(), 3);
+
+    forget_vendors(&mut cluster).await?;
+    cluster.s3(0).check(BUCKET, "object", content).await?;
+    let vendors = admin.vendors()?;
+    assert_eq!(vendors.len(), 3 + IDLE_VENDORS);
+    assert!((2..=3).contains(&admin.paths()?.len()));
+
+    let page = cluster.metads[0].daemon.metrics().await?;
+    assert_eq!(metrics::sum(&page, "ullage_metad_vendor_info", ""), Some(1.0));
+    assert_eq!(
+        metrics::sum(&page, "ullage_metad_vendors", ""),
+        Some(vendors.len() as f64)
+    );
+    assert!(metrics::sum(&page, "ullage_metad_capacity_bytes", "vendor=\"(others)\"") > Some(0.0));
+
+    cluster.s3(0).delete(BUCKET, "object").await?;
+    forget_vendors(&mut cluster).await?;
+    settle::until(settle::deadline(), async || {
+        for vendor in &vendors[..3] {
+            ensure!(
+                admin.local_fat(&vendor.vendor)?.is_empty(),
+                "{} still has copies",
+                vendor.name
+            );
+        }
+        ensure!(admin.leases()?.is_empty(), "a lease is not closed yet");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor() -> anyhow::Result<()> {
+    let seed = seed::announce("lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor");
+    let agent = AgentPlan {
+        outbound_only: true,
+        ..AgentPlan::default()
+    };
+    let mut cluster = Cluster::start(plan(vec![agent; 3], "")).await?;
+    let (admin, content) = (cluster.admin(0), Content::new(seed, "object", 60_000));
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    admin.wait_until_replicated(settle::deadline()).await?;
+    make_large(&mut cluster, "").await?;
+    admin.run(&["vendor", "revoke", &admin.fullest_vendor()?.name])?;
+    settle::until(settle::deadline(), async || {
+        let vendors = admin.vendors()?;
+        let alive = vendors.iter().filter(|vendor| vendor.state == "alive");
+        let has_copy: Vec<bool> = alive.map(|vendor| vendor.room.used > 0).collect();
+        // The idle vendors, which fill more than one page of the leader's scan, must all be found offline.
+        ensure!(has_copy == [true, true], "{has_copy:?}");
+        Ok(())
+    })
+    .await?;
+    cluster.s3(0).check(BUCKET, "object", content).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
+    let settings = "vendors.heartbeat_ms = 10\nvendors.stale_ms = 500000\nvendors.dead_ms = 550000";
+    let mut cluster = Cluster::prepare(plan(Vec::new(), settings))?;
+    cluster.metads[0].wrapper = ["prlimit", "--nofile=200:320"].map(str::to_owned).to_vec();
+    cluster.start_all().await?;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let address = silent.local_addr()?.to_string();
+    let (ids, admin) = (make_large(&mut cluster, &address).await?, cluster.admin(0));
+    let (used, unreachable, revoked) = (ids[50], ids[60], ids[70]);
+    admin.run(&["vendor", "revoke", &revoked.0.to_string()])?;
+
+    let vendor = Caller::new(&cluster, Some(Identity::Vendor(unreachable)))?;
+    let heartbeat = Heartbeat {
+        rebuilds: Some(RebuildReport::default()),
+        ..Heartbeat::new(unreachable, Vec::new())
+    };
+    let reply: HeartbeatReply = vendor.call(routes::HEARTBEAT, &heartbeat).await?;
+    assert!((40..=84).contains(&reply.interval_ms), "{reply:?}");
+    assert_eq!(reply.directory.context("no directory")?.vendors, []);
+    let released: HeartbeatReply = vendor
+        .call(routes::HEARTBEAT, &Heartbeat5::from(&heartbeat))
+        .await?;
+    assert_eq!(released.interval_ms, 10);
+
+    let (gateway, kek) = (
+        Caller::new(&cluster, Some(Identity::Gateway(2)))?,
+        Kek::read(&cluster.kek())?,
+    );
+    let open = OpenSessionRequest {
+        gateway: "test".to_owned(),
+        kek: kek.id(),
+        kek_value: kek.check_value().clone(),
+    };
+    let OpenSessionReply { session, .. } = gateway.call(routes::SESSION_OPEN, &open).await?;
+    let released = RenewSessionRequest1 {
+        session,
+        acknowledged_below: 0,
+        observed_index: 0,
+    };
+    let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &released).await?;
+    assert_eq!(reply.vendors.len(), IDLE_VENDORS);
+
+    let renewal = RenewSessionRequest {
+        vendors: VendorSelection::InUse(vec![used]),
+        ..released.into()
+    };
+    let report = ReachabilityReport {
+        failed: vec![FailedChecks {
+            vendor: unreachable,
+            address,
+            first_ago_ms: 60_000,
+            last_ago_ms: 0,
+            error: "filtered".to_owned(),
+        }],
+        ..ReachabilityReport::default()
+    };
+    settle::until(settle::deadline(), async || {
+        let orders: HeartbeatReply = vendor.call(routes::HEARTBEAT, &heartbeat).await?;
+        gateway
+            .call::<EmptyMessage>(routes::REACHABILITY, &report)
+            .await?;
+        let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &renewal).await?;
+        let sent: Vec<VendorId> = reply.vendors.iter().map(|info| info.row.vendor).collect();
+        ensure!(sent == [ids[0], ids[1], used, unreachable], "{sent:?}");
+        ensure!(reply.revoked == [revoked] && orders.revoked == [revoked]);
+        Ok(())
+    })
+    .await?;
+
+    let findings = admin.findings()?;
+    let finding = findings
+        .iter()
+        .find(|finding| finding.code == "metadata_file_limit");
+    assert!(
+        finding.is_some_and(|finding| finding.cause.contains("160 connections")),
+        "{findings:?}"
+    );
+
+    admin.run(&["class", "set", "NEAR", "--copies", "2", "--max-latency", "20ms"])?;
+    let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &renewal).await?;
+    assert_eq!((reply.is_partial, reply.vendors.len()), (false, IDLE_VENDORS));
+    Ok(())
+}

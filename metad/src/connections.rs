@@ -1,0 +1,13 @@
+//! The number of connections that a node accepts. Every vendor holds one, and each needs a file descriptor.
+
+use rustix::process::{Resource, getrlimit};
+use ullage_model::limits::VENDORS_MAX;
+
+/// The descriptors that are left for the databases and for handshakes, unless that is over half of all.
+const RESERVED_FILES: u64 = 4096;
+
+pub(crate) fn limit() -> usize {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let connections = (files - RESERVED_FILES.min(files / 2)).min(2 * VENDORS_MAX);
+    usize::try_from(connections).unwrap_or(usize::MAX)
+}

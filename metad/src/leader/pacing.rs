@@ -1,0 +1,69 @@
+//! Intervals that grow with the cluster, so that the leader's routine work stays within fixed rates.
+
+use std::time::Duration;
+use ullage_protocol::agent::COMPARE_INTERVAL_MS;
+
+/// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 2,000 heartbeats a second.
+const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(600);
+/// An agent's cluster time stops 10 s after its last heartbeat.
+const HEARTBEAT_MAX: Duration = Duration::from_secs(8);
+/// The time between two passes over all vendors, per vendor.
+const PASS_PER_VENDOR: Duration = Duration::from_micros(300);
+const PASS_MIN: Duration = Duration::from_millis(500);
+/// The same for evaluations of health, which read several rows per vendor.
+const HEALTH_PER_VENDOR: Duration = Duration::from_micros(1500);
+const HEALTH_MIN: Duration = Duration::from_secs(1);
+/// The mean rate at which all vendors together compare copies with the FAT.
+const COMPARED_COPIES_PER_MS: u64 = 20;
+
+/// Returns the most that is added to the `configured` heartbeat interval.
+pub(crate) fn heartbeat_stretch(vendors: usize, configured: Duration) -> Duration {
+    scaled(HEARTBEAT_PER_VENDOR, vendors)
+        .min(HEARTBEAT_MAX)
+        .saturating_sub(configured)
+}
+
+pub(crate) fn pass_interval(vendors: usize) -> Duration {
+    scaled(PASS_PER_VENDOR, vendors).max(PASS_MIN)
+}
+
+pub(crate) fn health_interval(vendors: usize) -> Duration {
+    scaled(HEALTH_PER_VENDOR, vendors).max(HEALTH_MIN)
+}
+
+/// Returns the most that is added to the interval of comparisons. It allows for [`jittered_ms`].
+pub(crate) fn compare_delay(copies: u64) -> Duration {
+    Duration::from_millis((copies / COMPARED_COPIES_PER_MS).saturating_sub(COMPARE_INTERVAL_MS)) * 4 / 3
+}
+
+/// Returns between half and all of `longest`, so that vendors that started together drift apart.
+pub(crate) fn jittered_ms(longest: Duration, random: impl FnOnce() -> u64) -> u64 {
+    match u64::try_from(longest.as_millis()).unwrap_or(u64::MAX) {
+        0 => 0,
+        longest => longest - random() % (longest / 2 + 1),
+    }
+}
+
+fn scaled(per_vendor: Duration, vendors: usize) -> Duration {
+    per_vendor.saturating_mul(u32::try_from(vendors).unwrap_or(u32::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{COMPARE_INTERVAL_MS, Duration, compare_delay, heartbeat_stretch, jittered_ms};
+
+    #[test]
+    fn heartbeats_slow_down_only_with_thousands_of_vendors() {
+        let stretch = |vendors| heartbeat_stretch(vendors, Duration::from_secs(1)).as_millis();
+        assert_eq!([10, 1600, 10_000, 32_768].map(stretch), [0, 0, 5000, 7000]);
+    }
+
+    #[test]
+    fn comparisons_average_twenty_thousand_copies_per_second() {
+        assert_eq!(compare_delay(72_000_000), Duration::ZERO);
+        let (copies, delay) = (3_000_000_000, compare_delay(3_000_000_000));
+        let longest = jittered_ms(delay, || 0);
+        let mean = longest.midpoint(jittered_ms(delay, || longest / 2));
+        assert_eq!(copies * 1000 / (COMPARE_INTERVAL_MS + mean), 20_000);
+    }
+}

@@ -1,0 +1,53 @@
+//! Keeps the leader's roster of a large cluster up to date.
+
+use super::Metad;
+use crate::error::Error;
+use crate::leader::health::lock;
+use crate::leader::leadership::Leadership;
+use crate::leader::pacing;
+use crate::leader::roster::Roster;
+use std::sync::Arc;
+use std::time::Duration;
+use ullage_model::fat::query;
+use ullage_model::limits::SMALL_CLUSTER_VENDORS;
+
+impl Metad {
+    /// Runs until the node stops.
+    pub(crate) async fn keep_roster_fresh(self: Arc<Self>) {
+        let mut stop = self.stop.subscribe();
+        loop {
+            let mut vendors = 0;
+            if let Some(leadership) = self.active_leadership() {
+                if let Err(error) = self.refresh_roster(&leadership).await {
+                    tracing::warn!(%error, "cannot read the list of vendors; retrying");
+                }
+                vendors = leadership.roster_size();
+            }
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stopped| *stopped) => return,
+                () = tokio::time::sleep(pacing::pass_interval(vendors)) => {}
+            }
+        }
+    }
+
+    /// Replaces the roster, unless the cluster is small.
+    pub(super) async fn refresh_roster(&self, leadership: &Arc<Leadership>) -> Result<(), Error> {
+        let (state, small) = (self.stale(), SMALL_CLUSTER_VENDORS as u64);
+        if query::count_vendors(&**state, small + 1)? <= small {
+            return Ok(());
+        }
+        let (leadership, timeouts) = (Arc::clone(leadership), self.config.vendor_timeouts());
+        let heartbeat = Duration::from_millis(self.config.heartbeat_ms);
+        let refresh = move || {
+            let roster = Roster::read(&state.snapshot(), &leadership.soft, timeouts)?;
+            leadership
+                .soft
+                .set_heartbeat_stretch(pacing::heartbeat_stretch(roster.admitted(), heartbeat));
+            // Freeing a roster takes milliseconds, so it happens after the lock is released.
+            let _previous = lock(&leadership.roster).replace(Arc::new(roster));
+            Ok(())
+        };
+        self.offload(refresh).await?
+    }
+}
