@@ -3,11 +3,12 @@
 use rustix::process::{Resource, getrlimit};
 use ullage_model::limits::VENDORS_MAX;
 
-/// The descriptors that are left for the databases and for handshakes, unless that is over half of all.
-const RESERVED_FILES: u64 = 4096;
+/// The descriptors that are left for the log and for handshakes. The state database may take a quarter of all.
+const RESERVED_FILES: u64 = 2048;
 
 pub(crate) fn limit() -> usize {
     let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let connections = (files - RESERVED_FILES.min(files / 2)).min(2 * VENDORS_MAX);
+    let reserved = (files / 4 + RESERVED_FILES).min(files / 2);
+    let connections = (files - reserved).min(2 * VENDORS_MAX);
     usize::try_from(connections).unwrap_or(usize::MAX)
 }

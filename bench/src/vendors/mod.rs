@@ -64,7 +64,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         options.vendors.is_sorted() && options.vendors.first() >= Some(&3),
         "--vendors must be in ascending order, and at least 3"
     );
-    raise_file_limit(options.vendors.last().unwrap_or(&0) + 3 * fleet::LISTENERS)?;
+    // The leader keeps about a third of its descriptors for other purposes.
+    raise_file_limit(options.vendors.last().unwrap_or(&0) * 3 / 2 + 3 * fleet::LISTENERS)?;
     std::fs::create_dir_all(&options.directory).context("cannot create the data directory")?;
     // An error only means that the directory was already set.
     let _ = tempfile::env::override_temp_dir(&options.directory);

@@ -98,7 +98,7 @@ impl Admission {
         self.take_token(&self.enrolments, now)
     }
 
-    /// Returns the token of an enrolment that succeeded, so that many vendors can join at once.
+    /// Returns the token of an enrolment that used up an invitation, so that many vendors can join at once.
     pub(super) fn refund_enrolment(&self) {
         let mut bucket = self.enrolments.lock().unwrap_or_else(PoisonError::into_inner);
         bucket.taken = bucket.taken.saturating_sub(1);

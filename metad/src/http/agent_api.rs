@@ -10,7 +10,7 @@ use crate::node::Metad;
 use futures::future::FutureExt;
 use std::sync::Arc;
 use ullage_model::fat::query::CompareRequest;
-use ullage_model::fat::query::CopyVerdictRequest;
+use ullage_model::fat::query::{CopyVerdictRequest, vendor_by_key};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, RegisterReply};
@@ -101,12 +101,19 @@ fn enrol(api: Api<State>) -> Api<State> {
                 Ok(context)
             });
             let took_token = context.as_ref().is_ok_and(|context| !context.forwarded);
+            // A new key needs an invitation. A registered one could enrol without end, so it stays rate limited.
+            let is_new = took_token
+                && request.secret.is_some()
+                && matches!(
+                    vendor_by_key(&**state.metad.stale(), &request.register.public_key),
+                    Ok(None)
+                );
             let admission = Arc::clone(&state.admission);
             let enrolled = state.call_leader(route.path, context, request, |metad, context, request| {
                 async move { metad.enrol(request, context.principal).await }.boxed()
             });
             let enrolled = enrolled.await;
-            if took_token && enrolled.is_ok() {
+            if is_new && enrolled.is_ok() {
                 admission.refund_enrolment();
             }
             enrolled
