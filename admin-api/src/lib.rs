@@ -34,6 +34,7 @@ pub mod reservations;
 mod route;
 mod router;
 pub mod scrubs;
+pub mod secret;
 pub mod settlement;
 pub mod status;
 mod summary;

@@ -10,6 +10,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("vendors", crate::vendors::ROUTES),
     ("repair", crate::repair::ROUTES),
     ("scrubs", crate::scrubs::ROUTES),
+    ("secret", crate::secret::ROUTES),
     ("trust", crate::trust::ROUTES),
     ("prices", crate::prices::ROUTES),
     ("settlement", crate::settlement::ROUTES),

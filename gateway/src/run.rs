@@ -24,9 +24,10 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_model::rejection::Rejection;
-use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
+use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{Credentials, keep_issued};
+use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
+use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
 use ullage_transport::expiry;
 use ullage_transport::identity::Identity;
 use ullage_transport::network::{Network, TokioNetwork, bind};
@@ -65,7 +66,8 @@ impl Environment {
 /// metadata service has responded.
 ///
 /// # Errors
-/// Fails if a setting, file or address cannot be used, or if the cluster's data was sealed under another KEK.
+/// Fails if a setting, file or address cannot be used, if the cluster secret is wrong, or if the cluster's
+/// data was sealed under another KEK.
 pub fn run(
     config: GatewayConfig,
     environment: Environment,
@@ -79,13 +81,13 @@ pub fn run(
         };
         let kek = Kek::read(required("kek_file", config.kek_file.as_deref())?)?;
         let secret = required("cluster_secret_file", config.cluster_secret_file.as_deref())?;
-        let secret = ClusterSecret::read(secret)
+        let cas = ClusterCas::read(secret)
             .map_err(|error| Error::Config(format!("cluster_secret_file: {error}")))?;
         let instance = match &config.data {
             Some(data) => Instance::persistent(data, &*environment.random)?,
             None => Instance::ephemeral(&*environment.random),
         };
-        let mut connections = connect(&secret, &config.metad, instance.number(), &environment)?;
+        let mut connections = connect(cas, &config.metad, instance.number(), &environment)?;
         if let Some(listen) = config.vendor_listen {
             let (listen, advertise) = (listen.to_string(), &config.vendor_advertise);
             connections
@@ -128,7 +130,8 @@ pub fn run(
             let _ended = served.clone().drop_guard();
             crate::http::run(listeners, settings, parts, stop_serving.clone()).await
         };
-        let store_task = run_store(store, &slot, &ready, &stop, &stop_serving);
+        let secret_check = connections.check_secret(&config.metad, &environment);
+        let store_task = run_store(store, secret_check, &slot, &ready, &stop, &stop_serving);
         // Keep the connections to the other services alive until all requests have finished.
         let background = connections.run_background(served.clone());
         let (served, store_result, ()) = tokio::join!(serving, store_task, background);
@@ -154,6 +157,7 @@ pub fn run(
 /// Opens the store, marks the gateway as ready and waits for `stop`. Then signals the listeners to shut down.
 async fn run_store(
     parts: StoreParts,
+    secret_check: BoxFuture<'_, Result<(), WrongSecret>>,
     slot: &StoreSlot,
     ready: &Readiness,
     stop: &CancellationToken,
@@ -163,6 +167,7 @@ async fn run_store(
         biased;
         () = stop.cancelled() => Ok(None),
         opened = open_store(parts) => opened.map(Some),
+        Err(wrong) = secret_check => Err(Error::Config(format!("cluster_secret_file: {wrong}"))),
     };
     let result = match opened {
         Ok(None) => Ok(()),
@@ -213,7 +218,7 @@ pub struct ClusterConnections {
     pub agents: NetworkAgents,
     vendor_port: Mutex<Option<VendorPort>>,
     credentials: Credentials,
-    ca: Arc<CertificateAuthority>,
+    cas: Arc<ClusterCas>,
     clock: Arc<dyn Clock>,
 }
 
@@ -222,7 +227,7 @@ pub struct ClusterConnections {
 /// # Errors
 /// Fails if the certificate cannot be issued, or if `metad` is empty.
 pub fn connect(
-    secret: &ClusterSecret,
+    cas: ClusterCas,
     metad: &[String],
     instance: u64,
     environment: &Environment,
@@ -234,9 +239,10 @@ pub fn connect(
     }
     let untrusted =
         |error: ullage_transport::certificate_authority::TrustError| Error::Config(error.to_string());
-    let ca = Arc::new(CertificateAuthority::derive(secret).map_err(untrusted)?);
     let now = wall(&*environment.clock);
-    let credentials = Credentials::issued_by(&ca, Identity::Gateway(instance), now).map_err(untrusted)?;
+    let credentials = cas
+        .credentials(Identity::Gateway(instance), now)
+        .map_err(untrusted)?;
     let validity_clock = Arc::clone(&environment.clock);
     let credentials = credentials.with_wall_clock(Arc::new(move || wall(&*validity_clock)));
     let limits = ClientLimits {
@@ -259,7 +265,7 @@ pub fn connect(
         .with_local(environment.local_agents.clone()),
         vendor_port: Mutex::default(),
         credentials,
-        ca,
+        cas: Arc::new(cas),
         clock: Arc::clone(&environment.clock),
     })
 }
@@ -288,14 +294,37 @@ impl ClusterConnections {
         Ok(())
     }
 
-    /// Renews the certificate, refreshes the addresses of the metadata nodes and serves the vendor port,
-    /// until `stop` is cancelled.
-    pub fn run_background(&self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    /// Compares the cluster secret with that of the metadata nodes. It starts late, because a gateway with the right secret has
+    /// usually opened its session by then.
+    fn check_secret<'a>(
+        &self,
+        metad: &'a [String],
+        environment: &Environment,
+    ) -> BoxFuture<'a, Result<(), WrongSecret>> {
+        let probe = CaProbe {
+            network: Arc::clone(&environment.network),
+            wall: self.wall_clock(),
+            cas: Arc::clone(&self.cas),
+        };
+        Box::pin(async move {
+            tokio::time::sleep(PROBE_INTERVAL).await;
+            probe.check_metad(metad, metad.len()).await
+        })
+    }
+
+    fn wall_clock(&self) -> WallClock {
         let clock = Arc::clone(&self.clock);
+        Arc::new(move || wall(&*clock))
+    }
+
+    /// Renews the certificate, follows rotations of the cluster secret, refreshes the addresses of the metadata nodes and
+    /// serves the vendor port, until `stop` is cancelled.
+    pub fn run_background(&self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        let (credentials, cas, wall) = (self.credentials.clone(), Arc::clone(&self.cas), self.wall_clock());
         let renewing = keep_issued(
-            self.credentials.clone(),
-            Arc::clone(&self.ca),
-            Arc::new(move || wall(&*clock)),
+            credentials.clone(),
+            Arc::clone(&cas),
+            Arc::clone(&wall),
             stop.clone(),
         );
         let metad = Arc::clone(&self.metad);
@@ -311,6 +340,7 @@ impl ClusterConnections {
                     biased;
                     () = stop.cancelled() => {}
                     () = metad.refresh_members() => {}
+                    () = metad.follow_cas(&cas, &credentials, &wall) => {}
                 }
             };
             tokio::join!(renewing, following, serving);

@@ -16,6 +16,7 @@ from outside import outside
 from outside_vendors import outside_vendors
 from release import step
 from scheduling import scheduling
+from secret_rotation import secret_rotation
 
 
 def start_node(directory: Path) -> None:
@@ -39,6 +40,7 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "upgrade": partial(lifecycle.upgrade, directory / "released" / "helm" / "ullage"),
         "reinstall": lifecycle.reinstall,
         "root-keys": lifecycle.root_keys,
+        "secret-rotation": secret_rotation,
         "kubectl-apply": lifecycle.kubectl_apply,
         "outside": outside,
         "outside-vendors": outside_vendors,

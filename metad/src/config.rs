@@ -8,8 +8,8 @@ use ullage_model::fat::lost_after::Timeouts;
 use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
 use ullage_model::namespace::lifecycle::Day;
 use ullage_settings::format::{
-    Bool, Count, Directory, File, HttpListener, Milliseconds, Section, Size, TlsAddress, TlsAddresses,
-    TlsListener,
+    Bool, Count, Directory, File, HttpListener, Milliseconds, Section, Size, Switch, TlsAddress,
+    TlsAddresses, TlsListener,
 };
 use ullage_settings::settings;
 
@@ -60,6 +60,8 @@ pub struct MetadConfig {
     /// The size of the ballast file, which is deleted if the file system fills up anyway, so that deletes can
     /// continue. It is capped at 1/32 of the file system. 0 disables the ballast.
     pub ballast_bytes: u64,
+    /// Whether the backup may have been taken under another cluster secret.
+    pub restore_after_rotation: bool,
     /// The backup to restore if this node has no data and bootstraps the cluster.
     pub restore_from: Option<PathBuf>,
 }
@@ -128,6 +130,7 @@ impl MetadConfig {
             tick_ms: 1_000,
             free_mark_bytes: 256 * 1024 * 1024,
             ballast_bytes: 64 * 1024 * 1024,
+            restore_after_rotation: false,
             restore_from: None,
         }
     }
@@ -159,6 +162,11 @@ settings! {
         /// File with the cluster secret, created by `ullage keygen`.
         #[setting(File, required)]
         pub cluster_secret_file: PathBuf,
+        /// Restore a backup that was taken before the cluster secret was rotated. The backup's secret stays retired.
+        ///
+        /// See [restoring after a rotation](../operating/key-rotation.md#restore-after-a-rotation).
+        #[setting(Switch)]
+        pub restore_after_rotation: bool = false,
         /// File with the join key, created by `ullage keygen`. Vendor agents that have the same key need no join token.
         ///
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
@@ -423,6 +431,7 @@ impl MetadFile {
     pub fn apply_to(&self, mut config: MetadConfig) -> MetadConfig {
         config.restore_from.clone_from(&self.restore_from);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
+        config.restore_after_rotation = self.restore_after_rotation;
         let vendors = &self.vendors;
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);

@@ -10,12 +10,12 @@ use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::node::FIRST_GROUP;
 use crate::raft::{RECOVERED, Survivor, SurvivorSummary, applied_position};
-use crate::store::{Budget, DataDirectory, make_directory, sync_directory};
+use crate::store::{Budget, DataDirectory, ca_record, make_directory, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use ullage_model::fat::query;
-use ullage_transport::certificate_authority::CertificateAuthority;
+use ullage_transport::cluster_cas::ClusterCas;
 
 /// The subdirectory in which the old data is kept.
 pub const OLD_DATA_DIRECTORY: &str = "before-recovery";
@@ -37,7 +37,8 @@ pub async fn inspect(data: &Path) -> Result<SurvivorSummary, Error> {
 ///
 /// # Errors
 /// Fails as [`inspect`] does, or on a disk error. The command can then be run again.
-pub async fn recover_alone(data: &Path, ca: &CertificateAuthority) -> Result<PathBuf, Error> {
+pub async fn recover_alone(data: &Path, ca: &ClusterCas) -> Result<PathBuf, Error> {
+    ca_record::load_into(data, ca)?;
     let recovered = data.join(RECOVERED);
     let old_data = data.join(OLD_DATA_DIRECTORY);
     if !recovered.exists() || data.join(MOVED_ENTRIES[0]).exists() {
@@ -85,11 +86,7 @@ fn open(data: &Path) -> Result<DataDirectory, Error> {
     DataDirectory::open_member(data, FIRST_GROUP, &mut |_| ())
 }
 
-fn save(
-    state: &crate::store::StateSnapshot<'_>,
-    path: &Path,
-    ca: &CertificateAuthority,
-) -> Result<(), Error> {
+fn save(state: &crate::store::StateSnapshot<'_>, path: &Path, ca: &ClusterCas) -> Result<(), Error> {
     let cluster = query::cluster(state)?;
     let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
     let header = Header::new(

@@ -7,18 +7,23 @@ use crate::error::Error;
 use crate::http::{self, CallMetrics};
 use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
 use crate::raft::{GroupConfig, Peers};
-use crate::store::{Budget, DataDirectory};
+use crate::service::ca_keeper::CaKeeper;
+use crate::store::{Budget, DataDirectory, ca_record};
 use futures::future::BoxFuture;
 use prometheus::Registry;
 use rand::RngCore;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, TrustError};
+use ullage_model::fat::cluster_ca::CaRow;
+use ullage_transport::ca_probe::CaProbe;
+use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::{WallClock, keep_issued};
 use ullage_transport::expiry;
 use ullage_transport::health::{self, Health};
 use ullage_transport::identity::Identity;
@@ -64,16 +69,13 @@ pub fn run(
     stop: CancellationToken,
 ) -> BoxFuture<'_, Result<(), Error>> {
     Box::pin(async move {
-        let node = Node::start(file, environment).await?;
+        let mut node = Node::start(file, environment).await?;
         let failure = tokio::select! {
             () = stop.cancelled() => None,
             failure = node.failed() => Some(failure),
         };
         node.stop().await;
-        match failure {
-            None => Ok(()),
-            Some(reason) => Err(Error::Stopped { reason }),
-        }
+        failure.map_or(Ok(()), Err)
     })
 }
 
@@ -90,15 +92,19 @@ pub struct Node {
     ready: Arc<AtomicBool>,
     tasks: Vec<JoinHandle<()>>,
     admin_task: JoinHandle<()>,
+    wrong_secret: oneshot::Receiver<Error>,
 }
 
 impl Node {
-    /// Waits until the node has stopped permanently, because its disk failed or its state diverged from the
-    /// other replicas. Recovery needs a restart, and possibly an operator.
-    async fn failed(&self) -> String {
+    /// Waits until the node has stopped permanently, because its secret is wrong, its disk failed or its state
+    /// diverged from the other replicas. Recovery needs a restart, and possibly an operator.
+    async fn failed(&mut self) -> Error {
         loop {
-            if let Some(failure) = self.metad.failure() {
-                return failure;
+            if let Some(reason) = self.metad.failure() {
+                return Error::Stopped { reason };
+            }
+            if let Ok(error) = self.wrong_secret.try_recv() {
+                return error;
             }
             tokio::time::sleep(FAILURE_POLL_INTERVAL).await;
         }
@@ -111,8 +117,7 @@ impl Node {
     /// Fails if a setting, the cluster secret or the data directory is invalid, or an address is in use.
     pub fn start(file: &MetadFile, environment: Environment) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
-            let secret = ClusterSecret::read(&file.cluster_secret_file).map_err(secret_error)?;
-            let ca = Arc::new(CertificateAuthority::derive(&secret).map_err(secret_error)?);
+            let ca = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
             Self::start_with_ca(file, ca, environment).await
         })
     }
@@ -120,7 +125,7 @@ impl Node {
     /// Like [`Node::start`], but uses `ca` as the cluster's CA.
     pub fn start_with_ca(
         file: &MetadFile,
-        ca: Arc<CertificateAuthority>,
+        ca: ClusterCas,
         environment: Environment,
     ) -> BoxFuture<'_, Result<Self, Error>> {
         Box::pin(async move {
@@ -134,7 +139,7 @@ impl Node {
                 data,
                 registry,
             } = environment;
-            let mut config = file.node();
+            let (mut config, ca) = (file.node(), Arc::new(ca));
             if let Some(path) = &file.join_key_file {
                 JoinKey::read_for(path, &ca).map_err(|error| Error::Setting {
                     key: "join_key_file",
@@ -155,8 +160,10 @@ impl Node {
                 // A simulated disk does not fill up.
                 (config.free_mark_bytes, config.ballast_bytes) = (0, 0);
             }
+            let data_path = data.path().to_owned();
+            let record = ca_record::load_into(&data_path, &ca)?;
             let identity = Identity::Metad(data.identity().node);
-            let credentials = Credentials::issued_by(&ca, identity, wall()).map_err(secret_error)?;
+            let credentials = ca.credentials(identity, wall()).map_err(secret_error)?;
             let credentials = credentials.with_wall_clock(Arc::clone(&wall));
             expiry::register_credentials_expiry(&registry, "metad", &credentials).map_err(|error| {
                 Error::Setting {
@@ -164,7 +171,7 @@ impl Node {
                     reason: error.to_string(),
                 }
             })?;
-            let client = Client::new(network, credentials.clone(), ClientLimits::default());
+            let client = Client::new(Arc::clone(&network), credentials.clone(), ClientLimits::default());
             let parts = MetadParts {
                 data,
                 budget: budget.unwrap_or_else(|| {
@@ -188,20 +195,26 @@ impl Node {
             };
             let metrics = CallMetrics::new(&registry)?;
             let metad = Metad::assemble(config, parts).await?;
+            let router = http::router(&metad, metrics);
+            let keeper = CaKeeper {
+                metad: Arc::clone(&metad),
+                probe: CaProbe {
+                    network,
+                    wall,
+                    cas: ca,
+                },
+                credentials: credentials.clone(),
+                data: data_path,
+                peers: file.peers.clone(),
+            };
             let (serving, admin) = (CancellationToken::new(), CancellationToken::new());
             let ready = Arc::new(AtomicBool::new(false));
             let health = health_of(&metad, &ready, registry);
-            let router = http::router(&metad, metrics);
+            let (failed, wrong_secret) = oneshot::channel();
             let limits = ServerLimits::default();
             let tasks = vec![
-                tokio::spawn(serve(
-                    listener,
-                    credentials.clone(),
-                    router,
-                    limits,
-                    serving.clone(),
-                )),
-                tokio::spawn(keep_issued(credentials, ca, wall, serving.clone())),
+                tokio::spawn(serve(listener, credentials, router, limits, serving.clone())),
+                tokio::spawn(keep_certified(keeper, record, failed, serving.clone())),
                 tokio::spawn(await_ready(
                     Arc::clone(&metad),
                     Arc::clone(&ready),
@@ -216,6 +229,7 @@ impl Node {
                 ready,
                 tasks,
                 admin_task,
+                wrong_secret,
             })
         })
     }
@@ -242,6 +256,7 @@ impl Node {
                 ready,
                 tasks,
                 admin_task,
+                ..
             } = self;
             ready.store(false, Ordering::Release);
             metad.step_down(LEADERSHIP_TRANSFER_TIMEOUT).await;
@@ -298,6 +313,23 @@ fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) ->
         )
     })
     .with_liveness(move || to_result(is_live(), "a component of this node has stopped"))
+}
+
+/// Renews the node's certificates and follows rotations of the secret. Reports a wrong secret to `failed`.
+async fn keep_certified(
+    keeper: CaKeeper,
+    record: Option<CaRow>,
+    failed: oneshot::Sender<Error>,
+    stop: CancellationToken,
+) {
+    let CaProbe { cas, wall, .. } = keeper.probe.clone();
+    let renewing = keep_issued(keeper.credentials.clone(), cas, wall, stop);
+    tokio::select! {
+        biased;
+        () = renewing => {}
+        // The receiver is gone only if the node is already stopping.
+        error = Box::pin(keeper.run(record)) => drop(failed.send(error)),
+    }
 }
 
 /// Marks the node as ready once it has caught up with its cluster.

@@ -302,6 +302,8 @@ pub enum Command {
         /// The vendors of the other shards that were read.
         other_sources: Vec<VendorId>,
     },
+    /// Records or rotates the cluster's CA. Requires format level 7.
+    ChangeCa(crate::fat::cluster_ca::CaChange),
 }
 
 impl Command {
@@ -339,6 +341,7 @@ impl Command {
             Self::Lifecycle(_) => FEATURES_LEVEL,
             Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
+            Self::ChangeCa(_) => crate::fat::cluster_ca::CA_LEVEL,
             Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
             Self::SetLostAfter { .. } => crate::fat::lost_after::LOST_AFTER_LEVEL,
             _ => 1,
@@ -404,6 +407,7 @@ impl Command {
             | Self::ExpireHistory
             | Self::Lifecycle(_)
             | Self::ReadmitVendor(_)
+            | Self::ChangeCa(_)
             | Self::AddRebuiltShard { .. }
             | Self::ChangeDeparture { .. } => false,
         }

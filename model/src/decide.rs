@@ -196,6 +196,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             less,
             more,
         } => fat::reservation::relocate(step, *reservation, less, more),
+        Command::ChangeCa(change) => fat::cluster_ca::change(step, *change),
         Command::SetLostAfter { vendor, offline_ms } => fat::lost_after::set(step, *vendor, *offline_ms),
         Command::ControlMoves { kind, change } => fat::move_controls::change(step, *kind, *change),
         Command::CloseLedgerPeriods { now } => fat::ledger::settle(step, *now),

@@ -99,6 +99,8 @@ codes! {
     ClassDegraded = "class_degraded", Warning, unhealthy: true;
     /// Little free space is left.
     SpaceLow = "space_low", Warning, unhealthy: false;
+    /// The old cluster secret is still accepted, or services are still configured with two secrets.
+    SecretRotationUnfinished = "secret_rotation_unfinished", Warning, unhealthy: false;
     /// No gateway has a session, so no S3 request is served.
     NoGateway = "no_gateway", Critical, unhealthy: true;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.

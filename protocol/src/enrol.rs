@@ -5,6 +5,8 @@
 use crate::agent::RegisterReply;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use ullage_model::codec::{extends, follows};
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::Digest;
 use ullage_model::signature::Signature;
@@ -54,7 +56,23 @@ pub struct EnrolReply {
     pub authority: Bytes,
     /// The current addresses of the metadata nodes.
     pub metad: Vec<String>,
+    /// During a rotation of the cluster secret: the vendor's certificate from the new CA, and that CA's certificate.
+    pub next: Option<(Bytes, Bytes)>,
+    /// The CAs that the cluster has retired.
+    pub retired: Vec<Fingerprint>,
 }
+
+/// [`EnrolReply`] at format level 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnrolReply1 {
+    pub registered: RegisterReply,
+    pub certificate: Bytes,
+    pub authority: Bytes,
+    pub metad: Vec<String>,
+}
+
+extends!(EnrolReply1 { registered, certificate, authority, metad } by EnrolReply { next: None, retired: Vec::new() });
+follows!(EnrolReply after EnrolReply1, level 7);
 
 /// An operator's request to invite a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -182,7 +200,7 @@ impl std::fmt::Debug for InviteReply {
 ullage_model::codec::versioned!(
     JoinToken,
     EnrolRequest,
-    EnrolReply,
+    EnrolReply1 as "EnrolReply",
     InviteRequest,
     InviteReply,
     JoinRequest,

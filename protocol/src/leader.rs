@@ -84,6 +84,7 @@ impl RetryPolicy {
             | routes::REPORT_DAMAGED
             | routes::REACHABILITY
             | routes::INVITE
+            | routes::CA_ROTATION
             | routes::ADDRESS_CHECKS
             | routes::CHECK_ADDRESSES
             | routes::DEPARTURE

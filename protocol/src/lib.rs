@@ -10,6 +10,7 @@ pub mod aes_gcm;
 pub mod agent;
 pub mod audit;
 pub mod chunk;
+pub mod cluster_ca;
 pub mod disks;
 pub mod enrol;
 pub mod erasure;

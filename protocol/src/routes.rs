@@ -47,6 +47,10 @@ pub const MEMBERS: &str = "/v1/members";
 pub const INVITE: &str = "/v1/invite";
 /// `EmptyMessage` → `RepairStatusReply`. Served by the leader.
 pub const REPAIR_STATUS: &str = "/v1/upkeep";
+/// `RotationRequest` → `RotationStatus`.
+pub const CA_ROTATION: &str = "/v1/ca/rotation";
+/// `CaReport` → `CaReply`. Vendors call it too.
+pub const CA_REPORT: &str = "/v1/ca/report";
 /// `ScrubRequest` → `ScrubResponse`.
 pub const SCRUB: &str = "/v1/scrub";
 /// `ReachabilityReport` → `EmptyMessage`.

@@ -13,6 +13,8 @@ mod admin;
 mod checkouts;
 #[path = "golden/choice.rs"]
 mod choice;
+#[path = "golden/cluster_ca.rs"]
+mod cluster_ca;
 #[path = "golden/commands.rs"]
 mod commands;
 #[path = "golden/encryption.rs"]

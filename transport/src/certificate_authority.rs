@@ -13,7 +13,10 @@ use rcgen::{
 use std::fmt;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use ullage_model::text;
 use zeroize::Zeroizing;
+
+pub use ullage_model::fat::cluster_ca::Fingerprint;
 
 /// The HKDF info string for deriving the CA key.
 const KEY_INFO: &[u8] = b"ullage cluster authority v1";
@@ -47,14 +50,41 @@ impl ClusterSecret {
         Self(Zeroizing::new(bytes))
     }
 
-    /// Reads a file created by `ullage keygen`.
+    /// Reads the first secret in a file created by `ullage keygen`.
     ///
     /// # Errors
     /// If the file cannot be read, is readable by other users, or has the wrong format.
     pub fn read(path: &Path) -> Result<Self, TrustError> {
-        let bytes = secret_file::read_key(path, "cluster_secret")
-            .map_err(|reason| unusable("the cluster secret", reason))?;
-        Ok(Self(bytes))
+        Self::read_all(path).map(|(first, _)| first)
+    }
+
+    /// Like [`ClusterSecret::read`], but also returns the second secret that the file has during a rotation.
+    pub(crate) fn read_all(path: &Path) -> Result<(Self, Option<Self>), TrustError> {
+        const EXPECTED: &str = "expected 64 hexadecimal digits, as written by `ullage keygen`";
+        let what = "the cluster secret";
+        let invalid = |reason: &str| unusable(what, format!("{}: {reason}", path.display()));
+        let content =
+            secret_file::read_named(path, "cluster_secret").map_err(|reason| unusable(what, reason))?;
+        let mut secrets: Vec<Self> = Vec::new();
+        for (number, line) in (1_u64..).zip(content.lines().map(text::trimmed)) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let mut secret = Self::new([0; 32]);
+            hex::decode_to_slice(line, secret.0.as_mut_slice())
+                .map_err(|_| invalid(&format!("{EXPECTED}, in line {number}")))?;
+            if secrets.iter().all(|other| other.0 != secret.0) {
+                secrets.push(secret);
+            }
+        }
+        match secrets.as_slice() {
+            [] => Err(invalid(EXPECTED)),
+            [only] => Ok((only.clone(), None)),
+            [first, second] => Ok((first.clone(), Some(second.clone()))),
+            _ => Err(invalid(
+                "it has more than two secrets; keep only the current one and the new one",
+            )),
+        }
     }
 }
 
@@ -65,18 +95,11 @@ impl fmt::Debug for ClusterSecret {
     }
 }
 
-/// The SHA-256 digest of the CA certificate. Join tokens pin it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Fingerprint(pub [u8; 32]);
-
-impl Fingerprint {
-    /// Computes the fingerprint of a DER-encoded certificate.
-    #[must_use]
-    pub fn of(der: &[u8]) -> Self {
-        let mut bytes = [0; 32];
-        bytes.copy_from_slice(digest::digest(&digest::SHA256, der).as_ref());
-        Self(bytes)
-    }
+/// Computes the fingerprint of a DER-encoded CA certificate.
+pub(crate) fn fingerprint_of(der: &[u8]) -> Fingerprint {
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(digest::digest(&digest::SHA256, der).as_ref());
+    Fingerprint(bytes)
 }
 
 /// The cluster's CA.
@@ -152,7 +175,7 @@ impl CertificateAuthority {
     /// Returns the fingerprint that join tokens pin.
     #[must_use]
     pub fn fingerprint(&self) -> Fingerprint {
-        Fingerprint::of(&self.certificate)
+        fingerprint_of(&self.certificate)
     }
 
     /// Issues a certificate for `identity` and the public key `spki` (a DER `SubjectPublicKeyInfo`, as in an

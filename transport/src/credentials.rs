@@ -1,6 +1,7 @@
 //! A service's TLS credentials, which are renewed while it runs.
 
-use crate::certificate_authority::{CertificateAuthority, Fingerprint, TrustError, unusable};
+use crate::certificate_authority::{CertificateAuthority, Fingerprint, TrustError, fingerprint_of, unusable};
+use crate::cluster_cas::ClusterCas;
 use crate::identity::{Identity, of_certificate};
 use crate::tls;
 use aws_lc_rs::rand::SystemRandom;
@@ -8,8 +9,9 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use futures::future::BoxFuture;
 use std::error::Error;
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
@@ -46,6 +48,14 @@ pub type WallClock = Arc<dyn Fn() -> SystemTime + Send + Sync>;
 pub struct Chain {
     pub leaf: Vec<u8>,
     pub ca: Vec<u8>,
+}
+
+impl Chain {
+    /// Returns the fingerprint of the CA.
+    #[must_use]
+    pub fn fingerprint(&self) -> Fingerprint {
+        fingerprint_of(&self.ca)
+    }
 }
 
 /// An Ed25519 key pair for TLS, for which a certificate can be requested.
@@ -106,10 +116,11 @@ impl fmt::Debug for TlsKey {
 }
 
 /// A service's certificate and key, and the CA that it trusts. Clones share state, so a renewal applies to
-/// all connections opened afterwards.
+/// all connections opened afterwards. Open connections are closed when the peer's CA is no longer trusted, and are
+/// replaced when this service gets a certificate from another CA.
 #[derive(Clone)]
 pub struct Credentials {
-    current: Arc<Mutex<Arc<CredentialsSnapshot>>>,
+    current: watch::Sender<Arc<CredentialsSnapshot>>,
     /// The clock against which certificate validity is checked. `None` means the system clock.
     wall: Option<WallClock>,
 }
@@ -118,6 +129,8 @@ pub struct Credentials {
 #[derive(Clone)]
 pub(crate) struct CredentialsSnapshot {
     pub(crate) identity: Option<Identity>,
+    /// The trusted CAs. A service with an identity has a certificate from each. Empty if servers are not verified.
+    cas: Vec<Fingerprint>,
     renew_at: SystemTime,
     valid_until: Option<SystemTime>,
     pub(crate) client: Arc<rustls::ClientConfig>,
@@ -144,34 +157,50 @@ impl Credentials {
     /// # Errors
     /// If the chain, the key and the fingerprint do not match.
     pub fn enrolled(key: TlsKey, chain: &Chain, authority: Fingerprint) -> Result<Self, TrustError> {
-        let what = "invalid certificate";
-        if Fingerprint::of(&chain.ca) != authority {
+        if chain.fingerprint() != authority {
             return Err(unusable(
                 "the CA certificate",
                 "it does not match the pinned fingerprint",
             ));
         }
+        Self::from_chains(&key, std::slice::from_ref(chain))
+    }
+
+    /// Builds credentials that present all `chains` and trust their CAs, which the caller must have authenticated.
+    ///
+    /// # Errors
+    /// If there is no chain, or the chains are not all for `key` and the same identity.
+    pub fn from_chains(key: &TlsKey, chains: &[Chain]) -> Result<Self, TrustError> {
+        let what = "invalid certificate";
+        let chain = chains.first().ok_or_else(|| unusable(what, "it is missing"))?;
+        let cas: Vec<_> = chains.iter().map(Chain::fingerprint).collect();
         let identity = of_certificate(&chain.leaf)?;
-        let (from, until) = validity(&chain.leaf, &key)?;
+        let (from, until) = validity(&chain.leaf, key)?;
         let middle = from
             + until
                 .duration_since(from)
                 .map_err(|error| unusable(what, error))?
                 / 2;
-        tls::verify_chain(chain, middle)?;
+        tls::verify_chains(chains, middle)?;
         Ok(Self::from_snapshot(CredentialsSnapshot {
             identity: Some(identity),
             renew_at: middle,
             valid_until: Some(until),
-            client: Arc::new(tls::client(Some((&key, chain)), Some(authority))?),
-            server: Some(Arc::new(tls::server(&key, chain)?)),
+            client: Arc::new(tls::client(Some((key, chains)), Some(cas.clone()))?),
+            server: Some(Arc::new(tls::server(key, chains)?)),
+            cas,
         }))
     }
 
     /// Creates credentials without an identity, for a vendor that is enrolling. The server's certificate must
     /// be issued by the pinned CA.
     pub fn anonymous(authority: Fingerprint) -> Result<Self, TrustError> {
-        Self::without_identity(Some(authority))
+        Self::anonymous_trusting(vec![authority])
+    }
+
+    /// Like [`Credentials::anonymous`], but the server's certificate may be issued by any of `cas`.
+    pub fn anonymous_trusting(cas: Vec<Fingerprint>) -> Result<Self, TrustError> {
+        Self::without_identity(Some(cas))
     }
 
     /// Creates credentials with neither an identity nor a pinned CA, so the server is not authenticated. Use
@@ -181,12 +210,13 @@ impl Credentials {
         Self::without_identity(None)
     }
 
-    fn without_identity(authority: Option<Fingerprint>) -> Result<Self, TrustError> {
+    fn without_identity(trusted: Option<Vec<Fingerprint>>) -> Result<Self, TrustError> {
         Ok(Self::from_snapshot(CredentialsSnapshot {
             identity: None,
+            cas: trusted.clone().unwrap_or_default(),
             renew_at: UNIX_EPOCH,
             valid_until: None,
-            client: Arc::new(tls::client(None, authority)?),
+            client: Arc::new(tls::client(None, trusted)?),
             server: None,
         }))
     }
@@ -206,7 +236,31 @@ impl Credentials {
             Some(wall) => Arc::new(newer.current().with_clock(wall)),
             None => newer.current(),
         };
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = newer;
+        self.current.send_replace(newer);
+    }
+
+    /// Returns the trusted CAs.
+    #[must_use]
+    pub fn cas(&self) -> Vec<Fingerprint> {
+        self.current().cas.clone()
+    }
+
+    /// Waits until none of the CAs that have certified a peer is trusted. Never returns for a peer without a certificate.
+    pub(crate) async fn until_distrusted(&self, peer_cas: &[Fingerprint]) {
+        self.until(|now| {
+            !peer_cas.is_empty() && !now.cas.is_empty() && !peer_cas.iter().any(|ca| now.cas.contains(ca))
+        })
+        .await;
+    }
+
+    /// Waits until this service uses a CA that `earlier` lacks.
+    pub(crate) async fn until_ca_added(&self, earlier: &CredentialsSnapshot) {
+        self.until(|now| now.adds_ca_to(earlier)).await;
+    }
+
+    async fn until(&self, condition: impl Fn(&CredentialsSnapshot) -> bool) {
+        // This cannot fail, because `self` keeps the channel open.
+        drop(self.current.subscribe().wait_for(|now| condition(now)).await);
     }
 
     #[must_use]
@@ -228,21 +282,24 @@ impl Credentials {
     }
 
     pub(crate) fn current(&self) -> Arc<CredentialsSnapshot> {
-        self.current
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.current.borrow().clone()
     }
 
     fn from_snapshot(current: CredentialsSnapshot) -> Self {
         Self {
-            current: Arc::new(Mutex::new(Arc::new(current))),
+            current: watch::Sender::new(Arc::new(current)),
             wall: None,
         }
     }
 }
 
 impl CredentialsSnapshot {
+    /// Whether a connection that was opened with `earlier` lacks one of these certificates, and so would not survive the
+    /// retirement of the old CA.
+    pub(crate) fn adds_ca_to(&self, earlier: &Self) -> bool {
+        self.cas.iter().any(|ca| !earlier.cas.contains(ca))
+    }
+
     fn with_clock(&self, wall: &WallClock) -> Self {
         let mut client = rustls::ClientConfig::clone(&self.client);
         client.time_provider = tls::time_provider(wall);
@@ -324,7 +381,7 @@ where
 /// Like [`keep_renewed`], for a holder of the cluster secret, which issues its own certificates.
 pub async fn keep_issued(
     credentials: Credentials,
-    authority: Arc<CertificateAuthority>,
+    cas: Arc<ClusterCas>,
     wall: WallClock,
     stop: CancellationToken,
 ) {
@@ -334,7 +391,7 @@ pub async fn keep_issued(
     };
     let now = wall.clone();
     let renew = move || -> BoxFuture<'static, RenewalResult> {
-        let issued = Credentials::issued_by(&authority, identity, now());
+        let issued = cas.credentials(identity, now());
         Box::pin(async move { issued.map_err(Into::into) })
     };
     keep_renewed(credentials, wall, stop, renew).await;
@@ -378,7 +435,7 @@ mod tests {
         );
         let keeper = tokio::spawn(keep_issued(
             credentials.clone(),
-            authority,
+            Arc::new(authority.into()),
             wall.clone(),
             stop.clone(),
         ));

@@ -4,6 +4,7 @@
 //! has no valid proof for either, and an intercepted proof is useless.
 
 use crate::certificate_authority::{CertificateAuthority, ClusterSecret, TrustError, unusable};
+use crate::cluster_cas::ClusterCas;
 use crate::secret_file;
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 use rustls::ConnectionCommon;
@@ -57,15 +58,15 @@ impl JoinKey {
         Ok(Self(bytes))
     }
 
-    /// Like [`JoinKey::read`], for a node of `authority`'s cluster. Vendors must never have the cluster
+    /// Like [`JoinKey::read`], for a node that uses `cas`. Vendors must never have the cluster
     /// secret.
     ///
     /// # Errors
     /// As for [`JoinKey::read`], and if the file contains the cluster secret.
-    pub fn read_for(path: &Path, authority: &CertificateAuthority) -> Result<Self, TrustError> {
+    pub fn read_for(path: &Path, cas: &ClusterCas) -> Result<Self, TrustError> {
         let key = Self::read(path)?;
         let derived = CertificateAuthority::derive(&ClusterSecret::new(*key.0))?;
-        if derived.fingerprint() == authority.fingerprint() {
+        if cas.configured().contains(&derived.fingerprint()) {
             let reason = "this is the cluster secret, which vendors must not have; create a separate join key with `ullage keygen`";
             return Err(unusable("the join key", format!("{}: {reason}", path.display())));
         }
@@ -128,7 +129,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::{Binding, JoinKey};
-    use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
+    use crate::certificate_authority::ClusterSecret;
+    use crate::cluster_cas::ClusterCas;
     use std::os::unix::fs::PermissionsExt;
     use zeroize::Zeroizing;
 
@@ -158,11 +160,11 @@ mod tests {
     fn rejects_cluster_secret_and_short_keys_as_join_key() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("join-key");
-        let authority = CertificateAuthority::derive(&ClusterSecret::new([7; 32])).unwrap();
+        let cas = ClusterCas::derive(&ClusterSecret::new([7; 32]), None).unwrap();
         let read = |text: String| {
             std::fs::write(&path, text).unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
-            JoinKey::read_for(&path, &authority).map_err(|error| error.to_string())
+            JoinKey::read_for(&path, &cas).map_err(|error| error.to_string())
         };
         let key = read(format!("{}\n", "08".repeat(32))).unwrap();
         assert_eq!(*key.0, [8; 32]);

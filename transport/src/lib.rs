@@ -5,8 +5,10 @@
 mod activity;
 pub mod api;
 mod body;
+pub mod ca_probe;
 pub mod certificate_authority;
 pub mod client;
+pub mod cluster_cas;
 pub mod credentials;
 mod drain_rate;
 pub mod expiry;

@@ -8,8 +8,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
-use ullage_protocol::leader::{Attempts, CallFailure, MetadAddresses, NextAttempt, RetryPolicy};
+use ullage_protocol::cluster_ca::{CaReply, CaReport};
+use ullage_protocol::leader::{ATTEMPT_MS, Attempts, CallFailure, MetadAddresses, NextAttempt, RetryPolicy};
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::routes;
 
 /// Returns random numbers for retry jitter.
 pub type Random = Box<dyn Fn() -> u64 + Send + Sync>;
@@ -62,12 +64,32 @@ impl MetadNodes {
         })
     }
 
+    /// Changes `interval` by up to a half in either direction, so that services that started together do not call together.
+    #[must_use]
+    pub fn with_jitter(&self, interval: Duration) -> Duration {
+        let [low, high, ..] = (self.random)().to_le_bytes();
+        interval / 2 + interval * u32::from(u16::from_le_bytes([low, high])) / (1 << 16)
+    }
+
     fn target(&self, address: String) -> Target {
         Target {
             address,
             expect: Expect::AnyMetad,
             channel: self.channel,
         }
+    }
+
+    /// Reports this service's CAs to the node that is tried first. A failure is only logged, and does not affect which node other
+    /// calls use, because reports are periodic and older releases lack the route.
+    pub async fn report_cas(&self, report: &CaReport) -> Option<CaReply> {
+        let address = self.addresses().first()?.to_owned();
+        let (target, timeout) = (self.target(address), Duration::from_millis(ATTEMPT_MS));
+        let call = self
+            .client
+            .call::<_, _, MetadError>(&target, routes::CA_REPORT, report, timeout);
+        call.await
+            .inspect_err(|error| tracing::debug!(%error, "cannot report this service's CAs"))
+            .ok()
     }
 
     /// Sends the request to one node after another, as the retry policy directs, for at most `total_timeout`.

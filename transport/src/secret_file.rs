@@ -77,8 +77,12 @@ fn values(text: &str, name: &str) -> Result<Zeroizing<String>, String> {
     let mut values = Zeroizing::new(String::with_capacity(text.len() + 1));
     for (number, line) in (1_u64..).zip(text.lines().map(text::trimmed)) {
         match entry(line) {
-            // There are two KEKs during a rotation.
-            Some((found, _)) if found == name && name != "kek" && !values.trim().is_empty() => {
+            // There are two KEKs or cluster secrets during a rotation.
+            Some((found, _))
+                if found == name
+                    && !matches!(name, "kek" | "cluster_secret")
+                    && !values.trim().is_empty() =>
+            {
                 return Err(format!("line {number} sets {name} a second time"));
             }
             Some((found, value)) if found == name => values.push_str(value),

@@ -2,7 +2,7 @@
 
 use crate::activity::{Activity, ObservedStream};
 use crate::body::ResponseBody;
-use crate::credentials::Credentials;
+use crate::credentials::{Credentials, CredentialsSnapshot};
 use crate::flow_control::{FRAME_BYTES, STREAM_WINDOW_BYTES, STREAMS, connection_window};
 use crate::handshakes::Handshakes;
 use crate::identity::Peer;
@@ -21,9 +21,11 @@ use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use std::net::SocketAddr;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
+use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
@@ -47,6 +49,9 @@ const STARTED_HANDSHAKE_FACTOR: u32 = 3;
 /// hyper would close a connection whose ping is late even while data flows, so [`Activity::wait_until_dead`]
 /// decides instead.
 const PING_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// How long a connection still takes new requests after this service has got a certificate from another CA. A reversed
+/// connection is replaced in that time.
+pub const RECONNECT_DELAY: Duration = Duration::from_secs(3);
 /// The delay after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
@@ -189,7 +194,8 @@ struct Server {
 
 impl Server {
     async fn connection(&self, stream: BoxStream, from: SocketAddr) {
-        let Some(config) = self.credentials.current().server.clone() else {
+        let presented = self.credentials.current();
+        let Some(config) = presented.server.clone() else {
             tracing::warn!(%from, "rejected a connection: this service has no certificate yet");
             return;
         };
@@ -220,6 +226,7 @@ impl Server {
                 return tracing::debug!(%from, %error, "rejected a connection: the client certificate has no valid identity");
             }
         };
+        let peer_cas = tls::peer_cas(stream.get_ref().1.peer_certificates());
         let _anonymous = match peer {
             Peer::Authenticated(_) => None,
             Peer::Anonymous => match self.anonymous.try_acquire() {
@@ -256,34 +263,52 @@ impl Server {
         });
         let stream = TokioIo::new(Unbuffered::new(stream, activity.clone()));
         let connection = self.http(peer, &activity.link).serve_connection(stream, service);
-        let mut connection = std::pin::pin!(connection);
-        let lifetime_expired = async {
-            match peer {
-                Peer::Anonymous => sleep(ANONYMOUS_LIFETIME).await,
-                Peer::Authenticated(_) => std::future::pending().await,
-            }
-        };
+        let connection = pin!(connection);
+        let shutdown = http2::Connection::graceful_shutdown;
         let served = tokio::select! {
-            served = connection.as_mut() => Some(served),
-            () = self.stop.cancelled() => None,
-            () = lifetime_expired => None,
+            biased;
+            () = self.credentials.until_distrusted(&peer_cas) => return tracing::info!(%from, %peer, "the client's CA was retired; closing the connection"),
+            served = self.serve_until_closed(connection, shutdown, peer, &presented) => served,
             () = activity.wait_until_dead(self.limits.keep_alive) => return tracing::debug!(%from, %peer, "keep-alive timed out; closing the connection"),
         };
-        let served = match served {
-            Some(served) => served,
-            None => {
-                connection.as_mut().graceful_shutdown();
-                match timeout(self.limits.drain, connection).await {
-                    Ok(served) => served,
-                    Err(_) => {
-                        return tracing::debug!(%from, %peer, "drain timeout expired; aborting the connection's remaining requests");
-                    }
-                }
-            }
+        let Ok(served) = served else {
+            return tracing::debug!(%from, %peer, "drain timeout expired; aborting the connection's remaining requests");
         };
         if let Err(error) = served {
             tracing::debug!(%from, %peer, %error, "connection failed");
         }
+    }
+
+    /// Drives `connection`, and calls `shutdown` when it should take no further requests.
+    async fn serve_until_closed<C: Future>(
+        &self,
+        mut connection: Pin<&mut C>,
+        shutdown: fn(Pin<&mut C>),
+        peer: Peer,
+        presented: &CredentialsSnapshot,
+    ) -> Result<C::Output, Elapsed> {
+        let outdated = async {
+            match peer {
+                Peer::Anonymous => sleep(ANONYMOUS_LIFETIME).await,
+                Peer::Authenticated(_) => {
+                    self.credentials.until_ca_added(presented).await;
+                    sleep(RECONNECT_DELAY).await;
+                }
+            }
+        };
+        tokio::select! {
+            served = connection.as_mut() => return Ok(served),
+            () = self.stop.cancelled() => {}
+            () = outdated => {}
+        }
+        shutdown(connection.as_mut());
+        // A service's transfers may take as long as they need, unless the server stops.
+        if peer != Peer::Anonymous
+            && let Some(served) = self.stop.run_until_cancelled(connection.as_mut()).await
+        {
+            return Ok(served);
+        }
+        timeout(self.limits.drain, connection).await
     }
 
     /// Returns `None` for a reversed connection, which now belongs to the adopter.

@@ -1,8 +1,11 @@
 //! TLS configuration: version 1.3 only, no session resumption, and certificates verified against the
 //! cluster's CA and the wall clock. Host names are ignored: a certificate contains an identity, which the
 //! caller checks.
+//!
+//! A peer sends its certificate followed by that of its CA. During a rotation of the cluster secret it sends a second such pair
+//! for the same key and identity. Every pair must be valid, and one of the CAs must be trusted.
 
-use crate::certificate_authority::{Fingerprint, TrustError, unusable};
+use crate::certificate_authority::{Fingerprint, TrustError, fingerprint_of, unusable};
 use crate::credentials::{Chain, TlsKey, WallClock};
 use crate::identity::{Identity, of_certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -10,7 +13,7 @@ use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ParsedCertificate};
 use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, RootCertStore,
@@ -20,6 +23,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use ullage_protocol::aes_gcm::Library;
+use ullage_protocol::cluster_ca::CAS_MAX;
 
 /// The limit on encrypted bytes buffered per connection. It fits the largest HTTP/2 frame, so that the frame
 /// is written with one system call. The rustls default is 64 KiB.
@@ -69,22 +73,22 @@ pub(crate) fn handshake_failure(error: &std::io::Error) -> String {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     match cause {
         Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) => {
-            "the server's certificate was not issued by this cluster's CA; check that the cluster secrets are the same".to_owned()
+            "the server's certificate was not issued by this cluster's CA; check that the cluster secrets are the same, or set `cluster_ca` on a vendor that has missed a rotation of the secret".to_owned()
         }
         _ => format!("TLS handshake failed: {error}"),
     }
 }
 
-/// Builds a client configuration, with or without a certificate. Without an `authority`, any CA is accepted,
+/// Builds a client configuration, with or without a certificate. Without `trusted`, any CA is accepted,
 /// and the server must be authenticated in another way.
 pub(crate) fn client(
-    own: Option<(&TlsKey, &Chain)>,
-    authority: Option<Fingerprint>,
+    own: Option<(&TlsKey, &[Chain])>,
+    trusted: Option<Vec<Fingerprint>>,
 ) -> Result<ClientConfig, TrustError> {
     let what = "cannot configure the TLS client";
     let provider = provider();
-    let verifier = ServerVerifier {
-        authority,
+    let verifier = PeerVerifier {
+        trusted,
         algorithms: provider.signature_verification_algorithms,
     };
     let builder = ClientConfig::builder_with_provider(provider)
@@ -93,8 +97,8 @@ pub(crate) fn client(
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
     let mut config = match own {
-        Some((key, chain)) => builder
-            .with_client_auth_cert(certificates(chain), private(key))
+        Some((key, chains)) => builder
+            .with_client_auth_cert(certificates(chains), private(key))
             .map_err(|error| unusable(what, error))?,
         None => builder.with_no_client_auth(),
     };
@@ -106,18 +110,18 @@ pub(crate) fn client(
 
 /// Builds a server configuration. The server also sends the CA certificate, for callers that know only its
 /// fingerprint.
-pub(crate) fn server(key: &TlsKey, chain: &Chain) -> Result<ServerConfig, TrustError> {
+pub(crate) fn server(key: &TlsKey, chains: &[Chain]) -> Result<ServerConfig, TrustError> {
     let what = "cannot configure the TLS server";
     let provider = provider();
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(chain)?), provider.clone())
-        .allow_unauthenticated()
-        .build()
-        .map_err(|error| unusable(what, error))?;
+    let verifier = PeerVerifier {
+        trusted: Some(chains.iter().map(Chain::fingerprint).collect()),
+        algorithms: provider.signature_verification_algorithms,
+    };
     let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| unusable(what, error))?
-        .with_client_cert_verifier(Arc::new(ClientVerifier(verifier)))
-        .with_single_cert(certificates(chain), private(key))
+        .with_client_cert_verifier(Arc::new(verifier))
+        .with_single_cert(certificates(chains), private(key))
         .map_err(|error| unusable(what, error))?;
     config.alpn_protocols = vec![H2.to_vec()];
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -142,18 +146,29 @@ pub(crate) fn time_provider(wall: &WallClock) -> Arc<dyn TimeProvider> {
     Arc::new(Wall(wall.clone()))
 }
 
-/// Verifies that the leaf of `chain` is signed by its CA and is valid at `now`.
-pub(crate) fn verify_chain(chain: &Chain, now: SystemTime) -> Result<(), TrustError> {
+/// Verifies `chains` as a peer that trusts their CAs would at `now`.
+pub(crate) fn verify_chains(chains: &[Chain], now: SystemTime) -> Result<(), TrustError> {
     let what = "invalid certificate";
     let since = now
         .duration_since(UNIX_EPOCH)
         .map_err(|error| unusable(what, error))?;
-    let leaf = CertificateDer::from(chain.leaf.as_slice());
-    let parsed = ParsedCertificate::try_from(&leaf).map_err(|error| unusable(what, error))?;
-    let algorithms = provider().signature_verification_algorithms;
-    let now = UnixTime::since_unix_epoch(since);
-    verify_server_cert_signed_by_trust_anchor(&parsed, &roots(chain)?, &[], now, algorithms.all)
+    let verifier = PeerVerifier {
+        trusted: None,
+        algorithms: provider().signature_verification_algorithms,
+    };
+    let certificates = certificates(chains);
+    let (leaf, others) = certificates
+        .split_first()
+        .ok_or_else(|| unusable(what, "it is missing"))?;
+    verifier
+        .verify(leaf, others, UnixTime::since_unix_epoch(since))
         .map_err(|error| unusable(what, error))
+}
+
+/// Returns the CAs that have certified the peer of a completed handshake, including those that are not trusted.
+pub(crate) fn peer_cas(certificates: Option<&[CertificateDer<'_>]>) -> Vec<Fingerprint> {
+    let cas = certificates.unwrap_or_default().iter().skip(1).step_by(2);
+    cas.map(|ca| fingerprint_of(ca)).collect()
 }
 
 /// Returns the identity in the peer's certificate, or `None` if it presented none.
@@ -172,34 +187,58 @@ pub(crate) fn placeholder_server_name() -> Result<ServerName<'static>, TrustErro
         .map_err(|error| unusable("cannot configure the TLS client", error))
 }
 
-fn certificates(chain: &Chain) -> Vec<CertificateDer<'static>> {
-    vec![
-        CertificateDer::from(chain.leaf.clone()),
-        CertificateDer::from(chain.ca.clone()),
-    ]
+fn certificates(chains: &[Chain]) -> Vec<CertificateDer<'static>> {
+    let pairs = chains
+        .iter()
+        .flat_map(|chain| [chain.leaf.clone(), chain.ca.clone()]);
+    pairs.map(CertificateDer::from).collect()
 }
 
 fn private(key: &TlsKey) -> rustls::pki_types::PrivateKeyDer<'static> {
     PrivatePkcs8KeyDer::from(key.to_pkcs8().to_vec()).into()
 }
 
-fn roots(chain: &Chain) -> Result<RootCertStore, TrustError> {
-    let mut roots = RootCertStore::empty();
-    roots
-        .add(CertificateDer::from(chain.ca.clone()))
-        .map_err(|error| unusable("invalid CA certificate", error))?;
-    Ok(roots)
-}
-
-/// Verifies a server. Its certificate must be issued by a CA whose certificate it also sends, and that CA
-/// must have the pinned fingerprint, if there is one.
+/// Verifies servers and clients alike, because every certificate is issued for both roles.
 #[derive(Debug)]
-struct ServerVerifier {
-    authority: Option<Fingerprint>,
+struct PeerVerifier {
+    /// `None` accepts any CA.
+    trusted: Option<Vec<Fingerprint>>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for ServerVerifier {
+impl PeerVerifier {
+    fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), rustls::Error> {
+        let is_trusted = |ca: &CertificateDer<'_>| {
+            self.trusted
+                .as_ref()
+                .is_none_or(|trusted| trusted.contains(&fingerprint_of(ca)))
+        };
+        let cas = others.iter().step_by(2);
+        if others.len().is_multiple_of(2) || cas.len() > CAS_MAX || !cas.clone().any(is_trusted) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+        // The handshake proves only the key of the first certificate, so the second must name the same key and identity.
+        let subject = subject_of(end_entity)?;
+        let leaves = std::iter::once(end_entity).chain(others.iter().skip(1).step_by(2));
+        for (leaf, ca) in leaves.zip(cas) {
+            let mut roots = RootCertStore::empty();
+            roots.add(ca.clone())?;
+            let parsed = ParsedCertificate::try_from(leaf)?;
+            verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, self.algorithms.all)?;
+            if subject_of(leaf)? != subject {
+                return Err(CertificateError::ApplicationVerificationFailure.into());
+            }
+        }
+        Ok(())
+    }
+}
+
+impl ServerCertVerifier for PeerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -208,18 +247,7 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let authority = intermediates
-            .iter()
-            .find(|certificate| {
-                self.authority
-                    .is_none_or(|known| Fingerprint::of(certificate) == known)
-            })
-            .ok_or(CertificateError::UnknownIssuer)?;
-        let mut roots = RootCertStore::empty();
-        roots.add(authority.clone().into_owned())?;
-        let parsed = ParsedCertificate::try_from(end_entity)?;
-        verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, self.algorithms.all)?;
-        require_identity(end_entity)?;
+        self.verify(end_entity, intermediates, now)?;
         Ok(ServerCertVerified::assertion())
     }
 
@@ -246,17 +274,13 @@ impl ServerCertVerifier for ServerVerifier {
     }
 }
 
-/// Verifies a client certificate as rustls does, and also requires it to contain an identity.
-#[derive(Debug)]
-struct ClientVerifier(Arc<dyn ClientCertVerifier>);
-
-impl ClientCertVerifier for ClientVerifier {
+impl ClientCertVerifier for PeerVerifier {
     fn client_auth_mandatory(&self) -> bool {
         false
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.0.root_hint_subjects()
+        &[]
     }
 
     fn verify_client_cert(
@@ -265,9 +289,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
-        let verified = self.0.verify_client_cert(end_entity, intermediates, now)?;
-        require_identity(end_entity)?;
-        Ok(verified)
+        self.verify(end_entity, intermediates, now)?;
+        Ok(ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -285,11 +308,11 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.verify_tls13_signature(message, cert, dss)
+        verify_tls13_signature(message, cert, dss, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 
@@ -297,11 +320,15 @@ fn only_tls13() -> rustls::Error {
     rustls::PeerIncompatible::Tls12NotOffered.into()
 }
 
-fn require_identity(certificate: &CertificateDer<'_>) -> Result<(), rustls::Error> {
-    match of_certificate(certificate) {
-        Ok(_) => Ok(()),
-        Err(_) => Err(CertificateError::BadEncoding.into()),
-    }
+/// Returns the identity and the public key that `leaf` certifies.
+fn subject_of(leaf: &CertificateDer<'_>) -> Result<(Identity, Vec<u8>), rustls::Error> {
+    let identity = of_certificate(leaf).map_err(|_| CertificateError::BadEncoding)?;
+    Ok((
+        identity,
+        ParsedCertificate::try_from(leaf)?
+            .subject_public_key_info()
+            .to_vec(),
+    ))
 }
 
 #[cfg(test)]
@@ -312,6 +339,7 @@ mod tests {
     use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
     use crate::credentials::{Chain, TlsKey};
     use crate::identity::Identity;
+    use std::slice::from_ref;
     use std::sync::Arc;
     use std::time::SystemTime;
     use tokio::io::AsyncReadExt;
@@ -329,13 +357,14 @@ mod tests {
 
     /// Returns the identity that a server sees when a client presents `presented`. Both trust CA 1.
     async fn identity_seen_by_server(
-        presented: Option<&(TlsKey, Chain)>,
+        presented: Option<(&TlsKey, &[Chain])>,
     ) -> Result<Option<Identity>, String> {
         let ours = authority(1);
         let (key, chain) = issued(&ours, Identity::Metad(1));
-        let acceptor = TlsAcceptor::from(Arc::new(server(&key, &chain).unwrap()));
-        let presented = presented.map(|(key, chain)| (key, chain));
-        let connector = TlsConnector::from(Arc::new(client(presented, Some(ours.fingerprint())).unwrap()));
+        let acceptor = TlsAcceptor::from(Arc::new(server(&key, &[chain]).unwrap()));
+        let connector = TlsConnector::from(Arc::new(
+            client(presented, Some(vec![ours.fingerprint()])).unwrap(),
+        ));
         let (near, far) = tokio::io::duplex(64 * 1024);
         let connecting = async {
             let mut stream = connector
@@ -365,16 +394,40 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn second_certificate_counts_only_for_the_same_key_and_identity() {
+        let gateway = Identity::Gateway(5);
+        let (key, untrusted) = issued(&authority(2), gateway);
+        let trusted = |identity| {
+            authority(1)
+                .issue(identity, &key.spki(), SystemTime::now())
+                .unwrap()
+        };
+        let wrong_signer = Chain {
+            leaf: untrusted.leaf.clone(),
+            ca: trusted(gateway).ca,
+        };
+        for (second, expected) in [
+            (trusted(gateway), Some(gateway)),
+            (trusted(Identity::Gateway(6)), None),
+            (issued(&authority(1), gateway).1, None),
+            (wrong_signer, None),
+        ] {
+            let seen = identity_seen_by_server(Some((&key, &[untrusted.clone(), second]))).await;
+            assert_eq!(seen.ok(), expected.map(Some));
+        }
+    }
+
+    #[tokio::test]
     async fn server_accepts_own_ca_and_rejects_foreign_certificates() {
         let own = issued(&authority(1), Identity::Gateway(5));
         assert_eq!(
-            identity_seen_by_server(Some(&own)).await,
+            identity_seen_by_server(Some((&own.0, from_ref(&own.1)))).await,
             Ok(Some(Identity::Gateway(5)))
         );
         assert_eq!(identity_seen_by_server(None).await, Ok(None));
         let (key, mut chain) = issued(&authority(2), Identity::Gateway(5));
         assert!(
-            identity_seen_by_server(Some(&(key.clone(), chain.clone())))
+            identity_seen_by_server(Some((&key, from_ref(&chain))))
                 .await
                 .is_err()
         );
@@ -382,13 +435,13 @@ mod tests {
         // its key.
         chain.ca.clone_from(&own.1.ca);
         assert!(
-            identity_seen_by_server(Some(&(key.clone(), chain.clone())))
+            identity_seen_by_server(Some((&key, from_ref(&chain))))
                 .await
                 .is_err()
         );
         chain.leaf.clone_from(&own.1.leaf);
         assert!(
-            client(Some((&key, &chain)), Some(authority(1).fingerprint())).is_err(),
+            client(Some((&key, &[chain])), None).is_err(),
             "a certificate for a different key must be rejected"
         );
     }

@@ -51,6 +51,12 @@ settings! {
         /// It needs `metad`, and is read at startup. If both files are set, the token is used.
         #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
+        /// Fingerprint of the cluster's CA, from `ullage admin secret status`. Needed only if the cluster secret was rotated while
+        /// this vendor was offline.
+        ///
+        /// See [a vendor that missed the rotation](../operating/key-rotation.md#a-vendor-that-missed-the-rotation).
+        #[setting(Text, shown_default = "none")]
+        pub cluster_ca: String,
         /// Owner of the vendor.
         ///
         /// Placement ignores it: only an [assigned owner](../operating/placement.md#owners) counts.

@@ -2,6 +2,7 @@
 
 use crate::config::{Config, DeviceConfig};
 use crate::error::AgentError;
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::limits::{DEVICES_PER_VENDOR, SEGMENT_BYTES};
 use ullage_model::units::format_rate;
 
@@ -18,6 +19,15 @@ impl Config {
     pub fn check(&self) -> Result<(), AgentError> {
         check_config(self, false)
     }
+
+    /// Parses `cluster_ca`, if it is set.
+    pub(crate) fn configured_ca(&self) -> Result<Option<Fingerprint>, AgentError> {
+        let parsed = (!self.cluster_ca.is_empty()).then(|| self.cluster_ca.parse::<Fingerprint>());
+        parsed.transpose().map_err(|reason| AgentError::Config {
+            key: "cluster_ca",
+            reason: reason.to_owned(),
+        })
+    }
 }
 
 /// `has_devices` means that the environment supplies the devices, so those of the settings are ignored.
@@ -29,6 +39,7 @@ pub(crate) fn check_config(config: &Config, has_devices: bool) -> Result<(), Age
         });
     }
     check_limits(config)?;
+    config.configured_ca()?;
     if has_devices {
         return Ok(());
     }

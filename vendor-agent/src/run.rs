@@ -7,6 +7,7 @@ use crate::data_path::traffic::{Meter, record_usage};
 use crate::environment::{AgentEnvironment, MonotonicClock, RunEnvironment, random_u64};
 use crate::error::AgentError;
 use crate::http;
+use crate::membership::ca_rotation::CaFollower;
 use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
 use crate::membership::readmission::rejoin_when_unknown;
 use crate::membership::renewal::{persist_metad_addresses, renew_certificate_forever};
@@ -150,6 +151,7 @@ impl Service {
                 stop.clone(),
             );
             running.spawn(renewing.map(Ok));
+            running.spawn(run_until(stop.clone(), enrolled.ca_follower.run()));
             running.spawn(run_until(stop.clone(), known));
             if let Some(new_devices) = enrolled.new_devices {
                 running.spawn(run_until(
@@ -290,6 +292,7 @@ struct EnrolledAgent {
     credentials: Credentials,
     enroller: Enroller,
     dialer: DialerParts,
+    ca_follower: CaFollower,
     cookie_key: [u8; 32],
     clock: Arc<dyn MonotonicClock>,
     wall: WallClock,
@@ -321,6 +324,7 @@ async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<E
             .await??;
     }
     let credentials = credentials.with_wall_clock(Arc::clone(&environment.wall));
+    enroller.trust_cas_of(&credentials)?;
     expiry::register_credentials_expiry(&environment.registry, "agent", &credentials)?;
     let client = Client::new(
         Arc::clone(&environment.network),
@@ -353,7 +357,15 @@ async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<E
     };
     let opening = move || Agent::open_in(config, data_dir, parts);
     let agent = workers.blocking(opening).await??;
+    let ca_follower = CaFollower {
+        name: agent.config.name.clone(),
+        metad,
+        enroller: enroller.clone(),
+        credentials: credentials.clone(),
+        storage: Arc::clone(&agent.storage),
+    };
     Ok(EnrolledAgent {
+        ca_follower,
         agent,
         credentials,
         enroller,
@@ -379,7 +391,7 @@ fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
 fn persist_enrolment(mut data_dir: DataDir, enrolled: &EnrolmentResult) -> Result<DataDir, AgentError> {
     let registered = &enrolled.reply.registered;
     data_dir.bind(registered.cluster, registered.vendor)?;
-    data_dir.save_credentials(&enrolled.stored)?;
+    data_dir.update_credentials(enrolled.stored.clone())?;
     tracing::info!(vendor = %registered.vendor, cluster = %registered.cluster, "enrolled");
     Ok(data_dir)
 }

@@ -31,6 +31,7 @@ mod print;
 mod proof;
 mod reserve;
 mod scrub;
+mod secret;
 mod settlement;
 mod status;
 mod targets;
@@ -183,6 +184,12 @@ enum Command {
     /// Inspect and rotate the key-encryption key (KEK).
     #[command(subcommand)]
     Kek(encryption::KekCommand),
+    /// Inspect and rotate the cluster secret.
+    ///
+    /// To rotate it: (1) add a new secret as a second line to the secret file of every metadata node and gateway, and restart
+    /// them one at a time; (2) run `rotate`; (3) run `retire`; (4) remove the old secret from the files, and restart again.
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
     /// Show bucket usage and set bucket quotas.
     #[command(subcommand)]
     Bucket(BucketCommand),
@@ -309,6 +316,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Metad(command) => members::metad(client, command, out).await,
         Command::Kms(command) => encryption::kms(client, command, out).await,
         Command::Kek(command) => encryption::kek(client, command, out).await,
+        Command::Secret(command) => secret::run(client, command, out).await,
         Command::Upgrade(command) => upgrade::run(client, command, out).await,
         Command::Invite(InviteCommand::Vendor(invitation)) => members::invite(client, invitation, out).await,
         Command::Account(command) => accounts::run(client, command, out).await,

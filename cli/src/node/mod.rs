@@ -8,6 +8,7 @@
 //! service manager restarts the whole node.
 
 mod address;
+mod cluster_ca;
 mod layout;
 pub mod settings;
 
@@ -27,6 +28,8 @@ use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use ullage_settings::Flags;
+use ullage_transport::certificate_authority::TrustError;
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{AgentError, Config as AgentConfig, Service};
 
@@ -59,11 +62,12 @@ impl Options {
 /// Runs `ullage node`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let mut config = options.config()?;
-    check_secrets(&config.secret_file)?;
+    let cas = check_secrets(&config.secret_file)?;
     let root = Credentials::from_secret_file(&config.secret_file)?;
     config.gateway.root_access_key = Some(root.access_key);
     config.gateway.root_secret_key = Some(root.secret_key.into());
     layout::check(&config)?;
+    cluster_ca::configure_vendor(&mut config, &cas)?;
     layout::prevent_second_cluster(&mut config)?;
     if options.common.handle_check_config() {
         return Ok(());
@@ -75,7 +79,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 }
 
 /// Validates the keys before the data directory is changed.
-fn check_secrets(file: &Path) -> anyhow::Result<()> {
+fn check_secrets(file: &Path) -> anyhow::Result<ClusterCas> {
     let invalid = |reason: String| BadConfiguration(format!("--secret-file {reason}"));
     if !secret_file::is_combined(&secret_file::read(file).map_err(invalid)?) {
         bail!(invalid(format!(
@@ -83,12 +87,13 @@ fn check_secrets(file: &Path) -> anyhow::Result<()> {
             file.display()
         )));
     }
-    for name in ["cluster_secret", "join_key"] {
-        secret_file::read_key(file, name)
-            .map_err(|reason| invalid(format!("{reason} (while reading {name})")))?;
-    }
+    let cas = ClusterCas::read(file).map_err(|TrustError::Unusable { reason, .. }| {
+        invalid(format!("{reason} (while reading cluster_secret)"))
+    })?;
+    secret_file::read_key(file, "join_key")
+        .map_err(|reason| invalid(format!("{reason} (while reading join_key)")))?;
     read_keks(file)?;
-    Ok(())
+    Ok(cas)
 }
 
 /// Services that stop together.

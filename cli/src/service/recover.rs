@@ -4,7 +4,7 @@
 use anyhow::Context;
 use ullage_metad::config::MetadFile;
 use ullage_metad::recover;
-use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
+use ullage_transport::cluster_cas::ClusterCas;
 
 /// Performs the recovery with `accept_loss`. Otherwise only reports what the recovery would do.
 pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
@@ -33,8 +33,7 @@ pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
         );
         return Ok(());
     }
-    let secret = ClusterSecret::read(&settings.cluster_secret_file).context("cluster_secret_file")?;
-    let ca = CertificateAuthority::derive(&secret)?;
+    let ca = ClusterCas::read(&settings.cluster_secret_file).context("cluster_secret_file")?;
     let previous_data = runtime.block_on(recover::recover_alone(&settings.data, &ca))?;
     println!(
         "From its next start, this node is the only metadata node of its cluster. Start it as usual, \

@@ -11,8 +11,10 @@ use std::{fmt, io};
 use ullage_model::command::Command;
 use ullage_model::ids::SessionId;
 use ullage_model::query::Query;
+use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
+use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
@@ -60,6 +62,11 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply>;
     /// Returns the status of repair and rebalancing: chunk counts by health, vendors' plans, and moves.
     fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply>;
+    /// Returns or advances the rotation of the cluster secret.
+    fn rotate_secret(&self, _request: RotationRequest) -> MetadFuture<'_, RotationStatus> {
+        let rejection = Rejection::Invalid("a standalone store has no cluster secret".to_owned());
+        Box::pin(std::future::ready(Err(MetadError::Refused(rejection))))
+    }
     /// Starts a scrub of all devices of a vendor.
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse>;
     /// Reports which vendors this gateway can connect to. A gateway without a network has nothing to report.

@@ -33,6 +33,7 @@ use ullage_protocol::metad::{AllocateRequest, AllocateReservedRequest, MetadErro
 use ullage_protocol::routes;
 use ullage_transport::api;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::frame::{FrameReader, framed};
 
 const CHUNK: u64 = 32 * FRAME_BYTES;
@@ -82,7 +83,7 @@ impl Cluster {
 
     fn connect(&self, addresses: &[String]) -> ClusterConnections {
         connect(
-            &ClusterSecret::new(CLUSTER_SECRET),
+            ClusterCas::derive(&ClusterSecret::new(CLUSTER_SECRET), None).unwrap(),
             addresses,
             7,
             &Environment::real(),

@@ -124,6 +124,15 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     (routes::OBSERVED_ADDRESS, VENDOR),
     (routes::CHECK_ADDRESSES, VENDOR_FORWARDED),
     (routes::ADDRESS_CHECKS, GATEWAY_FORWARDED),
+    (routes::CA_ROTATION, GATEWAY_FORWARDED),
+    (
+        routes::CA_REPORT,
+        PermittedCallers {
+            vendor: true,
+            ..GATEWAY_FORWARDED
+        },
+    ),
+    ("/v1/member/cas", METAD),
     ("/v1/member/publish", METAD),
     ("/v1/member/disk", METAD),
     ("/v1/raft/vote", METAD),
@@ -219,6 +228,9 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("DELETE", "/v1/quarantine", AdminAccess::Root),
     ("GET", "/v1/kms", AdminAccess::Root),
     ("POST", "/v1/kms", AdminAccess::Root),
+    ("GET", "/v1/secret", AdminAccess::Root),
+    ("POST", "/v1/secret/rotate", AdminAccess::Root),
+    ("POST", "/v1/secret/retire", AdminAccess::Root),
     ("GET", "/v1/kek", AdminAccess::Root),
     ("POST", "/v1/kek", AdminAccess::Root),
     ("GET", "/v1/upgrade", AdminAccess::Root),

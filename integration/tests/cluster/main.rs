@@ -7,6 +7,7 @@
 mod ahead {
     mod health;
     mod reservations;
+    mod secret_rotation;
     mod settlement;
     mod vendor;
 }

@@ -36,6 +36,7 @@ use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::{INVITE_MS_DEFAULT, InviteRequest};
 use ullage_protocol::metad::VendorInfo;
 use ullage_transport::certificate_authority::ClusterSecret;
+use ullage_transport::cluster_cas::ClusterCas;
 
 /// The port that outbound-only vendors connect to.
 const VENDOR_PORT: u16 = 9330;
@@ -101,7 +102,12 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     };
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);
-    let mut connected = connect(&secret, &metad_addresses(), instance.number(), &environment)?;
+    let mut connected = connect(
+        ClusterCas::derive(&secret, None)?,
+        &metad_addresses(),
+        instance.number(),
+        &environment,
+    )?;
     if host.plan.connectivity.iter().any(|vendor| vendor.outbound_only) {
         let listen = format!("0.0.0.0:{VENDOR_PORT}");
         let advertise = format!("{}:{VENDOR_PORT}", Host::Gateway(host.number));

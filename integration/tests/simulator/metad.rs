@@ -63,6 +63,7 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         admin_listen: format!("0.0.0.0:{}", PORT + 1),
         peers: addresses,
         // Unused, because the CA is passed in directly.
+        restore_after_rotation: false,
         cluster_secret_file: PathBuf::new(),
         join_key_file: None,
         restore_from: None,
@@ -92,7 +93,7 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         data: Some(data),
         registry: Registry::new(),
     };
-    let node = Node::start_with_ca(&file, Arc::new(cluster_ca()?), environment).await?;
+    let node = Node::start_with_ca(&file, Arc::new(cluster_ca()?).into(), environment).await?;
     *host.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
     std::future::pending().await
 }

@@ -20,6 +20,7 @@ mod monitor;
 mod nodes;
 mod reachability;
 mod scrubs;
+mod secret_rotation;
 mod services;
 mod text;
 mod traffic;
@@ -99,6 +100,7 @@ impl Metad {
         conversion::check(&inputs, &mut findings)?;
         imports::check(rows, &mut findings)?;
         paused::check(&inputs, &mut findings)?;
+        secret_rotation::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));

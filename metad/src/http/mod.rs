@@ -4,6 +4,7 @@
 mod admission;
 mod agent_api;
 mod backup_api;
+mod ca_api;
 mod caller;
 mod forward;
 mod gateway_api;
@@ -14,7 +15,7 @@ mod owner_api;
 pub use metrics::CallMetrics;
 pub use ullage_transport::health::PUBLIC_ROUTES;
 
-use crate::member_routes::{DISK, PUBLISH};
+use crate::member_routes::{DISK, MEMBER_CAS, PUBLISH};
 use crate::node::Metad;
 use crate::raft::{self, peer_api};
 use admission::Admission;
@@ -74,6 +75,9 @@ pub const ROUTES: &[Route] = &[
     route(routes::OBSERVED_ADDRESS, Callers::VENDOR, SMALL_CALL_BYTES),
     route(routes::CHECK_ADDRESSES, VENDORS, SMALL_CALL_BYTES),
     route(routes::ADDRESS_CHECKS, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::CA_ROTATION, GATEWAYS, SMALL_CALL_BYTES),
+    route(routes::CA_REPORT, GATEWAYS.and(VENDORS), SMALL_CALL_BYTES),
+    route(MEMBER_CAS, Callers::METAD, SMALL_CALL_BYTES),
     route(PUBLISH, Callers::METAD, SMALL_CALL_BYTES),
     route(DISK, Callers::METAD, SMALL_CALL_BYTES),
 ];
@@ -115,7 +119,7 @@ pub fn router(metad: &Arc<Metad>, metrics: CallMetrics) -> Router {
     let services = join::add(backup_api::add(agent_api::add(gateway_api::add(Api::new(
         state.clone(),
     )))));
-    let services = owner_api::add(services)
+    let services = owner_api::add(ca_api::add(services))
         .into_router()
         .layer(from_fn_with_state(Arc::clone(&state.admission), admission::admit));
     // Raft's routes bypass admission control, so that they never wait behind other calls.

@@ -3,6 +3,7 @@
 //! unreplicated state.
 
 use super::audits::{Audits, FinishedAudit};
+use super::ca_reports::CaReports;
 use super::health::HealthState;
 use super::moves::Moves;
 use super::soft_state::SoftState;
@@ -27,6 +28,7 @@ pub(crate) struct Leadership {
     pub(crate) moves: Moves,
     /// The open audits.
     pub(crate) audits: Audits,
+    pub(crate) ca_reports: CaReports,
     /// The last health findings, and the scans and polls behind them.
     pub(crate) health: HealthState,
 }

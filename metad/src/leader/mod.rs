@@ -2,6 +2,7 @@
 
 pub(crate) mod address_checks;
 pub(crate) mod audits;
+pub(crate) mod ca_reports;
 pub(crate) mod free_space;
 pub(crate) mod health;
 pub(crate) mod leadership;

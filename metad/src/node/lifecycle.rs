@@ -7,7 +7,7 @@ use crate::clock::Clock;
 use crate::config::MetadConfig;
 use crate::error::Error;
 use crate::propose::{ProposalLimits, Proposer};
-use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers, RestoreFrom};
+use crate::raft::{Group, GroupConfig, GroupParts, Metrics, ModelMachine, Peers, RestoreCa, RestoreFrom};
 use crate::reads::Reads;
 use crate::space::Space;
 use crate::store::{Budget, DataDirectory, Steps};
@@ -95,14 +95,17 @@ impl Metad {
             peers,
             seed: raft_seed,
         };
-        let ca_fingerprint = issuing.as_ref().map(|issuing| issuing.ca.fingerprint());
-        let ca_fingerprint = ca_fingerprint.map(|fingerprint| hex::encode(fingerprint.0));
+        let ca = RestoreCa {
+            configured: issuing
+                .iter()
+                .flat_map(|issuing| issuing.ca.configured())
+                .copied()
+                .collect(),
+            after_rotation: config.restore_after_rotation,
+        };
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
-            restore_from: restore_from.map(|path| RestoreFrom {
-                path,
-                authority: ca_fingerprint,
-            }),
+            restore_from: restore_from.map(|path| RestoreFrom { path, ca }),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);

@@ -32,8 +32,8 @@ use ullage_model::fat::query;
 use ullage_model::ids::ClusterId;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::MetadError;
-use ullage_transport::certificate_authority::CertificateAuthority;
 use ullage_transport::client::Client;
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::WallClock;
 
 /// The first Raft group. It holds the FAT, and the whole namespace as long as that is not split.
@@ -46,7 +46,7 @@ pub const DEFAULT_CLASS: &str = "STANDARD";
 /// The parts that a node needs to enrol vendors: the cluster's CA, and the wall clock that dates
 /// certificates.
 pub struct EnrolmentIssuer {
-    pub ca: Arc<CertificateAuthority>,
+    pub ca: Arc<ClusterCas>,
     pub wall: WallClock,
     /// The join key file, which is read whenever a vendor presents a join key. Without it, all join keys are
     /// rejected.

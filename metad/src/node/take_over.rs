@@ -4,6 +4,7 @@
 use super::Metad;
 use crate::error::Error;
 use crate::leader::audits::Audits;
+use crate::leader::ca_reports::CaReports;
 use crate::leader::health::HealthState;
 use crate::leader::leadership::Leadership;
 use crate::leader::moves::Moves;
@@ -110,6 +111,7 @@ impl Metad {
             soft: SoftState::default(),
             moves: Moves::default(),
             audits: Audits::default(),
+            ca_reports: CaReports::default(),
             health: HealthState::default(),
         });
         let mut current = self.leadership.lock().unwrap_or_else(PoisonError::into_inner);

@@ -12,12 +12,13 @@
 //! `restore_from` is ignored on a node that already has data, and on every node except the first of `peers`.
 //! If the file is missing, a node with peers may join an existing cluster but never creates an empty one. A
 //! node that finds a cluster with a leader joins it instead of restoring. A backup that was taken under
-//! another cluster secret is rejected, because the cluster could not reach its vendors. A cluster also
+//! another cluster secret is rejected, unless the secret was rotated ([`super::restore_ca`]). A cluster also
 //! rejects the backup of a standalone store, and the reverse.
 
 use super::config::{GroupConfig, Peers};
 use super::core::{Core, stopped};
 use super::log_store::LogStore;
+use super::restore_ca::RestoreCa;
 use super::snapshot::SnapshotMeta;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, log_id};
@@ -49,9 +50,7 @@ const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub struct RestoreFrom {
     pub path: PathBuf,
-    /// See [`Header::authority`]. A backup from a cluster with another CA, and therefore other vendors, is
-    /// rejected.
-    pub authority: Option<String>,
+    pub ca: RestoreCa,
 }
 
 /// A restored state that is installed once the members are known.
@@ -117,7 +116,7 @@ pub(super) async fn prepare(
     let from = match &recovery_file {
         Some(path) => RestoreFrom {
             path: path.clone(),
-            authority: None,
+            ca: RestoreCa::default(),
         },
         None => match &config.restore_from {
             Some(from) => from.clone(),
@@ -186,7 +185,9 @@ fn load_backup(
     let mut reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
     let header = reader.header().clone();
     if recovery_file.is_none() {
-        check_ca(from, &header)?;
+        from.ca
+            .check(&header)
+            .map_err(|reason| restore_error(&from.path, reason))?;
     }
     tracing::info!(
         backup = %from.path.display(), cluster = header.cluster, release = header.release, log_index = header.log_index,
@@ -204,7 +205,9 @@ fn load_backup(
         }
     }
     let new_epoch = epoch::begin(seed.rows(), header.log_index, WallTime(wall_ms()))?;
-    let (changes, raft) = (new_epoch.changes, Vec::new());
+    let ca_changes = from.ca.changes(seed.rows(), &header, new_epoch.index);
+    let (mut changes, raft) = (new_epoch.changes, Vec::new());
+    changes.extend(ca_changes.map_err(|reason| restore_error(&from.path, reason))?);
     seed.rows().write(&StateWrite { changes, raft })?;
     let position =
         position(&header, new_epoch.index).map_err(|message| self::restore_error(&from.path, message))?;
@@ -224,18 +227,6 @@ fn restore_error(path: &Path, reason: String) -> Error {
         path: path.to_path_buf(),
         reason,
     }
-}
-
-fn check_ca(from: &RestoreFrom, header: &Header) -> Result<(), Error> {
-    let reason = match (&from.authority, &header.authority) {
-        (ours, theirs) if ours == theirs => return Ok(()),
-        (Some(_), Some(_)) => {
-            "it was taken from a cluster with another cluster secret, so this cluster could not reach its vendors"
-        }
-        (None, Some(_)) => "it was taken from a cluster, but this is a standalone store",
-        (Some(_), None) | (None, None) => "it was taken from a standalone store, but this is a cluster",
-    };
-    Err(restore_error(&from.path, reason.to_owned()))
 }
 
 fn position(header: &Header, index: u64) -> Result<Position, String> {

@@ -4,10 +4,11 @@
 use super::unavailable;
 use crate::error::Error;
 use crate::leader::health::lock;
-use crate::node::Metad;
+use crate::node::{EnrolmentIssuer, Metad};
 use ed25519_dalek::VerifyingKey;
 use std::time::Duration;
 use ullage_model::command::Command;
+use ullage_model::fat::cluster_ca::{self, CaRow};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::MemberRow;
 use ullage_model::rejection::Rejection;
@@ -45,7 +46,7 @@ impl Metad {
         }
         tracing::info!(ttl_ms = request.ttl_ms, "vendor invitation created");
         let token = JoinToken {
-            authority: issuing.ca.fingerprint().0,
+            authority: self.ca_row(issuing)?.current.0,
             metad: self.addresses()?,
             secret,
         };
@@ -59,9 +60,12 @@ impl Metad {
     /// Fails if the signature is invalid, or this node does not accept remote vendors.
     pub fn check_enrolment(&self, request: &EnrolRequest) -> Result<(), MetadError> {
         let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
-        let ca_fingerprint = issuing.ca.fingerprint().0;
-        let signed = EnrolRequest::signed_bytes(&ca_fingerprint, &request.tls_key);
-        if is_signed(&request.register.public_key, &signed, &request.signature) {
+        let mut signed = issuing
+            .ca
+            .active()
+            .into_iter()
+            .map(|ca| EnrolRequest::signed_bytes(&ca.0, &request.tls_key));
+        if signed.any(|signed| is_signed(&request.register.public_key, &signed, &request.signature)) {
             return Ok(());
         }
         Err(MetadError::Refused(Rejection::Invalid(
@@ -104,16 +108,31 @@ impl Metad {
         }
         let registered = registered?;
         let identity = Identity::Vendor(registered.vendor);
-        let chain = issuing.ca.issue(identity, &tls_key, (issuing.wall)());
+        let (row, now) = (self.ca_row(issuing)?, (issuing.wall)());
+        let cas = row.in_use().filter_map(|ca| issuing.ca.get(ca));
+        let chains: Result<Vec<_>, _> = cas.map(|ca| ca.issue(identity, &tls_key, now)).collect();
         // The TLS key is invalid. The vendor stays registered and may retry with another key.
-        let chain = chain.map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?;
+        let mut chains = chains
+            .map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?
+            .into_iter();
+        let chain = chains
+            .next()
+            .ok_or_else(|| unavailable("the leader does not have the current cluster secret"))?;
         tracing::info!(vendor = %registered.vendor, name, "vendor enrolled");
         Ok(EnrolReply {
             registered,
             certificate: chain.leaf.into(),
             authority: chain.ca.into(),
+            next: chains.next().map(|next| (next.leaf.into(), next.ca.into())),
+            retired: row.retired,
             metad: self.addresses()?,
         })
+    }
+
+    /// Returns the cluster's CAs, or this node's own until they are recorded.
+    fn ca_row(&self, issuing: &EnrolmentIssuer) -> Result<CaRow, MetadError> {
+        let row = cluster_ca::get(&**self.stale()).map_err(unavailable)?;
+        Ok(row.unwrap_or_else(|| CaRow::new(issuing.ca.fingerprint())))
     }
 
     /// Returns the addresses of the metadata nodes.

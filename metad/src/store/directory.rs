@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! DATA/ullage-metad     marker (text): format level, cluster, group and node id
+//! DATA/cluster-ca       the cluster's CAs (see `ca_record`)
 //! DATA/lock             held while a process uses the directory
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database

@@ -4,6 +4,7 @@
 //!
 //! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
 
+pub mod ca_record;
 mod checksums;
 mod directory;
 mod files;

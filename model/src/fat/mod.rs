@@ -50,6 +50,7 @@ pub mod chunks;
 pub mod class;
 pub mod close;
 pub mod cluster;
+pub mod cluster_ca;
 pub mod commit;
 pub mod conversion;
 pub mod copies;

@@ -8,9 +8,9 @@ use super::primed::PrimedStream;
 use super::watch::{ConnectionMonitor, drive};
 use super::{ClientLimits, Target};
 use crate::activity::{Activity, ObservedStream};
-use crate::credentials::Credentials;
+use crate::certificate_authority::Fingerprint;
+use crate::credentials::{Credentials, CredentialsSnapshot};
 use crate::flow_control::{FRAME_BYTES, connection_window};
-use crate::identity::Identity;
 use crate::join_key::Binding;
 use crate::link::Link;
 use crate::network::{BoxStream, Network};
@@ -76,8 +76,8 @@ type ConnectAttempt = Shared<BoxFuture<'static, Result<(), Arc<str>>>>;
 
 struct Connection {
     sender: SendRequest<Bytes>,
-    /// The identity that this side presented.
-    local_identity: Option<Identity>,
+    /// The credentials that this side presented.
+    presented: Arc<CredentialsSnapshot>,
     since: Instant,
     usage: Arc<ConnectionUsage>,
     /// The highest format level that the other end supports, or 0 until its first response.
@@ -256,12 +256,13 @@ impl Pool {
     fn find_slot(self: &Arc<Self>, target: &Target) -> SlotLookup {
         let mut targets = self.targets();
         let entry = targets.entry(target.clone()).or_default();
-        // If this service's identity has changed, it must present the new one on new connections.
-        let ours = self.credentials.identity();
+        // If this service's identity or CA has changed, it must present the new one on new connections.
+        let ours = self.credentials.current();
         entry.open.retain(|connection| {
             !connection.usage.lock().closed
                 && connection.since.elapsed() < CONNECTION_AGE_MAX
-                && connection.local_identity == ours
+                && connection.presented.identity == ours.identity
+                && !ours.adds_ca_to(&connection.presented)
         });
         let least_busy = entry
             .open
@@ -333,7 +334,8 @@ impl Pool {
             Ok(NewConnection {
                 sender,
                 mut connection,
-                local_identity,
+                presented,
+                peer_cas,
                 activity,
                 binding,
             }) => {
@@ -345,7 +347,7 @@ impl Pool {
                 let usage = ConnectionUsage::new();
                 entry.open.push(Arc::new(Connection {
                     sender,
-                    local_identity,
+                    presented,
                     since: Instant::now(),
                     usage: usage.clone(),
                     level: AtomicU32::new(0),
@@ -360,7 +362,9 @@ impl Pool {
                     idle,
                     keep_alive: self.limits.keep_alive,
                 };
-                tokio::spawn(drive(connection, watch, Arc::downgrade(self), target));
+                let credentials = self.credentials.clone();
+                let distrusted = async move { credentials.until_distrusted(&peer_cas).await };
+                tokio::spawn(drive(connection, watch, distrusted, Arc::downgrade(self), target));
                 Ok(())
             }
             Err(reason) => {
@@ -413,6 +417,7 @@ impl Pool {
                 target.expect
             ));
         }
+        let peer_cas = tls::peer_cas(stream.get_ref().1.peer_certificates());
         let binding = Binding::of(stream.get_ref().1).map_err(|error| error.to_string())?;
         // The server verifies the client certificate after the handshake has finished on this side. Its first
         // bytes show that it accepted the connection, so wait for them before sending any call.
@@ -437,7 +442,8 @@ impl Pool {
         Ok(NewConnection {
             sender,
             connection,
-            local_identity: ours.identity,
+            presented: ours,
+            peer_cas,
             activity,
             binding,
         })
@@ -509,7 +515,8 @@ type Wire = PrimedStream<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<Ob
 struct NewConnection {
     sender: SendRequest<Bytes>,
     connection: h2::client::Connection<Wire>,
-    local_identity: Option<Identity>,
+    presented: Arc<CredentialsSnapshot>,
+    peer_cas: Vec<Fingerprint>,
     activity: Arc<Activity>,
     binding: Binding,
 }

@@ -33,10 +33,11 @@ enum CloseReason {
     Dead,
 }
 
-/// Drives `connection` until it fails, the peer is dead, or the idle timeout expires.
+/// Drives `connection` until it fails, the peer is dead or `distrusted`, or the idle timeout expires.
 pub(super) async fn drive<T>(
     connection: Connection<T, Bytes>,
     mut monitor: ConnectionMonitor,
+    distrusted: impl Future<Output = ()>,
     pool: Weak<Pool>,
     target: Target,
 ) where
@@ -44,6 +45,7 @@ pub(super) async fn drive<T>(
 {
     let usage = monitor.usage.clone();
     let mut connection = std::pin::pin!(connection);
+    let mut distrusted = std::pin::pin!(distrusted);
     let address = &target.address;
     let close_reason = tokio::select! {
         ended = connection.as_mut() => {
@@ -51,6 +53,10 @@ pub(super) async fn drive<T>(
                 Ok(()) => tracing::trace!(address, "connection closed"),
                 Err(error) => tracing::debug!(address, %error, "connection failed"),
             }
+            None
+        }
+        () = distrusted.as_mut() => {
+            tracing::debug!(address, "the server's CA was retired; closing the connection");
             None
         }
         close_reason = monitor.close_reason() => Some(close_reason),
@@ -64,6 +70,7 @@ pub(super) async fn drive<T>(
         Some(CloseReason::Idle) => {
             tokio::select! {
                 _ = connection => {}
+                () = distrusted => {}
                 () = monitor.wait_until_dead() => tracing::debug!(address, "keep-alive timed out; closing the connection"),
             }
         }

@@ -138,7 +138,13 @@ impl Dialing {
         let mut pause = PAUSE_MIN;
         while self.is_listed(address) {
             let started = Instant::now();
-            let outcome = self.connect_and_wait(address, channel).await;
+            let presented = self.parts.credentials.current();
+            let outcome = tokio::select! {
+                biased;
+                outcome = self.connect_and_wait(address, channel) => outcome,
+                // The server keeps the old connection until its replacement has had time to open.
+                () = self.parts.credentials.until_ca_added(&presented) => continue,
+            };
             if outcome.is_ok() && started.elapsed() >= STABLE_AFTER {
                 pause = PAUSE_MIN;
             }

@@ -8,7 +8,9 @@ use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use ullage_transport::api::Api;
+use ullage_transport::certificate_authority::ClusterSecret;
 use ullage_transport::client::{CallError, Client, ClientLimits};
+use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Credentials, TlsKey};
 use ullage_transport::identity::{Callers, Expect};
 use ullage_transport::join_key::Binding;
@@ -21,6 +23,27 @@ fn not_sent<T: std::fmt::Debug>(outcome: Result<T, CallError<Echo>>) -> String {
         Err(CallError::NotSent { reason, .. }) => reason,
         other => panic!("expected NotSent, got {other:?}"),
     }
+}
+
+#[tokio::test]
+async fn client_aborts_its_open_call_when_the_servers_ca_is_retired() {
+    let calls = CallCounter::default();
+    let server = Cluster::new(1).serve(metad(7), echo_api(&calls)).await;
+    let both = ClusterCas::derive(&ClusterSecret::new([1; 32]), Some(&ClusterSecret::new([2; 32]))).unwrap();
+    let credentials = both.credentials(vendor(3), SystemTime::now()).unwrap();
+    let (client, target) = (
+        support::client(credentials.clone()),
+        server.target(Expect::AnyMetad),
+    );
+    let retire = async {
+        while calls.count() == 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        credentials.replace(&Cluster::new(2).credentials(vendor(3)));
+    };
+    let both = async { tokio::join!(echo(&client, &target, "hang"), retire).0 };
+    assert!(tokio::time::timeout(LONG / 2, both).await.unwrap().is_err());
+    assert!(not_sent(echo(&client, &target, "again").await).contains("not issued by"));
 }
 
 #[tokio::test]

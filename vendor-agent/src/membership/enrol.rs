@@ -43,7 +43,8 @@ pub(crate) struct Enroller {
     name: String,
     characteristics: Characteristics,
     key: SigningKey,
-    ca_fingerprint: Fingerprint,
+    /// The credentials of `metad`, which determine the trusted CAs.
+    anonymous: Credentials,
     metad: Arc<NetworkMetad>,
     /// Generates the TLS keys.
     random: Randomness,
@@ -63,12 +64,12 @@ pub(crate) struct EnrolmentResult {
 /// The agent's local knowledge of its cluster, before it has sent an enrolment request.
 pub(crate) struct EnrolmentState {
     /// The credentials from an earlier enrolment.
-    credentials: Option<(Credentials, StoredCredentials)>,
+    credentials: Option<Credentials>,
     token: Option<JoinToken>,
     /// Requests a new token, if the first one was obtained with the join key.
     join_key_client: Option<JoinKeyClient>,
-    /// Identifies the trusted CA.
-    ca_fingerprint: Fingerprint,
+    /// The trusted CAs.
+    cas: Vec<Fingerprint>,
     /// Possible addresses of the metadata nodes.
     pub(crate) addresses: Vec<String>,
 }
@@ -114,17 +115,24 @@ impl EnrolmentState {
         token: Option<JoinToken>,
         join_key_client: Option<JoinKeyClient>,
     ) -> Result<Self, AgentError> {
-        let ca_fingerprint = match (&stored, &token) {
-            (Some(stored), Some(token)) if stored.ca_fingerprint != token.authority => {
-                return Err(AgentError::Enrol(
+        let is_known = |ca: &Fingerprint| {
+            stored
+                .iter()
+                .any(|stored| stored.cas().contains(ca) || stored.retired.contains(ca))
+        };
+        // The CA of a rotation that this vendor has missed. The stored credentials are replaced only once it has enrolled under it.
+        let missed = config.configured_ca()?.filter(|ca| !is_known(ca));
+        let cas = match (&stored, token.as_ref().map(|token| Fingerprint(token.authority))) {
+            (Some(_), Some(pinned)) if !is_known(&pinned) && missed != Some(pinned) => {
+                return Err(AgentError::Enrol(format!(
                     "the join token is for another cluster, not the one that the data directory belongs \
                      to; a vendor can only be in one cluster, so use a different data directory or \
-                     remove the token"
-                        .to_owned(),
-                ));
+                     remove the token. If it is the same cluster, and its secret was rotated while this \
+                     vendor was offline, add --cluster-ca {pinned}"
+                )));
             }
-            (Some(stored), _) => stored.ca_fingerprint,
-            (None, Some(token)) => token.authority,
+            (Some(stored), _) => missed.map_or_else(|| stored.cas(), |ca| vec![ca]),
+            (None, Some(pinned)) => vec![pinned],
             (None, None) => {
                 return Err(AgentError::Config {
                     key: "join_token_file",
@@ -143,23 +151,23 @@ impl EnrolmentState {
             .chain(from_token)
             .cloned()
             .collect();
-        let ca_fingerprint = Fingerprint(ca_fingerprint);
-        let credentials = match stored {
-            Some(stored) => Some((decode_credentials(&stored, ca_fingerprint)?, stored)),
-            None => None,
-        };
+        let token = token.filter(|_| stored.is_none() || missed.is_none());
+        let credentials = stored
+            .filter(|_| missed.is_none())
+            .map(|stored| stored.decode())
+            .transpose()?;
         Ok(Self {
             credentials,
             token,
             join_key_client,
-            ca_fingerprint,
+            cas,
             addresses,
         })
     }
 
     /// Returns the stored credentials, unless they have expired.
     pub(crate) fn valid_credentials(&self, wall: &WallClock) -> Option<Credentials> {
-        let (credentials, _) = self.credentials.as_ref()?;
+        let credentials = self.credentials.as_ref()?;
         let is_valid = credentials.valid_until().is_some_and(|until| until > wall());
         is_valid.then(|| credentials.clone().with_wall_clock(Arc::clone(wall)))
     }
@@ -178,13 +186,13 @@ impl EnrolmentState {
     ) -> Result<Enroller, AgentError> {
         // Connect without a certificate, because an expired one would be rejected before the request reaches
         // the route.
-        let anonymous = Credentials::anonymous(self.ca_fingerprint)?.with_wall_clock(Arc::clone(wall));
-        let client = Client::new(network, anonymous, ClientLimits::default()).for_slow_links();
+        let anonymous = Credentials::anonymous_trusting(self.cas.clone())?.with_wall_clock(Arc::clone(wall));
+        let client = Client::new(network, anonymous.clone(), ClientLimits::default()).for_slow_links();
         Ok(Enroller {
             name: config.name.clone(),
             characteristics: config.characteristics(),
             key,
-            ca_fingerprint: self.ca_fingerprint,
+            anonymous,
             metad: Arc::new(NetworkMetad::new(
                 client,
                 self.addresses.clone(),
@@ -209,7 +217,7 @@ impl EnrolmentState {
     ) -> Result<(Credentials, Option<EnrolmentResult>), AgentError> {
         let mut secret = self.token.map(|token| token.secret);
         let mut previous = self.credentials;
-        if let Some((valid, _)) = previous.take_if(|(known, _)| known.renew_at() > wall()) {
+        if let Some(valid) = previous.take_if(|known| known.renew_at() > wall()) {
             return Ok((valid, None));
         }
         let mut last_error = None;
@@ -226,8 +234,8 @@ impl EnrolmentState {
                 },
                 Err(error) => {
                     // If the old certificate is still valid, start with it. It is renewed in the background.
-                    if let Some((old, _)) =
-                        previous.take_if(|(old, _)| old.renew_at() + CERTIFICATE_LIFETIME / 2 > wall())
+                    if let Some(old) =
+                        previous.take_if(|old| old.renew_at() + CERTIFICATE_LIFETIME / 2 > wall())
                     {
                         tracing::warn!(%error, "cannot renew the certificate yet");
                         return Ok((old, None));
@@ -253,7 +261,26 @@ impl Enroller {
         }
     }
 
-    /// Enrols a vendor that has a certificate but is no longer known to the metadata service.
+    /// Makes later enrolments trust the same CAs as `credentials`.
+    pub(crate) fn trust_cas_of(&self, credentials: &Credentials) -> Result<(), AgentError> {
+        self.anonymous
+            .replace(&Credentials::anonymous_trusting(credentials.cas())?);
+        Ok(())
+    }
+
+    /// Saves `newer` and then replaces the `running` credentials. The caller's lock on `data_dir` keeps the two in step. Blocks.
+    pub(crate) fn install(
+        &self,
+        data_dir: &DataDir,
+        newer: StoredCredentials,
+        running: &Credentials,
+    ) -> Result<(), AgentError> {
+        running.replace(&data_dir.update_credentials(newer)?.decode()?);
+        self.trust_cas_of(running)
+    }
+
+    /// Enrols over a connection with the vendor's certificate. That readmits a vendor that the metadata service no longer knows,
+    /// and does not count towards the limit on connections without a certificate.
     ///
     /// # Errors
     /// The same as [`Enroller::enrol`], with messages for the vendor's operator.
@@ -298,8 +325,26 @@ impl Enroller {
         self.enrol_at(&self.metad, secret, devices).await
     }
 
+    /// The request's signature covers one CA. Of two trusted CAs, the cluster may have dropped either, so each is tried.
     async fn enrol_at(
         &self,
+        metad: &NetworkMetad,
+        secret: Option<[u8; 32]>,
+        devices: Vec<DeviceReport>,
+    ) -> Result<EnrolmentResult, MetadError> {
+        let mut result = Err(MetadError::Unavailable("this vendor trusts no CA".to_owned()));
+        for ca in self.anonymous.cas().into_iter().rev() {
+            result = self.enrol_under(ca, metad, secret, devices.clone()).await;
+            if !matches!(result, Err(MetadError::Refused(Rejection::Invalid(_)))) {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn enrol_under(
+        &self,
+        ca: Fingerprint,
         metad: &NetworkMetad,
         secret: Option<[u8; 32]>,
         devices: Vec<DeviceReport>,
@@ -309,7 +354,7 @@ impl Enroller {
         };
         let tls_key = TlsKey::from_seed(&Zeroizing::new((self.random)())).map_err(unusable)?;
         let spki = tls_key.spki();
-        let signed = EnrolRequest::signed_bytes(&self.ca_fingerprint.0, &spki);
+        let signed = EnrolRequest::signed_bytes(&ca.0, &spki);
         let request = EnrolRequest {
             secret,
             register: RegisterRequest {
@@ -322,37 +367,29 @@ impl Enroller {
             signature: Signature(Bytes::copy_from_slice(&self.key.sign(&signed).to_bytes())),
         };
         let reply: EnrolReply = metad.call(routes::ENROL, &request, ENROL_TIMEOUT).await?;
-        let chain = Chain {
-            leaf: reply.certificate.to_vec(),
-            ca: reply.authority.to_vec(),
+        let chain = |leaf: &Bytes, ca: &Bytes| Chain {
+            leaf: leaf.to_vec(),
+            ca: ca.to_vec(),
         };
-        let credentials =
-            Credentials::enrolled(tls_key.clone(), &chain, self.ca_fingerprint).map_err(unusable)?;
         let stored = StoredCredentials {
-            ca_fingerprint: self.ca_fingerprint.0,
-            ca_certificate: chain.ca,
-            certificate: chain.leaf,
+            chain: chain(&reply.certificate, &reply.authority),
+            next: reply.next.as_ref().map(|(leaf, ca)| chain(leaf, ca)),
+            retired: reply.retired.clone(),
             tls_key: tls_key.to_pkcs8(),
             metad: reply.metad.clone(),
         };
+        if !self.anonymous.cas().iter().any(|ca| stored.cas().contains(ca)) {
+            return Err(MetadError::Unavailable(
+                "the issued certificate is not from a CA that this vendor trusts".to_owned(),
+            ));
+        }
+        let credentials = stored.decode().map_err(unusable)?;
         Ok(EnrolmentResult {
             credentials,
             reply,
             stored,
         })
     }
-}
-
-fn decode_credentials(
-    stored: &StoredCredentials,
-    ca_fingerprint: Fingerprint,
-) -> Result<Credentials, AgentError> {
-    let chain = Chain {
-        leaf: stored.certificate.clone(),
-        ca: stored.ca_certificate.clone(),
-    };
-    let key = TlsKey::from_pkcs8(&stored.tls_key)?;
-    Ok(Credentials::enrolled(key, &chain, ca_fingerprint)?)
 }
 
 fn read_token(path: &Path) -> Result<JoinToken, AgentError> {

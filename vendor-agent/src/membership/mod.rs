@@ -2,6 +2,7 @@
 //! requests, and which incarnation of the metadata it follows. Heartbeats update this state; the data path
 //! and the background tasks read it.
 
+pub(crate) mod ca_rotation;
 mod clock;
 pub(crate) mod enrol;
 mod findings;

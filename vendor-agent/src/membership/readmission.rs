@@ -63,9 +63,8 @@ pub(crate) async fn rejoin_when_unknown(
         let Some(membership) = membership.upgrade() else {
             return;
         };
-        match rejoin(&membership, &enroller).await {
+        match rejoin(&membership, enroller.clone(), credentials.clone()).await {
             Ok(enrolled) => {
-                credentials.replace(&enrolled.credentials);
                 last_error = None;
                 tracing::info!(vendor = %enrolled.reply.registered.vendor, "rejoined the cluster");
             }
@@ -82,7 +81,8 @@ pub(crate) async fn rejoin_when_unknown(
 
 async fn rejoin(
     membership: &Arc<Membership>,
-    enroller: &Enroller,
+    enroller: Enroller,
+    credentials: Credentials,
 ) -> Result<EnrolmentResult, Box<dyn Error + Send + Sync>> {
     let devices = membership.storage.device_reports().await?;
     let enrolled = enroller.reenrol(devices).await?;
@@ -91,7 +91,7 @@ async fn rejoin(
     let persist = move |storage: &Storage| -> Result<(), AgentError> {
         let mut data_dir = lock(&storage.data_dir);
         data_dir.rebind(registered.cluster, registered.vendor)?;
-        data_dir.save_credentials(&stored)?;
+        enroller.install(&data_dir, stored, &credentials)?;
         drop(data_dir);
         owned_membership.set_identity(registered.cluster, registered.vendor);
         Ok(())

@@ -1,7 +1,7 @@
 //! Keeps the certificate and the addresses of the metadata nodes up to date in the data directory.
 
 use super::Membership;
-use super::enrol::{Enroller, EnrolmentResult};
+use super::enrol::Enroller;
 use crate::storage::Storage;
 use futures::FutureExt as _;
 use std::sync::{Arc, Weak};
@@ -21,18 +21,17 @@ pub(crate) async fn renew_certificate_forever(
     wall: WallClock,
     stop: CancellationToken,
 ) {
+    let running = credentials.clone();
     let renew = move || {
-        let (enroller, storage) = (enroller.clone(), storage.upgrade());
+        let (enroller, storage, running) = (enroller.clone(), storage.upgrade(), running.clone());
         async move {
             let storage = storage.ok_or("the agent has shut down")?;
             let devices = storage.device_reports().await?;
-            let EnrolmentResult {
-                credentials, stored, ..
-            } = enroller.enrol(None, devices).await?;
+            let (stored, renewed) = (enroller.enrol(None, devices).await?.stored, running.clone());
             storage
-                .save(move |data_dir| data_dir.save_credentials(&stored))
+                .save(move |data_dir| enroller.install(data_dir, stored, &running))
                 .await?;
-            Ok(credentials)
+            Ok(renewed)
         }
         .map(|renewed: RenewalResult| renewed)
         .boxed()

@@ -56,6 +56,10 @@ impl NetworkMetad {
         self.nodes.addresses().known().to_vec()
     }
 
+    pub(crate) fn nodes(&self) -> &MetadNodes {
+        &self.nodes
+    }
+
     /// Calls the route `path`.
     ///
     /// # Errors

@@ -17,6 +17,7 @@ use crate::storage::opening;
 use futures::future::BoxFuture;
 use std::path::Path;
 use std::sync::Arc;
+use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_protocol::enrol::JoinToken;
 use ullage_protocol::metad::MetadError;
 
@@ -43,6 +44,16 @@ pub enum OwnerError {
 /// Fails if its credentials cannot be read.
 pub fn has_joined(data: &Path) -> Result<bool, AgentError> {
     Ok(DataDir::read_credentials(data)?.is_some())
+}
+
+/// Returns the CAs that the vendor with the data directory `data` trusts. There are none before it has joined.
+///
+/// # Errors
+/// Fails if its credentials cannot be read.
+pub fn trusted_cas(data: &Path) -> Result<Vec<Fingerprint>, AgentError> {
+    Ok(DataDir::read_credentials(data)?
+        .map(|stored| stored.cas())
+        .unwrap_or_default())
 }
 
 /// Makes one attempt to obtain a valid certificate for the vendor in `config`, unless it already has one. A
@@ -88,7 +99,7 @@ pub fn enrol(
         let save = move || {
             let registered = &enrolled.reply.registered;
             data_dir.bind(registered.cluster, registered.vendor)?;
-            data_dir.save_credentials(&enrolled.stored)
+            data_dir.update_credentials(enrolled.stored).map(drop)
         };
         Ok(workers.blocking(save).await??)
     })

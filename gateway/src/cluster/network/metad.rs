@@ -18,6 +18,7 @@ use ullage_model::limits::{COMMAND_BATCH_BYTES_MAX, COMMANDS_PER_BATCH, QUERIES_
 use ullage_model::query::Query;
 use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
+use ullage_protocol::cluster_ca::{REPORT_INTERVAL_MS, RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
@@ -31,6 +32,8 @@ use ullage_protocol::repair::RepairStatusReply;
 use ullage_protocol::routes;
 use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
 use ullage_transport::client::Client;
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::metad_nodes::MetadNodes;
 
 pub struct NetworkMetad {
@@ -84,6 +87,20 @@ impl NetworkMetad {
             if let Err(error) = self.members(MembersRequest::List).await {
                 tracing::debug!(%error, "cannot list the members of the metadata service");
             }
+        }
+    }
+
+    /// Periodically reports this gateway's CAs, and stops trusting one that is retired. Never returns.
+    pub(crate) async fn follow_cas(&self, cas: &ClusterCas, credentials: &Credentials, wall: &WallClock) {
+        loop {
+            let reply = self.nodes.report_cas(&cas.report(credentials)).await;
+            if let Some(row) = reply.and_then(|reply| reply.row) {
+                cas.follow(&row);
+            }
+            if let Err(error) = cas.update(credentials, wall()) {
+                tracing::error!(%error, "cannot reissue the gateway's certificate; retrying");
+            }
+            tokio::time::sleep(Duration::from_millis(REPORT_INTERVAL_MS)).await;
         }
     }
 
@@ -306,6 +323,10 @@ impl MetadClient for NetworkMetad {
                 .await
         }
         .boxed()
+    }
+
+    fn rotate_secret(&self, request: RotationRequest) -> MetadFuture<'_, RotationStatus> {
+        async move { self.call(routes::CA_ROTATION, &request, METAD_TIMEOUT).await }.boxed()
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {

@@ -22,6 +22,7 @@ use ullage_model::query::TrustQuery;
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
+use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::StatusReply;
@@ -252,6 +253,14 @@ impl Store {
     /// Returns the status of repair and rebalancing.
     pub async fn repair_status(&self) -> Result<RepairStatusReply, Error> {
         Ok(self.engine.context.metad.repair_status().await?)
+    }
+
+    /// Returns or advances the rotation of the cluster secret.
+    ///
+    /// # Errors
+    /// Fails if the step would lock out a service.
+    pub async fn rotate_secret(&self, request: RotationRequest) -> Result<RotationStatus, Error> {
+        Ok(self.engine.context.metad.rotate_secret(request).await?)
     }
 
     /// Starts a scrub of all devices of `vendor`.

@@ -39,7 +39,8 @@ use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::invariants;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
-use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
+use ullage_transport::certificate_authority::ClusterSecret;
+use ullage_transport::cluster_cas::ClusterCas;
 
 pub const CLUSTER_SECRET: [u8; 32] = [5; 32];
 
@@ -297,7 +298,7 @@ async fn start_service(config: MetadConfig, clock: Arc<LeaderClock>, seed: u64) 
         peers: None,
         raft_seed: Some(seed),
         issuing: Some(EnrolmentIssuer {
-            ca: Arc::new(CertificateAuthority::derive(&ClusterSecret::new(CLUSTER_SECRET)).unwrap()),
+            ca: Arc::new(ClusterCas::derive(&ClusterSecret::new(CLUSTER_SECRET), None).unwrap()),
             wall: Arc::new(SystemTime::now),
             join_key: None,
         }),

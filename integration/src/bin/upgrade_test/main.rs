@@ -6,6 +6,7 @@
 //! one next to this program.
 
 mod clients;
+mod secret;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -56,6 +57,7 @@ async fn run() -> anyhow::Result<()> {
     let (released, current) = (PathBuf::from(released), binary()?);
     ensure!(released.is_file(), "{} is not a file", released.display());
     let seed = announce("upgrade-test");
+    secret::check(&released, &current).await?;
 
     let mut cluster = Cluster::prepare(Plan::default())?;
     for node in cluster.nodes_mut() {

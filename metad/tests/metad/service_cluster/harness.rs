@@ -86,6 +86,7 @@ impl Cluster {
             advertise: None,
             admin_listen: self.addresses[at].replace(":9310", ":9311"),
             peers: self.addresses.clone(),
+            restore_after_rotation: false,
             cluster_secret_file: "unused".into(),
             join_key_file: self.join_key.clone(),
             restore_from: None,
@@ -116,7 +117,7 @@ impl Cluster {
             data: None,
             registry: self.registries[at].clone(),
         };
-        let node = Node::start_with_ca(&file, certificate_authority(), environment)
+        let node = Node::start_with_ca(&file, certificate_authority().into(), environment)
             .await
             .unwrap();
         self.nodes[at] = Some(node);

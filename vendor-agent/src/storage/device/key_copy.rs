@@ -2,7 +2,8 @@
 //! can rejoin as the same vendor, with all the copies on those devices.
 //!
 //! The file `ullage-vendor-key` (JSON, mode 0600) is stored next to the device's marker. It contains the
-//! vendor's name, and the data directory's `key` and `credentials` as of the last time the device was opened.
+//! vendor's name, and the data directory's `key` and `credentials` as of the last time the device was opened
+//! or the cluster's CAs changed.
 
 use super::credentials::{CredentialsFile, StoredCredentials};
 use super::data_dir::{DEVICE_MARKER, DataDir, DeviceMarker, FORMAT, check_format, parse_key};
@@ -82,6 +83,15 @@ impl KeyCopy {
             return Ok(());
         }
         write_json(&path, self)
+    }
+
+    /// Like [`KeyCopy::store`], but only if the device at `path` already has a copy of the same key. The path may be unmounted, or
+    /// may belong to another vendor by now.
+    pub(crate) fn update(&self, path: &Path) -> Result<(), AgentError> {
+        match read_json::<Self>(&path.join(KEY_COPY))? {
+            Some(found) if found.key == self.key => self.store(path),
+            _ => Ok(()),
+        }
     }
 }
 

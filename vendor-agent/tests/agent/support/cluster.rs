@@ -143,6 +143,8 @@ impl ClusterRegistry {
             .unwrap();
         *self.enrolled.lock().unwrap() += 1;
         Ok(EnrolReply {
+            next: None,
+            retired: Vec::new(),
             registered,
             certificate: Bytes::from(chain.leaf),
             authority: Bytes::from(chain.ca),

@@ -21,6 +21,7 @@ mod proof;
 mod repair;
 mod reservations;
 mod scrubs;
+mod secret;
 mod settlement;
 mod status;
 mod targets;
@@ -54,6 +55,7 @@ const FAMILIES: &[&[Handler]] = &[
     proof::HANDLERS,
     reservations::HANDLERS,
     scrubs::HANDLERS,
+    secret::HANDLERS,
     settlement::HANDLERS,
     status::HANDLERS,
     targets::HANDLERS,

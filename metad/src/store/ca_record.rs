@@ -1,0 +1,74 @@
+//! The file `cluster-ca`: the newest [`CaRow`] that this node has seen. The node needs it before its databases are open, to refuse
+//! a wrong secret and to never trust a retired one, even while it replays an older part of the log.
+
+use super::files::{sync_directory, write_temporary};
+use crate::error::Error;
+use std::fs;
+use std::path::Path;
+use ullage_model::codec;
+use ullage_model::fat::cluster_ca::CaRow;
+use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
+
+const FILE: &str = "cluster-ca";
+
+/// Returns the record in the data directory `data`. A new directory, or one of an earlier release, has none.
+pub fn read(data: &Path) -> Result<Option<CaRow>, Error> {
+    let path = data.join(FILE);
+    let damaged = |error| {
+        Error::damaged(
+            &path,
+            format!("{error}; delete this file, and the node recreates it"),
+        )
+    };
+    match fs::read(&path) {
+        Ok(bytes) => codec::decode(&bytes).map(Some).map_err(damaged),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::io("read", &path)(error)),
+    }
+}
+
+pub(crate) fn write(data: &Path, row: &CaRow) -> Result<(), Error> {
+    let path = data.join(FILE);
+    let temporary = write_temporary(&path, &codec::encode(row))?;
+    fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
+    sync_directory(data)
+}
+
+/// Makes `cas` follow the record in `data`, and returns the record.
+///
+/// # Errors
+/// Fails if the record cannot be read, or none of the secrets is in use.
+pub(crate) fn load_into(data: &Path, cas: &ClusterCas) -> Result<Option<CaRow>, Error> {
+    let record = read(data)?;
+    if let Some(row) = &record {
+        if !cas.fits(row) {
+            return Err(mismatch(row, cas));
+        }
+        cas.follow(row);
+    }
+    Ok(record)
+}
+
+/// Returns the error for secrets that do not fit `row`.
+pub(crate) fn mismatch(row: &CaRow, cas: &ClusterCas) -> Error {
+    let configured = cas.fingerprint();
+    let witness = match row.retired.contains(&configured) {
+        true => "that secret was retired, and the cluster",
+        false => "this node's data directory",
+    };
+    WrongSecret {
+        witness: witness.to_owned(),
+        expected: row.current,
+        configured,
+    }
+    .into()
+}
+
+impl From<WrongSecret> for Error {
+    fn from(wrong: WrongSecret) -> Self {
+        Self::Setting {
+            key: "cluster_secret_file",
+            reason: wrong.to_string(),
+        }
+    }
+}

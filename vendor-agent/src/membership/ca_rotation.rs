@@ -1,0 +1,120 @@
+//! Follows rotations of the cluster secret.
+//!
+//! The agent periodically reports its CAs, and the response names those of the cluster. If it lacks one, it enrols again with its
+//! registered key; a certificate alone proves nothing, because the old secret may have leaked. If one of its CAs is retired, it
+//! drops that certificate. It reports a change only once the change is durable and its old connections take no more requests.
+
+use super::enrol::Enroller;
+use crate::error::AgentError;
+use crate::network::NetworkMetad;
+use crate::storage::Storage;
+use crate::storage::device::key_copy::KeyCopy;
+use crate::storage::device::mounts::Mounts;
+use crate::sync::lock;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+use ullage_model::fat::cluster_ca::CaRow;
+use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
+use ullage_transport::credentials::Credentials;
+use ullage_transport::server::RECONNECT_DELAY;
+
+/// The report interval until the leader has specified one.
+const FIRST_INTERVAL_MS: u64 = 10_000;
+/// Bounds the time for which a forged response can hide a rotation.
+const INTERVAL_MS_MAX: u64 = 300_000;
+/// How long requests on the old connections get to finish before the vendor reports that it is ready.
+const DRAIN_DELAY: Duration = Duration::from_secs(2);
+
+pub(crate) struct CaFollower {
+    /// The vendor's name.
+    pub(crate) name: String,
+    pub(crate) metad: Arc<NetworkMetad>,
+    pub(crate) enroller: Enroller,
+    pub(crate) credentials: Credentials,
+    pub(crate) storage: Arc<Storage>,
+}
+
+impl CaFollower {
+    /// Never returns.
+    pub(crate) async fn run(self) {
+        let (mut reported, mut interval_ms) = (self.credentials.cas(), FIRST_INTERVAL_MS);
+        loop {
+            // A regular renewal can change the CAs too.
+            let cas = self.credentials.cas();
+            if cas != reported {
+                let names: Vec<String> = cas.iter().map(ToString::to_string).collect();
+                tracing::info!(trusted = names.join(" "), "the cluster's CAs have changed");
+                if let Err(error) = self.update_key_copies().await {
+                    tracing::warn!(%error, "cannot update the copies of the vendor's key on its devices");
+                }
+                if cas.iter().any(|ca| !reported.contains(ca)) {
+                    sleep(RECONNECT_DELAY + DRAIN_DELAY).await;
+                }
+                reported.clone_from(&cas);
+            }
+            if let Some(reply) = self
+                .metad
+                .nodes()
+                .report_cas(&CaReport {
+                    cas,
+                    has_retired_secret: false,
+                })
+                .await
+            {
+                interval_ms = reply.interval_ms.clamp(REPORT_INTERVAL_MS, INTERVAL_MS_MAX);
+                if let Some(row) = reply.row
+                    && let Err(error) = Box::pin(self.follow(row)).await
+                {
+                    tracing::warn!(%error, "cannot follow the rotation of the cluster secret yet; retrying");
+                }
+            }
+            if self.credentials.cas() == reported {
+                sleep(self.metad.nodes().with_jitter(Duration::from_millis(interval_ms))).await;
+            }
+        }
+    }
+
+    async fn follow(&self, row: CaRow) -> Result<(), AgentError> {
+        let cas = self.credentials.cas();
+        if row.in_use().eq(cas.iter().copied()) {
+            return Ok(());
+        }
+        let (enroller, running) = (self.enroller.clone(), self.credentials.clone());
+        // Retiring needs no enrolment, so the rate limit on enrolments does not delay it.
+        let issued = match cas.as_slice() {
+            [old, _] if row.retired.contains(old) => None,
+            _ => Some(
+                enroller
+                    .reenrol(self.storage.device_reports().await?)
+                    .await?
+                    .stored,
+            ),
+        };
+        let saving = self.storage.save(move |data_dir| {
+            let missing = || AgentError::Enrol("the credentials file is missing".to_owned());
+            let mut stored = issued.or(data_dir.credentials()?).ok_or_else(missing)?;
+            stored.retire(&row.retired);
+            enroller.install(data_dir, stored, &running)
+        });
+        saving.await
+    }
+
+    /// Without this, a vendor that loses its data directory would trust the old CA again. A device that fails here is updated when
+    /// it is next opened.
+    async fn update_key_copies(&self) -> Result<(), AgentError> {
+        let name = self.name.clone();
+        let update = move |storage: &Storage| {
+            let data_dir = lock(&storage.data_dir);
+            let (copy, paths) = (Arc::new(KeyCopy::of(&name, &data_dir)?), data_dir.device_paths());
+            drop(data_dir);
+            let mut result = Ok(());
+            for (_, path) in paths {
+                let (copy, device) = (Arc::clone(&copy), path.clone());
+                result = result.and(Mounts::default().run(&path, move || copy.update(&device)));
+            }
+            result
+        };
+        self.storage.blocking(update).await?
+    }
+}
