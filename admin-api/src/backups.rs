@@ -10,6 +10,18 @@ routes! {
     /// Records that a backup is complete, so that its age can be monitored.
     RecordBackup = POST "/v1/backup", Root, body(CompletedBackup = json) -> RecordedBackup;
 
+    /// Returns one segment of the committed log, or an empty body if the log does not have the requested entries.
+    GetBackupLog = GET "/v1/backup/log", Root, query(
+        /// The index of the last entry that the client has. Without it, the segment has no entries and marks the end of the log.
+        after: Option<u64> = number,
+    );
+
+    /// Records the progress of the continuous backup, so that its lag can be monitored.
+    RecordBackupProgress = PUT "/v1/backup/progress", Root, body(BackupProgress = json) -> RecordedBackup;
+
+    /// Stops monitoring the continuous backup until it reports progress again.
+    ClearBackupProgress = DELETE "/v1/backup/progress", Root -> RecordedBackup;
+
     /// Lets vendors delete the copies from earlier epochs that are not in the metadata.
     EndQuarantine = DELETE "/v1/quarantine", Root, query(
         /// Ends the quarantine even while chunks are lost.
@@ -24,6 +36,17 @@ routes! {
 pub struct CompletedBackup {
     /// When the backup began, in milliseconds since 1970.
     pub time_ms: u64,
+}
+
+/// The progress of a continuous backup.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct BackupProgress {
+    /// The backup can restore the writes up to this time, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// Whether the last attempt to take a full backup, or to delete expired files, failed.
+    pub failing: bool,
 }
 
 /// The result of recording a backup.

@@ -6,10 +6,13 @@
 mod output;
 
 mod admin;
+mod backups;
 mod completion;
 mod data_directory;
 mod direct_agents;
+mod environment;
 mod escape;
+mod http;
 mod keygen;
 mod logging;
 mod mistakes;

@@ -13,7 +13,8 @@ use ullage_transport::vendor_names::{self, VendorNames};
 
 /// The default filter: warnings and errors, the audit log (`ullage_gateway::api::audit::AUDIT`), and
 /// membership changes of the metadata nodes (`ullage_metad::raft::MEMBERS`).
-const DEFAULT_FILTER: &str = "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_members=info";
+const DEFAULT_FILTER: &str =
+    "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_backup=info,ullage_members=info";
 
 /// Counts logged errors. It is unset until the metrics registry exists.
 static ERRORS: OnceLock<IntCounter> = OnceLock::new();

@@ -1,15 +1,17 @@
 //! Settings of the metadata service: [`MetadConfig`] configures a node, and [`MetadFile`] is the settings
 //! file of a node that runs as its own process.
 
+use crate::backup::BackupSource;
 use crate::error::Error;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use ullage_model::fat::lost_after::Timeouts;
 use ullage_model::limits::{INLINE_BYTES_DEFAULT, LOST_AFTER_MS_DEFAULT};
 use ullage_model::namespace::lifecycle::Day;
 use ullage_settings::format::{
-    Bool, Count, Directory, File, HttpListener, Milliseconds, Section, Size, TlsAddress, TlsAddresses,
-    TlsListener,
+    Bool, Count, Directory, File, HttpListener, Milliseconds, Place, Section, Size, Timestamp, TlsAddress,
+    TlsAddresses, TlsListener,
 };
 use ullage_settings::settings;
 
@@ -61,7 +63,7 @@ pub struct MetadConfig {
     /// continue. It is capped at 1/32 of the file system. 0 disables the ballast.
     pub ballast_bytes: u64,
     /// The backup to restore if this node has no data and bootstraps the cluster.
-    pub restore_from: Option<PathBuf>,
+    pub restore_from: Option<Arc<dyn BackupSource>>,
 }
 
 const MIB: usize = 1024 * 1024;
@@ -164,12 +166,21 @@ settings! {
         /// The file is read whenever a vendor joins, so a new [join key](../operating/scaling.md#add-capacity) takes effect at once.
         #[setting(File, shown_default = "none")]
         pub join_key_file: Option<PathBuf>,
-        /// Metadata backup from which a new cluster starts. Only the first of the peers reads it, and only while the data directories
+        /// Metadata backup from which a new cluster starts: a file, a directory, or s3://BUCKET/PREFIX with the AWS variables.
+        /// Only the first of the peers reads it, and only while the data directories
         /// of all metadata nodes are empty. In a standalone store, DIR/metad must be empty or missing.
         ///
         /// See [restoring a backup](../operating/disaster-recovery.md#restore).
-        #[setting(File, standalone, shown_default = "none")]
+        #[setting(Place, standalone, shown_default = "none")]
         pub restore_from: Option<PathBuf>,
+        /// Restores the state at this time, such as 2026-12-20T14:00:00+01:00. A time without a zone is in UTC.
+        ///
+        /// See [point-in-time recovery](../operating/disaster-recovery.md#restore-to-an-earlier-time).
+        #[setting(Timestamp, standalone, shown_default = "the latest state")]
+        pub restore_until: Option<String>,
+        /// File with the key of an encrypted backup.
+        #[setting(File, standalone, shown_default = "none")]
+        pub restore_key_file: Option<PathBuf>,
         /// For trials only: the length of a day in lifecycle rules. With 10s, objects that expire after 30 days are deleted after
         /// five minutes, in every bucket.
         ///
@@ -421,7 +432,6 @@ impl MetadFile {
     /// Applies the settings that do not depend on whether the node has a process of its own.
     #[must_use]
     pub fn apply_to(&self, mut config: MetadConfig) -> MetadConfig {
-        config.restore_from.clone_from(&self.restore_from);
         config.lifecycle_day_ms = self.lifecycle_day_ms;
         let vendors = &self.vendors;
         config.heartbeat_ms = vendors.heartbeat_ms.unwrap_or(config.heartbeat_ms);

@@ -94,6 +94,7 @@ fn save(
     let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
     let header = Header::new(
         &cluster,
+        query::incarnation(state)?.founded,
         &applied_position(state)?,
         Some(ca.fingerprint().0),
         wall_ms(),

@@ -1,6 +1,7 @@
 //! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
+use crate::backup::BackupSource;
 use crate::clock::Clock;
 use crate::config::MetadFile;
 use crate::error::Error;
@@ -45,6 +46,8 @@ pub struct Environment {
     pub budget: Option<Budget>,
     /// Overrides the data directory in the settings.
     pub data: Option<DataDirectory>,
+    /// Reads the backup that the `restore_` settings describe.
+    pub backup: Option<Arc<dyn BackupSource>>,
     pub registry: Registry,
 }
 
@@ -132,9 +135,11 @@ impl Node {
                 raft_seed,
                 budget,
                 data,
+                backup,
                 registry,
             } = environment;
             let mut config = file.node();
+            config.restore_from = backup;
             if let Some(path) = &file.join_key_file {
                 JoinKey::read_for(path, &ca).map_err(|error| Error::Setting {
                     key: "join_key_file",

@@ -12,6 +12,7 @@ use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
 use crate::fat::ADMIN_LEVEL;
 use crate::fat::adopt::OfferedCopy;
+use crate::fat::backup_progress::{BACKUP_PROGRESS_LEVEL, BackupProgressRow};
 use crate::fat::copies::AddCopy;
 use crate::fat::damage::DamagedCopy;
 use crate::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
@@ -302,6 +303,8 @@ pub enum Command {
         /// The vendors of the other shards that were read.
         other_sources: Vec<VendorId>,
     },
+    /// Records the progress of the continuous backup. `None` stops monitoring it. Requires format level 7.
+    SetBackupProgress(Option<BackupProgressRow>),
 }
 
 impl Command {
@@ -336,6 +339,7 @@ impl Command {
             | Self::ForgetCheckouts
             | Self::ExpireHistory
             | Self::PlaceReserved { .. } => 5,
+            Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
             Self::Lifecycle(_) => FEATURES_LEVEL,
             Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
@@ -358,6 +362,7 @@ impl Command {
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }
             | Self::NoteBackup { .. }
+            | Self::SetBackupProgress(_)
             | Self::EndQuarantine { .. }
             | Self::SetClassBounds(_)
             | Self::ControlMoves { .. }

@@ -187,6 +187,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
         Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
         Command::RemoveSurplusCopies(places) => fat::copies::trim_surplus(step, places),
         Command::SetVendorRelease { vendor, release } => fat::vendor::set_release(step, *vendor, release),
+        Command::SetBackupProgress(progress) => Ok(fat::backup_progress::set(step, progress.as_ref())),
         Command::NoteBackup { time } => fat::epoch::record_backup(step, *time),
         Command::RaiseEpoch { above } => fat::epoch::raise(step, *above),
         Command::EndQuarantine { forced } => fat::epoch::end_quarantine(step, *forced),

@@ -159,6 +159,10 @@ codes! {
     MetadataDiskFull = "metadata_disk_full", Critical, unhealthy: true;
     /// The last backup of the metadata is more than a day old.
     BackupOld = "backup_old", Warning, unhealthy: false;
+    /// The continuous backup has stopped or fallen behind.
+    BackupLagging = "backup_lagging", Warning, unhealthy: false;
+    /// The continuous backup cannot take a full backup or delete expired files.
+    BackupFailing = "backup_failing", Warning, unhealthy: false;
     /// The metadata has never been backed up.
     BackupMissing = "backup_missing", Info, unhealthy: false;
     /// Vendors keep copies that the FAT has not named since a restore.

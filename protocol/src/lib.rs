@@ -9,6 +9,7 @@ pub mod address_check;
 pub mod aes_gcm;
 pub mod agent;
 pub mod audit;
+pub mod backup;
 pub mod chunk;
 pub mod disks;
 pub mod enrol;

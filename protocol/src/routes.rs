@@ -55,6 +55,8 @@ pub const REACHABILITY: &str = "/v1/reachability";
 pub const ADDRESS_CHECKS: &str = "/v1/address-checks";
 /// `EmptyMessage` → a streamed backup of the metadata, in the format described in docs/internals/formats.md.
 pub const BACKUP: &str = "/v1/backup";
+/// `BackupLogRequest` → a streamed log segment, or an empty body if the node does not have the requested entries.
+pub const BACKUP_LOG: &str = "/v1/backup/log";
 
 /// Served by the metadata service for any client: `EnrolRequest` → `EnrolReply`. The request carries its own
 /// credentials.

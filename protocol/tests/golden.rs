@@ -15,6 +15,8 @@ mod checkouts;
 mod choice;
 #[path = "golden/commands.rs"]
 mod commands;
+#[path = "golden/continuous_backup.rs"]
+mod continuous_backup;
 #[path = "golden/encryption.rs"]
 mod encryption;
 #[path = "golden/grants.rs"]

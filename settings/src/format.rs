@@ -3,8 +3,8 @@
 
 use crate::deserialize::deserialize;
 use crate::setting::{Declared, Format, Setting, Syntax};
-use serde::Deserializer;
-use serde::de::DeserializeOwned;
+use serde::de::{DeserializeOwned, Error as _};
+use serde::{Deserialize as _, Deserializer};
 use ullage_model::address;
 use ullage_model::units::{self, Amount};
 
@@ -37,6 +37,10 @@ formats! {
     File = "FILE", Path, [T: DeserializeOwned] T => T::deserialize;
     /// The path of a directory.
     Directory = "DIR", Path, [T: DeserializeOwned] T => T::deserialize;
+    /// The path of a file or directory, or an `s3://` URL.
+    Place = "PLACE", Path, [T: DeserializeOwned] T => T::deserialize;
+    /// A date and time as text. TOML's unquoted form is accepted too.
+    Timestamp = "DATE", Text, [] Option<String> => timestamp;
     /// A 32-bit unsigned integer.
     Count = "N", U32, [T: DeserializeOwned] T => T::deserialize;
     /// A 64-bit unsigned integer.
@@ -65,6 +69,16 @@ formats! {
     TlsListener = "ADDRESS", Text, [] String => address::deserialize_secured_listener;
     /// An address at which plain HTTP is served. `:PORT` means all addresses of the machine.
     HttpListener = "ADDRESS", Text, [] String => address::deserialize_plain_listener;
+}
+
+fn timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
+    match toml::Value::deserialize(value)? {
+        toml::Value::String(text) => Ok(Some(text)),
+        toml::Value::Datetime(time) => Ok(Some(time.to_string())),
+        _ => Err(D::Error::custom(
+            "expected a date and time, such as 2026-12-20T14:00:00Z",
+        )),
+    }
 }
 
 /// A TOML table of settings. Their flags and variables begin with its key.

@@ -2,25 +2,18 @@
 //! variables, a standalone store's credentials file, a gateway's root key variables (so that the command
 //! works in a gateway's environment), and the file in `AWS_SHARED_CREDENTIALS_FILE`.
 
+use crate::environment::variable;
 use crate::service::secret;
 use crate::{BadConfiguration, text_file};
 use anyhow::Context;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::path::{Path, PathBuf};
-use ullage_model::text;
 
 /// Name of the credentials file in a standalone store's data directory.
 pub const CREDENTIALS_FILE: &str = "credentials";
 /// The profile to use if none is specified.
 const DEFAULT_PROFILE: &str = "default";
-
-/// Returns the trimmed value of an environment variable, or `None` if it is unset or empty.
-pub(super) fn variable(name: &str) -> Option<String> {
-    let value = std::env::var(name).ok()?;
-    // Environment files saved on Windows leave a trailing carriage return.
-    Some(text::trimmed(&value).to_owned()).filter(|value| !value.is_empty())
-}
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Credentials {

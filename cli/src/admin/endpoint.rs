@@ -2,7 +2,8 @@
 //! environment, the file that a standalone store writes to its data directory, and a gateway's defaults.
 
 use super::Options;
-use super::credentials::{CREDENTIALS_FILE, variable};
+use super::credentials::CREDENTIALS_FILE;
+use crate::environment::variable;
 use crate::{BadConfiguration, escape, text_file, toml_file};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;

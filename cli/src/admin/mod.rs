@@ -19,7 +19,6 @@ mod endpoint;
 mod fat;
 mod fat_summary;
 mod findings;
-mod http;
 mod import;
 mod interrupt;
 mod members;
@@ -43,6 +42,7 @@ mod vendors;
 mod what_if;
 mod why;
 
+use crate::http;
 use accounts::AccountCommand;
 use anyhow::Context;
 use apply::Apply;

@@ -166,6 +166,7 @@ impl Settings {
             join_key_file: Some(node.secret_file.clone()),
             ..metad
         };
+        crate::backups::source::from_settings(&metad)?;
         metad.check()?;
         agent.check()?;
         gateway.check()?;

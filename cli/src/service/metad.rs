@@ -2,7 +2,7 @@
 
 use super::layers::{invalid_settings, load, overrides_from};
 use super::{Common, recover, signals};
-use crate::{BadConfiguration, process_metrics};
+use crate::{BadConfiguration, backups, process_metrics};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
 use std::sync::Arc;
@@ -38,6 +38,7 @@ impl Options {
         let file = self.common.config.as_deref();
         let settings: MetadFile = load(file, overrides_from(&self.flags)?)?;
         settings.check().map_err(|error| invalid_settings(file, &error))?;
+        backups::source::from_settings(&settings)?;
         Ok(settings)
     }
 }
@@ -64,6 +65,7 @@ pub async fn serve(settings: MetadFile, stop: CancellationToken) -> anyhow::Resu
         raft_seed: None,
         budget: None,
         data: None,
+        backup: backups::source::from_settings(&settings)?,
         registry: process_metrics::registry("metad")?,
     };
     let result = server::run(&settings, environment, stop).await;

@@ -1,5 +1,6 @@
 //! In-process implementations of the metadata clients, which a cluster implements over the network.
 
+use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::path::PathBuf;
@@ -92,6 +93,10 @@ impl MetadClient for DirectMetad {
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
         self.0.request_scrub(request).boxed()
+    }
+
+    fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
+        self.0.backup_log(after).boxed()
     }
 
     fn backup(&self) -> MetadFuture<'_, BackupBytes> {

@@ -177,6 +177,7 @@ impl Settings {
                 "--device-capacity {capacity}: a device needs at least {DEVICE_BYTES_MIN} bytes"
             ));
         }
+        crate::backups::source::from_settings(&self.metad)?;
         if let Err(error) =
             check_lifecycle_day(self.metad.lifecycle_day_ms).and(check_memory(self.metad.metadata_memory))
         {

@@ -75,4 +75,6 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     }
     /// Streams a metadata backup. Any node that has caught up can serve it.
     fn backup(&self) -> MetadFuture<'_, BackupBytes>;
+    /// Returns a segment of the log after entry `after`, or `None` if no node that responds has those entries.
+    fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>>;
 }

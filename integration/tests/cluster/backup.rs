@@ -530,10 +530,7 @@ async fn restore_rejects_incomplete_damaged_or_foreign_backup() -> anyhow::Resul
         ensure!(rejection.contains(reason), "{case}: {rejection}");
     }
     let folder = folder.path().display().to_string();
-    for (source, reason) in [
-        (folder.as_str(), "directory"),
-        ("s3://backups/newest", "only files"),
-    ] {
+    for (source, reason) in [(folder.as_str(), "directory"), ("s3:///newest", "no bucket name")] {
         let node = &mut other.metads[0];
         node.environment = vec![("ULLAGE_RESTORE_FROM".to_owned(), source.to_owned())];
         let rejection = node

@@ -2,8 +2,10 @@
 
 use anyhow::{Context as _, ensure};
 use ullage_admin_api::imports::{GetImport, NewImport, StartImport};
+use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::layout;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::s3::{Request, S3, elements};
 use ullage_integration::settle;
@@ -81,6 +83,49 @@ async fn another_node_continues_the_import_of_a_killed_node() -> anyhow::Result<
     admin.run(&["import", "finish", "old"])?;
     copy.send(&write, Body::Empty).await?.expect(200)?;
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_pauses_an_import_whose_source_has_been_emptied() -> anyhow::Result<()> {
+    let source = Standalone::start(Options::single()).await?;
+    let (original, credentials) = (source.s3()?, source.credentials()?);
+    original.create_bucket(BUCKET).await?;
+    original
+        .put(BUCKET, "moved", Body::Bytes(b"the only copy"))
+        .await?;
+    let mut store = Standalone::start(Options::single()).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let start = StartImport {
+        name: "old".to_owned(),
+        body: NewImport {
+            url: format!("http://{}", source.s3_address()),
+            access_key: credentials.access_key,
+            secret: credentials.secret_key,
+            ..NewImport::default()
+        },
+    };
+    settle::until(settle::deadline(), async || admin.call(&start).await).await?;
+    admin.run(&["import", "status", "old", "--wait"])?;
+    let directory = tempfile::tempdir()?;
+    let backup = directory.path().join("backup").display().to_string();
+    admin.run(&["backup", &backup])?;
+    store.kill()?;
+    original.delete(BUCKET, "moved").await?;
+
+    std::fs::remove_dir_all(layout::metad(store.data()))?;
+    store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)]);
+    store.restart().await?;
+    let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
+    let import = admin.call(&GetImport { name: start.name }).await?;
+    ensure!(import.state == "paused", "{import:?}");
+    copy.get(BUCKET, "moved").await?.expect(200)?;
+    // The operator can still decide to follow the source.
+    admin.run(&["import", "resume", "old"])?;
+    settle::until(settle::deadline(), async || {
+        copy.get(BUCKET, "moved").await?.expect(404)
+    })
+    .await
+    .map(drop)
 }
 
 async fn fill(s3: &S3) -> anyhow::Result<()> {

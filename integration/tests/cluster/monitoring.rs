@@ -56,6 +56,7 @@ fn queried_metrics() -> anyhow::Result<BTreeSet<String>> {
     let later = [
         "ullage_metad_scrub_age_seconds",
         "ullage_metad_backup_timestamp_seconds",
+        "ullage_metad_backup_lag_seconds",
     ];
     let is_excluded =
         |name: &String| name.starts_with("ullage_standalone_") || later.contains(&name.as_str());

@@ -175,7 +175,6 @@ fn metad_is_layered() {
         "metad",
         &[
             &["store"],
-            &["backup"],
             &["raft"],
             &["leader", "propose", "reads"],
             &["node"],

@@ -66,6 +66,8 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         cluster_secret_file: PathBuf::new(),
         join_key_file: None,
         restore_from: None,
+        restore_until: None,
+        restore_key_file: None,
         lifecycle_day_ms: None,
         raft: RaftSection {
             snapshot_after_bytes: Some(host.plan.log_bytes.0),
@@ -86,6 +88,7 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
             host.plan.drift_permille(Host::Metad(host.number)),
         )),
         wall: wall_clock(),
+        backup: None,
         raft_seed: Some(random.next_u64()),
         random: Box::new(random),
         budget: Some(Budget::new(1 << 20, 1 << 20)),

@@ -36,11 +36,15 @@ pub struct BackupPosition {
 }
 
 /// The header block of a backup.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// The cluster id, as 32 hexadecimal digits.
     pub cluster: String,
     pub epoch: u16,
+    /// When the cluster was last restored or recovered, in ms since the Unix epoch. It is 0 if it never was, and in the backups
+    /// of earlier releases.
+    #[serde(default)]
+    pub founded_ms: u64,
     pub format_level: u32,
     /// The index of the last log entry that the backup includes.
     pub log_index: u64,
@@ -63,6 +67,7 @@ impl Header {
     /// Creates the header for a backup of `cluster` at `position`.
     pub(crate) fn new(
         cluster: &ClusterRow,
+        founded_ms: u64,
         position: &BackupPosition,
         ca_fingerprint: Option<[u8; 32]>,
         time_ms: u64,
@@ -70,6 +75,7 @@ impl Header {
         Self {
             cluster: cluster.cluster.to_string(),
             epoch: cluster.epoch.0,
+            founded_ms,
             format_level: cluster.format_level,
             log_index: position.index,
             term: position.term,

@@ -3,14 +3,23 @@
 //!
 //! Backups are taken while the cluster is running. A backup can seed a new cluster, or restore one that has
 //! lost the majority of its metadata nodes.
+//!
+//! A continuous backup adds *segments* of the committed log. A full backup and the segments that follow it are a *chain*.
 
+mod chain;
 mod format;
 mod read;
+mod segment;
 mod write;
 
+pub use chain::{BackupSource, Chain};
 pub use format::{BackupPosition, FILE_EXTENSION, Header};
 pub use read::{Reader, StreamVerifier, Summary, TAIL_BYTES};
+pub use segment::{Segment, SegmentHeader};
 pub use write::write;
+
+/// The log target for the progress of backups and restores, which is shown by default.
+pub const LOG_TARGET: &str = "ullage_backup";
 
 /// The reason why a file was rejected as a backup.
 #[derive(Debug, thiserror::Error)]

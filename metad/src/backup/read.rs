@@ -53,18 +53,7 @@ impl<R: Read> Reader<R> {
         digest.update(&first);
         let mut reader = Self {
             input,
-            header: Header {
-                cluster: String::new(),
-                epoch: 0,
-                format_level: 0,
-                log_index: 0,
-                term: 0,
-                leader: String::new(),
-                changes: String::new(),
-                release: String::new(),
-                time_ms: 0,
-                authority: None,
-            },
+            header: Header::default(),
             digest,
             read: Summary {
                 rows: 0,
@@ -132,15 +121,6 @@ impl<R: Read> Reader<R> {
     #[must_use]
     pub fn read_so_far(&self) -> &Summary {
         &self.read
-    }
-
-    /// Reads the rest of the backup and verifies its digest.
-    ///
-    /// # Errors
-    /// See [`Reader::rows`].
-    pub fn verify(mut self) -> Result<(Header, Summary), BackupError> {
-        while self.rows()?.is_some() {}
-        Ok((self.header, self.read))
     }
 
     /// Reads the next block. Returns its kind, its content as stored, and its decompressed length.
@@ -211,7 +191,7 @@ const END_HEAD: [u8; BLOCK_HEAD_BYTES] = [END, 0, 0, 0, 32, 0, 0, 0, 32];
 const _: () = assert!(blake3::OUT_LEN == 32);
 
 /// Verifies the digest of a backup while it is streamed, to detect truncation and corruption in transit.
-/// Unlike [`Reader::verify`], it does not parse the rows.
+/// Unlike [`Reader`], it does not parse the rows.
 #[derive(Debug, Default)]
 pub struct StreamVerifier {
     digest: blake3::Hasher,
@@ -267,6 +247,7 @@ mod tests {
         Header {
             cluster: format!("{:032x}", 7),
             epoch: 2,
+            founded_ms: 0,
             format_level: FORMAT_LEVEL,
             log_index: 1234,
             term: 5,
@@ -312,11 +293,11 @@ mod tests {
 
     fn read(bytes: &[u8]) -> Result<Memory, BackupError> {
         let mut reader = Reader::open(bytes)?;
-        assert_eq!(*reader.header(), header());
         let mut table = Memory::default();
         while let Some(rows) = reader.rows()? {
             table.apply(rows);
         }
+        assert_eq!(*reader.header(), header());
         Ok(table)
     }
 
@@ -355,10 +336,7 @@ mod tests {
             assert!(verify_stream(&bytes[..at], 1000).is_err(), "truncated at {at}");
             let mut altered = bytes.clone();
             altered[at] ^= 0x10;
-            assert!(
-                Reader::open(&*altered).and_then(Reader::verify).is_err(),
-                "corrupted at {at}"
-            );
+            assert!(read(&altered).is_err(), "corrupted at {at}");
             assert!(verify_stream(&altered, 1000).is_err(), "corrupted at {at}");
         }
         let longer = [&bytes[..], b"\n"].concat();

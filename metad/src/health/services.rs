@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use super::text::duration;
+use ullage_model::fat::backup_progress;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
@@ -15,10 +16,12 @@ use ullage_model::units::format_bytes;
 const GATEWAY_SILENT_MS: u64 = SESSION_MS * 2 / 3;
 /// A day, and two hours for a nightly backup to finish.
 const BACKUP_OLD_MS: u64 = 26 * 3_600_000;
+/// Long enough for a leader change, or for a restart of the continuous backup.
+const BACKUP_LAG_MS: u64 = 30_000;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     findings.extend(no_gateway(inputs.rows)?);
-    findings.extend(backup(inputs)?);
+    backups(inputs, findings)?;
     findings.extend(quarantined(inputs));
     deliveries(inputs.rows, findings)?;
     for (bucket, id, reason) in reports::backlog(inputs.rows, inputs.metad.clock().wall())?.failures {
@@ -49,7 +52,35 @@ fn no_gateway(rows: &impl Read) -> Result<Option<Finding>, StoreError> {
     }))
 }
 
-fn backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
+fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let Some(progress) = backup_progress::get(inputs.rows)? else {
+        findings.extend(full_backup(inputs)?);
+        return Ok(());
+    };
+    let lag_ms = progress.lag_ms(inputs.metad.clock().wall());
+    if lag_ms > BACKUP_LAG_MS {
+        findings.push(Finding::new(
+            Code::BackupLagging,
+            Subject::Cluster,
+            format!("the continuous backup of the metadata is {} behind", duration(lag_ms / 1000)),
+            "Check that `ullage admin backup PLACE --follow` is running, and read its log. If you have stopped it permanently, \
+             run `ullage admin backup stop-monitoring`.",
+        ));
+    } else if progress.failing {
+        findings.push(Finding::new(
+            Code::BackupFailing,
+            Subject::Cluster,
+            "the continuous backup cannot take a full backup or delete expired files, so it keeps growing",
+            "The log of `ullage admin backup PLACE --follow` has the cause. It retries automatically.",
+        ));
+    }
+    if lag_ms > BACKUP_OLD_MS {
+        findings.extend(full_backup(inputs)?);
+    }
+    Ok(())
+}
+
+fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError> {
     let now = inputs.metad.clock().wall();
     let (code, cause) = match query::backup_time(inputs.rows)?.map(|time| now.0.saturating_sub(time.0)) {
         None => (
@@ -65,7 +96,7 @@ fn backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreError>
         }
         Some(_) => return Ok(None),
     };
-    let next_step = "Run `ullage admin backup DIRECTORY --keep 14` every night, with a directory that does not fail \
+    let next_step = "Run `ullage admin backup DIRECTORY --follow` as a service, with a directory that does not fail \
         together with the metadata nodes.";
     Ok(Some(Finding::new(code, Subject::Cluster, cause, next_step)))
 }

@@ -1,8 +1,10 @@
-//! Streams a metadata backup to a gateway. Any node can serve it from its own state.
+//! Streams metadata backups and log segments to a gateway. Any node can serve them from its own state.
 
 use super::{State, route_of};
 use futures::future::FutureExt;
+use futures::stream::{self, StreamExt as _};
 use std::sync::Arc;
+use ullage_protocol::backup::BackupLogRequest;
 use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, error_response, level_of, read_message, streaming_response};
@@ -11,7 +13,7 @@ use super::gateway_api::without_redirect;
 
 pub(super) fn add(api: Api<State>) -> Api<State> {
     let route = route_of(routes::BACKUP);
-    api.stream(route, move |state: State, _peer, request| {
+    add_log(api).stream(route, move |state: State, _peer, request| {
         async move {
             let level = level_of(request.headers());
             if let Err(refused) = read_message::<EmptyMessage>(request.into_body(), route.body_bytes).await {
@@ -22,6 +24,26 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
             state.metrics.record_result(route.path, &result);
             match result {
                 Ok(bytes) => streaming_response(bytes),
+                Err(error) => error_response(&error, level),
+            }
+        }
+        .boxed()
+    })
+}
+
+fn add_log(api: Api<State>) -> Api<State> {
+    let route = route_of(routes::BACKUP_LOG);
+    api.stream(route, move |state: State, _peer, request| {
+        async move {
+            let level = level_of(request.headers());
+            let after = match read_message::<BackupLogRequest>(request.into_body(), route.body_bytes).await {
+                Ok(request) => request.after,
+                Err(refused) => return *refused,
+            };
+            let result = state.metad.backup_log(after).await.map_err(without_redirect);
+            state.metrics.record_result(route.path, &result);
+            match result {
+                Ok(segment) => streaming_response(stream::iter(segment.map(std::io::Result::Ok)).boxed()),
                 Err(error) => error_response(&error, level),
             }
         }

@@ -61,6 +61,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::SCRUB, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
     route(routes::BACKUP, Callers::GATEWAY, SMALL_CALL_BYTES),
+    route(routes::BACKUP_LOG, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::ENROL, Callers::ANYONE, VENDOR_CALL_BYTES),
     route(routes::JOIN, Callers::ANYONE, SMALL_CALL_BYTES),
     route(routes::REGISTER, VENDORS, VENDOR_CALL_BYTES),

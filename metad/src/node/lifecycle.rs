@@ -99,8 +99,8 @@ impl Metad {
         let ca_fingerprint = ca_fingerprint.map(|fingerprint| hex::encode(fingerprint.0));
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
-            restore_from: restore_from.map(|path| RestoreFrom {
-                path,
+            restore_from: restore_from.map(|source| RestoreFrom {
+                source,
                 authority: ca_fingerprint,
             }),
             ..group

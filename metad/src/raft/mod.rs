@@ -4,6 +4,7 @@
 
 mod append_stream;
 mod auto_promotion;
+mod backup_log;
 mod comparison;
 mod config;
 mod core;
@@ -45,6 +46,7 @@ mod golden;
 #[cfg(test)]
 mod tests;
 
+pub use backup_log::{Replayed, verify_chain};
 pub use config::{GroupConfig, GroupParts, Peers};
 pub use digest::{DIGEST_EVERY_ENTRIES, Digest, DigestPoints};
 pub use group::{Group, ReadIndex};

@@ -1,8 +1,9 @@
 //! Bootstraps a group from the state of a lost one: either from a backup, or from the surviving node of a
 //! group that lost its majority.
 //!
-//! There are two steps. Before Raft starts, [`prepare`] loads the backup into a separate seed database and
-//! raises the cluster's epoch. Once the members are known, [`Core::bootstrap`] installs the seed as if it
+//! There are two steps. Before Raft starts, [`prepare`] loads the backup into a separate seed database,
+//! replays its log, pauses imports and raises the cluster's epoch.
+//! Once the members are known, [`Core::bootstrap`] installs the seed as if it
 //! were a snapshot from the lost group's leader, and everything proceeds as after any other snapshot. The log
 //! continues at an index that is derived from the new epoch, and so is greater than any that the lost group
 //! used. The new group also gets a new Raft cluster id, so it rejects messages from any remaining nodes of
@@ -15,29 +16,30 @@
 //! another cluster secret is rejected, because the cluster could not reach its vendors. A cluster also
 //! rejects the backup of a standalone store, and the reverse.
 
+use super::backup_log::{self, Replayed};
 use super::config::{GroupConfig, Peers};
 use super::core::{Core, stopped};
 use super::log_store::LogStore;
 use super::snapshot::SnapshotMeta;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, log_id};
-use crate::backup::{BackupError, BackupPosition, Header, Reader};
+use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET};
 use crate::clock::wall_ms;
 use crate::error::Error;
-use crate::store::{Budget, Seed, StateSnapshot, StateWrite, States, offload};
+use crate::store::{Budget, Seed, StateSnapshot, States, offload};
 use openraft::Membership;
 use openraft::alias::SnapshotOf;
 use openraft::impls::BasicNode;
 use openraft::storage::RaftLogStorage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::address;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
+use ullage_model::namespace::import;
 
 /// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
 /// bootstrapped.
@@ -48,10 +50,34 @@ const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The backup from which an empty group is initialized.
 #[derive(Clone, Debug)]
 pub struct RestoreFrom {
-    pub path: PathBuf,
+    pub source: Arc<dyn BackupSource>,
     /// See [`Header::authority`]. A backup from a cluster with another CA, and therefore other vendors, is
     /// rejected.
     pub authority: Option<String>,
+}
+
+impl RestoreFrom {
+    fn path(&self) -> PathBuf {
+        self.source.to_string().into()
+    }
+}
+
+/// The backup that a recovered node has written of its own state.
+#[derive(Debug)]
+struct RecoveryFile(PathBuf);
+
+impl std::fmt::Display for RecoveryFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}", self.0.display())
+    }
+}
+
+impl BackupSource for RecoveryFile {
+    fn open(&self) -> Result<Option<Chain>, String> {
+        let file = File::open(&self.0).map_err(|error| error.to_string())?;
+        let chain = Chain::open(RECOVERED.to_owned(), Box::new(file));
+        chain.map(Some).map_err(|error| error.to_string())
+    }
 }
 
 /// A restored state that is installed once the members are known.
@@ -116,7 +142,7 @@ pub(super) async fn prepare(
     let recovery_file = recovered.exists().then(|| recovered.clone());
     let from = match &recovery_file {
         Some(path) => RestoreFrom {
-            path: path.clone(),
+            source: Arc::new(RecoveryFile(path.clone())),
             authority: None,
         },
         None => match &config.restore_from {
@@ -130,7 +156,7 @@ pub(super) async fn prepare(
             // The node was interrupted after the group had been bootstrapped.
             Some(done) => remove(&done)?,
             None => tracing::info!(
-                backup = %from.path.display(),
+                backup = %from.source,
                 "ignoring restore_from: this node already has data"
             ),
         }
@@ -144,79 +170,68 @@ pub(super) async fn prepare(
         );
         return Ok(RestorePreparation::default());
     }
-    if from.path.starts_with("s3:") {
-        let reason =
-            "only files are supported; download the backup first, for example with `aws s3 cp`".to_owned();
-        return Err(restore_error(&from.path, reason));
-    }
-    if recovery_file.is_none() && peers.is_some() && !from.path.exists() {
-        let backup = from.path.display();
-        tracing::warn!(%backup, "the restore_from file does not exist; this node will join an existing cluster but will not create one");
-        return Ok(RestorePreparation {
-            missing: Some(from.path),
-            ..RestorePreparation::default()
-        });
-    }
-    let (states, budget) = (Arc::clone(states), budget.clone());
+    let (path, states, budget) = (from.path(), Arc::clone(states), budget.clone());
     let restored = offload(true, move || load_backup(&from, recovery_file, &states, &budget)).await??;
-    Ok(RestorePreparation {
-        restored: Some(restored),
-        missing: None,
-    })
+    let missing = restored.is_none().then_some(path);
+    if let Some(path) = &missing {
+        if peers.is_none() {
+            return Err(restore_error(path, "it does not exist".to_owned()));
+        }
+        tracing::warn!(backup = %path.display(), "the restore_from file does not exist; this node will join an existing cluster but will not create one");
+    }
+    Ok(RestorePreparation { restored, missing })
 }
 
 fn remove(recovered: &Path) -> Result<(), Error> {
     std::fs::remove_file(recovered).map_err(Error::io("remove", recovered))
 }
 
+/// Returns `None` if the backup does not exist.
 fn load_backup(
     from: &RestoreFrom,
     recovery_file: Option<PathBuf>,
     states: &States,
     budget: &Budget,
-) -> Result<RestoredState, Error> {
-    let file = File::open(&from.path).map_err(Error::io("open", &from.path))?;
-    let metadata = file.metadata().map_err(Error::io("inspect", &from.path))?;
-    if metadata.is_dir() {
-        let reason = "it is a directory; specify one of the backup files in it".to_owned();
-        return Err(restore_error(&from.path, reason));
-    }
-    let total_bytes = metadata.len();
-    let backup_error = |reason: BackupError| restore_error(&from.path, reason.to_string());
-    let mut reader = Reader::open(BufReader::new(file)).map_err(backup_error)?;
-    let header = reader.header().clone();
+) -> Result<Option<RestoredState>, Error> {
+    let failed = |reason| restore_error(&from.path(), reason);
+    let Some(chain) = from.source.open().map_err(failed)? else {
+        return Ok(None);
+    };
+    let header = chain.last_header.clone();
     if recovery_file.is_none() {
         check_ca(from, &header)?;
     }
     tracing::info!(
-        backup = %from.path.display(), cluster = header.cluster, release = header.release, log_index = header.log_index,
+        target: LOG_TARGET, backup = chain.name, cluster = header.cluster, release = header.release, log_index = header.log_index,
         "restoring the metadata"
     );
     let seed = states.seed(budget)?;
     let mut last_logged = Instant::now();
-    while let Some(changes) = reader.rows().map_err(backup_error)? {
-        let raft = Vec::new();
-        seed.rows().write(&StateWrite { changes, raft })?;
+    let mut progress = |done: &Replayed| {
         if last_logged.elapsed() > PROGRESS_LOG_INTERVAL {
             last_logged = Instant::now();
-            let percent = reader.read_so_far().bytes * 100 / total_bytes.max(1);
-            tracing::info!(percent, "restoring the metadata");
+            tracing::info!(target: LOG_TARGET, bytes = done.full.bytes, segments = done.segments, log_index = done.header.log_index, "restoring the metadata");
         }
-    }
-    let new_epoch = epoch::begin(seed.rows(), header.log_index, WallTime(wall_ms()))?;
-    let (changes, raft) = (new_epoch.changes, Vec::new());
-    seed.rows().write(&StateWrite { changes, raft })?;
-    let position =
-        position(&header, new_epoch.index).map_err(|message| self::restore_error(&from.path, message))?;
+    };
+    let rows = seed.rows();
+    let Replayed {
+        header,
+        full,
+        segments,
+    } = backup_log::replay(chain, rows, &mut progress).map_err(failed)?;
+    backup_log::write(rows, import::pause_all(rows, header.log_index)?)?;
+    let new_epoch = epoch::begin(rows, header.log_index, WallTime(wall_ms()))?;
+    backup_log::write(rows, new_epoch.changes)?;
+    let position = position(&header, new_epoch.index).map_err(failed)?;
     tracing::info!(
-        rows = reader.read_so_far().rows, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
+        target: LOG_TARGET, rows = full.rows, segments, time_ms = header.time_ms, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
         "metadata restored"
     );
-    Ok(RestoredState {
+    Ok(Some(RestoredState {
         seed,
         position,
         recovery_file,
-    })
+    }))
 }
 
 fn restore_error(path: &Path, reason: String) -> Error {
@@ -235,7 +250,7 @@ fn check_ca(from: &RestoreFrom, header: &Header) -> Result<(), Error> {
         (None, Some(_)) => "it was taken from a cluster, but this is a standalone store",
         (Some(_), None) | (None, None) => "it was taken from a standalone store, but this is a cluster",
     };
-    Err(restore_error(&from.path, reason.to_owned()))
+    Err(restore_error(&from.path(), reason.to_owned()))
 }
 
 fn position(header: &Header, index: u64) -> Result<Position, String> {

@@ -1,11 +1,12 @@
-//! Streams metadata backups on request, block by block, from this node's own state once it has caught up with
+//! Serves metadata backups and log segments on request, from this node's own state once it has caught up with
 //! the leader.
 
 use super::unavailable;
-use crate::backup::{self, BackupError, Header};
+use crate::backup::{self, BackupError, Header, Segment, SegmentHeader};
 use crate::clock::wall_ms;
 use crate::node::Metad;
 use crate::raft::applied_position;
+use crate::store::{StateSnapshot, offload};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use std::io;
@@ -28,15 +29,11 @@ impl Metad {
     pub async fn backup(&self) -> Result<BackupBytes, MetadError> {
         let permit = self.long_query()?;
         let state = self.reads.linearizable().await?;
-        let ca = self.issuing().map(|issuing| issuing.ca.fingerprint().0);
-        let time_ms = wall_ms();
+        let ca = self.backup_ca();
         let (blocks, mut receiver) = mpsc::channel::<io::Result<Bytes>>(BLOCKS_AHEAD);
         let stopping = self.stop.subscribe();
-        let cluster = {
-            let rows = state.snapshot();
-            let cluster = query::cluster(&rows).map_err(unavailable)?;
-            cluster.ok_or_else(|| unavailable("the cluster has not been created yet"))?
-        };
+        // Fail before the response starts, so that the gateway tries another node.
+        describe(&state.snapshot(), ca)?;
         let write = move || {
             let mut sink = |block: Bytes| {
                 if *stopping.borrow() {
@@ -47,8 +44,7 @@ impl Metad {
             };
             let mut written = || -> Result<(), BackupError> {
                 let rows = state.snapshot();
-                let position = applied_position(&rows).map_err(io::Error::other)?;
-                let header = Header::new(&cluster, &position, ca, time_ms);
+                let header = describe(&rows, ca).map_err(io::Error::other)?;
                 backup::write(&header, &rows, &mut sink)
             };
             if let Err(error) = written() {
@@ -61,4 +57,55 @@ impl Metad {
         tokio::task::spawn_blocking(write);
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
+
+    /// Returns an encoded [`Segment`] of the log after entry `after`, or `None` if this node does not have those entries. Unless
+    /// it is full, the segment includes every write acknowledged before this call. Without `after`, it has no entries.
+    ///
+    /// # Errors
+    /// As for [`Metad::backup`].
+    pub async fn backup_log(&self, after: Option<u64>) -> Result<Option<Bytes>, MetadError> {
+        let permit = self.long_query()?;
+        let state = self.reads.linearizable().await?;
+        let header = {
+            let rows = state.snapshot();
+            let state = describe(&rows, self.backup_ca())?;
+            SegmentHeader {
+                after: after.unwrap_or(state.log_index),
+                time_ms: state.time_ms,
+                cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?.0,
+                state,
+            }
+        };
+        if header.after > header.state.log_index {
+            return Ok(None);
+        }
+        let read = self.group.log_reader(header.state.log_index);
+        let encode = move || {
+            let _permit = permit;
+            let segment = Segment::collect(header, read).map_err(unavailable)?;
+            segment
+                .as_ref()
+                .map(Segment::encode)
+                .transpose()
+                .map_err(unavailable)
+        };
+        offload(true, encode).await?
+    }
+
+    fn backup_ca(&self) -> Option<[u8; 32]> {
+        self.issuing().map(|issuing| issuing.ca.fingerprint().0)
+    }
+}
+
+fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, MetadError> {
+    let cluster = query::cluster(rows).map_err(unavailable)?;
+    let cluster = cluster.ok_or_else(|| unavailable("the cluster has not been created yet"))?;
+    let founded_ms = query::incarnation(rows).map_err(unavailable)?.founded;
+    Ok(Header::new(
+        &cluster,
+        founded_ms,
+        &applied_position(rows)?,
+        ca,
+        wall_ms(),
+    ))
 }

@@ -10,6 +10,7 @@ use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
+use ullage_model::fat::backup_progress;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{LeaseState, SessionState, VendorRow, VendorState};
 use ullage_model::ids::VendorId;
@@ -68,6 +69,7 @@ struct Gauges {
     repair_headroom: IntGauge,
     reservations: IntGaugeVec,
     backup: IntGaugeVec,
+    backup_lag: IntGaugeVec,
 }
 
 /// Registers the state metrics of `metad`.
@@ -243,6 +245,11 @@ impl Gauges {
                 "Plaintext bytes of all reservations by state: used, left, or short (no vendor has space for them).",
                 &["state"],
             )?,
+            backup_lag: gauge_vec(
+                "backup_lag_seconds",
+                "Age of the newest state that the continuous backup can restore; absent if none is monitored.",
+                &[],
+            )?,
             backup: gauge_vec(
                 "backup_timestamp_seconds",
                 "Unix time in seconds of the last metadata backup; absent if there has been none.",
@@ -251,7 +258,7 @@ impl Gauges {
         })
     }
 
-    fn all(&self) -> [&dyn Collector; 35] {
+    fn all(&self) -> [&dyn Collector; 36] {
         [
             &self.capacity,
             &self.space,
@@ -288,6 +295,7 @@ impl Gauges {
             &self.repair_headroom,
             &self.reservations,
             &self.backup,
+            &self.backup_lag,
         ]
     }
 
@@ -360,6 +368,13 @@ impl Gauges {
         self.deletion_backlog.set(to_i64(counts.deletion_orders));
         self.garbage_backlog.set(to_i64(counts.garbage_entries));
         self.inline.set(to_i64(query::inline(&rows)?.used_bytes));
+        self.backup_lag.reset();
+        if let Some(progress) = backup_progress::get(&rows)? {
+            let lag_ms = progress.lag_ms(metad.clock().wall());
+            self.backup_lag
+                .with_label_values::<&str>(&[])
+                .set(to_i64(lag_ms / 1000));
+        }
         if let Some(time) = query::backup_time(&rows)? {
             self.backup
                 .with_label_values::<&str>(&[])

@@ -9,7 +9,7 @@ use super::states::{SnapshotDirectory, States};
 use super::steps::Steps;
 use crate::error::Error;
 use bytes::Bytes;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// A state database that is being filled.
@@ -22,10 +22,7 @@ pub struct Seed {
 impl States {
     /// Creates an empty seed database.
     pub fn seed(&self, budget: &Budget) -> Result<Seed, Error> {
-        let path = self.root().join("seed");
-        remove_tree(&path)?;
-        let database = StateDatabase::open(&path, budget, Steps::default())?;
-        Ok(Seed { database, path })
+        Seed::create(self.root(), budget)
     }
 
     /// Adds Raft's rows to `seed` and turns it into a complete, durable snapshot. Unless it is installed, the
@@ -45,6 +42,14 @@ impl States {
 }
 
 impl Seed {
+    /// Creates an empty database in a subdirectory of `parent`.
+    pub fn create(parent: &Path, budget: &Budget) -> Result<Self, Error> {
+        let path = parent.join("seed");
+        remove_tree(&path)?;
+        let database = StateDatabase::open(&path, budget, Steps::default())?;
+        Ok(Self { database, path })
+    }
+
     #[must_use]
     pub fn rows(&self) -> &StateDatabase {
         &self.database

@@ -43,6 +43,7 @@
 pub mod adopt;
 pub mod allocate;
 pub mod audit;
+pub mod backup_progress;
 pub mod capacity;
 pub mod checkout;
 pub mod choice;

@@ -1,35 +1,31 @@
 //! `ullage admin backup`: streams a metadata backup from the gateway to a file, a directory or a bucket in
-//! another store.
+//! another store, once or continuously.
 
-mod bucket;
 mod download;
-mod file;
-mod name;
-mod prune;
+mod follow;
+mod full;
+mod verify;
 
 use super::client::Client;
 use super::interrupt::Interrupts;
 use super::print::{Printer, Table};
 use crate::BadConfiguration;
-use crate::progress::{Measure, Progress};
+use crate::backups::encryption::BackupKey;
+use crate::backups::file::NewFile;
+use crate::backups::name::{BackupName, KeepNewest};
+use crate::backups::place::{Destination, IDLE_TIMEOUT, Place};
+use crate::backups::upload::parse_part_size;
 use anyhow::{Context, anyhow, bail};
-use bucket::Bucket;
-use bytes::Bytes;
 use clap::{Args, Subcommand};
-use download::Download;
-use file::NewFile;
-use name::BackupName;
-use prune::PruneResult;
+use full::IncomingBackup;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::BufReader;
 use std::path::{Path, PathBuf};
-use ullage_admin_api::Request as _;
-use ullage_admin_api::backups::{CompletedBackup, GetBackup, RecordBackup};
-use ullage_metad::backup::{BackupError, Header, Reader, StreamVerifier};
+use std::time::Duration;
+use ullage_admin_api::backups::{ClearBackupProgress, CompletedBackup, RecordBackup};
+use ullage_metad::backup::Header;
+use ullage_model::units::parse_duration;
 
-const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Printed below the description of a new backup.
 const KEK_REMINDER: &str = "\nAlso back up the key-encryption key (KEK), and store it separately from this backup: no object can \
  be read without it. It is the file in the gateways' kek_file setting, or DIR/kek in a standalone \
@@ -44,13 +40,23 @@ pub(super) struct Backup {
     /// credentials and region come from flags, --data or a gateway's settings.
     #[arg(required = true)]
     target: Option<String>,
+    /// Keep running, and keep the directory or prefix at most 10 seconds behind the cluster: take full backups regularly, and
+    /// store the log in between.
+    #[arg(long)]
+    follow: bool,
+    /// With --follow, the time between full backups.
+    #[arg(long, value_name = "TIME", default_value = "24h", requires = "follow", value_parser = parse_interval)]
+    full_every: Duration,
+    /// Encrypt the backup with the key in this file, which `ullage keygen` creates [default: no encryption].
+    #[arg(long, value_name = "FILE", env = "ULLAGE_BACKUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
     /// After the backup completes, keep only the newest N backups of this cluster, including this one, in the
     /// directory or under the prefix. In a versioned bucket, the versions of older backups are deleted too,
-    /// unless they are locked [default: keep all].
+    /// unless they are locked [default: keep all; with --follow, 14 full backups and the log since the oldest].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
     /// For s3:// targets, the size of each part of the upload. One part is held in memory, and a backup can have 10,000 parts.
-    #[arg(long, value_name = "SIZE", default_value = "96MiB", value_parser = bucket::parse_part_size)]
+    #[arg(long, value_name = "SIZE", default_value = "96MiB", value_parser = parse_part_size)]
     part_size: usize,
     #[command(subcommand)]
     command: Option<BackupCommand>,
@@ -58,11 +64,15 @@ pub(super) struct Backup {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Verify a backup file's integrity and show which cluster it belongs to. Does not contact a gateway.
-    Verify {
-        /// The backup file.
-        file: PathBuf,
-    },
+    /// Check that a backup can be restored, and show its cluster and time. Does not contact a gateway.
+    Verify(verify::Options),
+    /// Stop reporting the lag of a continuous backup that has been stopped permanently.
+    StopMonitoring,
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    let interval = Some(parse_duration(text)?).filter(|interval| interval.as_secs() > 0);
+    interval.ok_or_else(|| "the interval must be at least one second".to_owned())
 }
 
 impl Backup {
@@ -76,63 +86,36 @@ impl Backup {
 
     /// Runs the subcommand if it needs no gateway. Returns `None` otherwise.
     pub(super) fn run_offline(&self, out: Printer) -> Option<anyhow::Result<()>> {
-        let BackupCommand::Verify { file } = self.command.as_ref()?;
-        Some(
-            verify(file)
-                .and_then(|facts| out.report(&facts, "", &Table::facts(&facts), "\nThe backup is intact.\n")),
-        )
-    }
-}
-
-enum BackupDestination {
-    File(NewFile),
-    Bucket(Box<Bucket>),
-}
-
-impl BackupDestination {
-    fn open(target: &str, header: &Header, part_bytes: usize) -> anyhow::Result<Self> {
-        let name = BackupName::from_header(header)?;
-        Ok(match Bucket::from_target(target, &name, part_bytes)? {
-            Some(bucket) => Self::Bucket(Box::new(bucket)),
-            None => Self::File(NewFile::create(Path::new(target), &name)?),
-        })
-    }
-
-    async fn write(&mut self, bytes: Bytes) -> anyhow::Result<()> {
-        match self {
-            Self::File(file) => file.write(&bytes),
-            Self::Bucket(bucket) => bucket.write(&bytes).await,
+        match self.command.as_ref()? {
+            BackupCommand::Verify(options) => Some(verify::run(options, out)),
+            BackupCommand::StopMonitoring => None,
         }
     }
 
-    /// Publishes the backup under its final name, and returns that name.
-    async fn complete(&mut self) -> anyhow::Result<String> {
-        match self {
-            Self::File(file) => file.complete(),
-            Self::Bucket(bucket) => bucket.complete().await,
-        }
+    fn target(&self) -> &Path {
+        Path::new(self.target.as_deref().unwrap_or_default())
     }
 
-    async fn abort(&mut self) {
-        match self {
-            Self::File(file) => file.abort(),
-            Self::Bucket(bucket) => bucket.abort().await,
-        }
-    }
-
-    /// Deletes all but the newest `keep` backups of the same cluster.
-    async fn prune(&self, keep: u32) -> anyhow::Result<PruneResult> {
-        match self {
-            Self::File(file) => Ok(PruneResult {
-                deleted: file.prune(keep)?,
-                ..PruneResult::default()
-            }),
-            Self::Bucket(bucket) => bucket.prune(keep).await,
-        }
+    fn targets_file(&self) -> bool {
+        !self.targets_other_store() && !self.target().is_dir()
     }
 }
 
 pub(super) async fn run(client: &Client, options: &Backup, out: Printer) -> anyhow::Result<()> {
+    if let Some(BackupCommand::StopMonitoring) = options.command {
+        client.call(&ClearBackupProgress {}).await?;
+        return out.facts(&json!({"monitored": false}));
+    }
+    if options.targets_file() && (options.follow || options.keep.is_some()) {
+        let flag = if options.follow { "--follow" } else { "--keep" };
+        let target = options.target().display();
+        bail!(BadConfiguration(format!(
+            "{flag} requires a directory or an s3:// prefix, but {target} is not a directory; create it first"
+        )));
+    }
+    if options.follow {
+        return Box::pin(follow::run(client, options)).await;
+    }
     let (mut facts, retained) = create_backup(client, options).await?;
     let mut table = Table::facts(&facts);
     for (name, reason) in &retained {
@@ -150,52 +133,23 @@ async fn create_backup(
     client: &Client,
     options: &Backup,
 ) -> anyhow::Result<(Value, BTreeMap<String, String>)> {
-    let target = options.target.as_deref().unwrap_or_default();
-    if options.keep.is_some() && !options.targets_other_store() && !Path::new(target).is_dir() {
-        let message = format!(
-            "--keep requires a directory or an s3:// prefix, but {target} is not a directory; create it first"
-        );
-        return Err(crate::BadConfiguration(message).into());
-    }
-    let mut download = Download::from_response(client.stream(GetBackup {}.encode()?).await?);
-    let mut first = Vec::new();
-    let header = loop {
-        match Reader::open(&first[..]) {
-            Ok(reader) => break reader.header().clone(),
-            Err(BackupError::Truncated(_) | BackupError::NotABackup) if first.len() < HEADER_BYTES_MAX => {}
-            Err(error) => {
-                return Err(anyhow::Error::from(error).context("the gateway sent an invalid backup header"));
-            }
-        }
-        let piece = download
-            .next()
-            .await?
-            .context("the backup stream ended before its header was complete")?;
-        first.extend_from_slice(&piece);
-    };
-    let mut destination = BackupDestination::open(target, &header, options.part_size)?;
+    let key = BackupKey::read(options.key_file.as_deref())?;
+    let place = Place::new(options.target(), IDLE_TIMEOUT)?;
+    let incoming = IncomingBackup::request(client).await?;
+    let header = incoming.header.clone();
+    let newest = BackupName::from_header(&header)?;
     let mut interrupts = Interrupts::listen()?;
-    let mut tail = StreamVerifier::default();
-    let mut progress = Progress::new("Saving", Measure::Bytes(None));
-    let written = async {
-        let write = async |bytes: Bytes| {
-            tail.update(&bytes);
-            destination.write(bytes).await?;
-            progress.set_position(tail.total_bytes());
-            Ok(())
-        };
-        download.copy_to(first.into(), write).await?;
-        tail.finish()
-            .context("the received backup is incomplete or corrupt")?;
-        destination.complete().await
+    let mut destination = if options.targets_file() {
+        Destination::File(NewFile::create(options.target().to_owned(), ".new").await?)
+    } else {
+        place.create(&newest.file_name, options.part_size).await?
     };
     let written = tokio::select! {
-        written = written => written,
+        written = Box::pin(incoming.save(&mut destination, key.as_ref())) => written,
         () = interrupts.next() => Err(anyhow!("interrupted")),
     };
-    drop(progress);
-    let name = match written {
-        Ok(name) => name,
+    let (name, bytes) = match written {
+        Ok(saved) => saved,
         Err(error) => {
             // A second interrupt skips the cleanup.
             tokio::select! {
@@ -212,11 +166,11 @@ async fn create_backup(
         if let Err(error) = client.call(&RecordBackup { body }).await {
             eprintln!("The backup is complete, but the store could not record its time: {error:#}");
         }
-        let mut description = describe(&name, &header, tail.total_bytes());
+        let mut description = describe(&name, &header, bytes);
         let Some(keep) = options.keep else {
             return anyhow::Ok((description, BTreeMap::new()));
         };
-        let pruned = destination.prune(keep).await;
+        let pruned = place.prune(&KeepNewest { newest, keep }).await;
         let pruned = pruned
             .with_context(|| format!("backup {name} is complete, but older backups could not be deleted"))?;
         description["deleted"] = json!(pruned.deleted);
@@ -226,26 +180,6 @@ async fn create_backup(
         finished = finish => finished,
         () = interrupts.next() => bail!("backup {name} is complete; interrupted before older backups were deleted"),
     }
-}
-
-fn verify(path: &Path) -> anyhow::Result<Value> {
-    let path_text = || path.display().to_string();
-    if path_text().starts_with("s3://") {
-        let message = format!(
-            "{}: only local files can be verified; download it first, for example with `aws s3 cp {0} .`",
-            path_text()
-        );
-        return Err(BadConfiguration(message).into());
-    }
-    let file = File::open(path).with_context(|| format!("cannot open {}", path_text()))?;
-    let bytes = file.metadata().with_context(path_text)?.len();
-    // A pipe has no length.
-    let file = Progress::new("Verifying", Measure::Bytes((bytes > 0).then_some(bytes))).wrap_reader(file);
-    let reader = Reader::open(BufReader::with_capacity(1 << 20, file)).with_context(path_text)?;
-    let (header, summary) = reader.verify().with_context(path_text)?;
-    let mut description = describe(&path_text(), &header, summary.bytes);
-    description["rows"] = json!(summary.rows);
-    Ok(description)
 }
 
 fn describe(name: &str, header: &Header, bytes: u64) -> Value {

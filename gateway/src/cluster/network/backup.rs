@@ -1,14 +1,16 @@
-//! Streams a metadata backup from a metadata node.
+//! Streams a metadata backup, or a segment of the log, from a metadata node.
 
 use super::CHANNEL_READS;
 use crate::cluster::metad_client::BackupBytes;
 use crate::limits::{METAD_TIMEOUT, REFUSAL_BYTES_MAX};
+use bytes::Bytes;
 use futures::StreamExt as _;
 use http::{HeaderMap, StatusCode};
 use http_body_util::{BodyExt as _, Full, Limited};
 use std::convert::Infallible;
 use std::io;
-use ullage_model::codec;
+use ullage_model::codec::{self, Versioned};
+use ullage_protocol::backup::{BackupLogRequest, SEGMENT_BYTES_MAX};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
 use ullage_protocol::routes;
 use ullage_transport::client::{Client, IncomingBody, Target};
@@ -16,21 +18,9 @@ use ullage_transport::identity::Expect;
 
 /// Tries the nodes at `addresses` in order until one of them starts to send a backup.
 pub(super) async fn backup(client: &Client, addresses: Vec<String>) -> Result<BackupBytes, MetadError> {
-    let mut last_error = MetadError::Unavailable("this gateway has no address of a metadata node".to_owned());
+    let mut last_error = no_address();
     for address in addresses {
-        let target = Target {
-            address,
-            expect: Expect::AnyMetad,
-            channel: CHANNEL_READS,
-        };
-        let result = tokio::time::timeout(METAD_TIMEOUT, request_backup(client, &target)).await;
-        let timed_out = || {
-            Err(MetadError::Unavailable(format!(
-                "backup request to metadata node {} timed out",
-                target.address
-            )))
-        };
-        match result.unwrap_or_else(|_| timed_out()) {
+        match open(client, address, routes::BACKUP, &EmptyMessage).await {
             Ok(bytes) => return Ok(bytes),
             Err(error) => last_error = error,
         }
@@ -38,11 +28,81 @@ pub(super) async fn backup(client: &Client, addresses: Vec<String>) -> Result<Ba
     Err(last_error)
 }
 
-async fn request_backup(client: &Client, target: &Target) -> Result<BackupBytes, MetadError> {
+/// Tries the nodes at `addresses` in order until one of them has the entries. Nodes purge their logs independently.
+pub(super) async fn log(
+    client: &Client,
+    addresses: Vec<String>,
+    after: Option<u64>,
+) -> Result<Option<Bytes>, MetadError> {
+    let mut outcome = Err(no_address());
+    for address in addresses {
+        match read_segment(client, address, after).await {
+            Ok(segment) if segment.is_empty() => outcome = Ok(None),
+            Ok(segment) => return Ok(Some(segment)),
+            Err(error) => outcome = outcome.or(Err(error)),
+        }
+    }
+    outcome
+}
+
+fn no_address() -> MetadError {
+    MetadError::Unavailable("this gateway has no address of a metadata node".to_owned())
+}
+
+async fn read_segment(client: &Client, address: String, after: Option<u64>) -> Result<Bytes, MetadError> {
+    let mut body = open(
+        client,
+        address.clone(),
+        routes::BACKUP_LOG,
+        &BackupLogRequest { after },
+    )
+    .await?;
+    let failed =
+        |reason: &str| MetadError::Unavailable(format!("cannot read the log of {address}: {reason}"));
+    let mut segment = Vec::new();
+    while segment.len() <= SEGMENT_BYTES_MAX {
+        match tokio::time::timeout(METAD_TIMEOUT, body.next()).await {
+            Ok(Some(Ok(bytes))) => segment.extend_from_slice(&bytes),
+            Ok(Some(Err(error))) => return Err(failed(&error.to_string())),
+            Ok(None) => return Ok(segment.into()),
+            Err(_) => return Err(failed("the response timed out")),
+        }
+    }
+    Err(failed("the segment exceeds the size limit"))
+}
+
+async fn open(
+    client: &Client,
+    address: String,
+    route: &'static str,
+    message: &impl Versioned,
+) -> Result<BackupBytes, MetadError> {
+    let target = Target {
+        address,
+        expect: Expect::AnyMetad,
+        channel: CHANNEL_READS,
+    };
+    let body = codec::encode_at(message, client.level(&target));
+    let result = tokio::time::timeout(METAD_TIMEOUT, request(client, &target, route, body)).await;
+    result.map_err(|_| {
+        MetadError::Unavailable(format!(
+            "backup request to metadata node {} timed out",
+            target.address
+        ))
+    })?
+}
+
+async fn request(
+    client: &Client,
+    target: &Target,
+    route: &'static str,
+    body: Bytes,
+) -> Result<BackupBytes, MetadError> {
     let unavailable = |reason: String| MetadError::Unavailable(format!("{}: {reason}", target.address));
-    let body = Full::new(codec::encode_at(&EmptyMessage, client.level(target)));
-    let body = body.map_err(|never: Infallible| match never {}).boxed_unsync();
-    let opened = client.open(target, routes::BACKUP, HeaderMap::new(), body).await;
+    let body = Full::new(body)
+        .map_err(|never: Infallible| match never {})
+        .boxed_unsync();
+    let opened = client.open(target, route, HeaderMap::new(), body).await;
     let response = opened.map_err(|error| unavailable(error.to_string()))?;
     let status = response.status();
     if status == StatusCode::OK {

@@ -329,6 +329,11 @@ impl MetadClient for NetworkMetad {
         async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_TIMEOUT).await }.boxed()
     }
 
+    fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
+        let leader_first = self.nodes.addresses().known().to_vec();
+        backup::log(self.nodes.client(), leader_first, after).boxed()
+    }
+
     fn backup(&self) -> MetadFuture<'_, BackupBytes> {
         // Try the node that responded last at the end, because it is probably the leader and has other work
         // to do.

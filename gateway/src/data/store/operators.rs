@@ -3,9 +3,11 @@
 use super::Store;
 use crate::cluster::metad_client::BackupBytes;
 use crate::error::Error;
+use bytes::Bytes;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::Versioned as _;
 use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::fat::class::BOUNDS_LEVEL;
 use ullage_model::fat::rows::{
     ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClassRow3, LeaseRow, LeaseVendorRow, MoveRecord,
@@ -266,6 +268,17 @@ impl Store {
     /// Streams a backup of the metadata from any metadata node that responds. See [`BackupBytes`].
     pub async fn backup(&self) -> Result<BackupBytes, Error> {
         Ok(self.engine.context.metad.backup().await?)
+    }
+
+    /// Returns a segment of the log after entry `after`, or `None` if no metadata node that responds has those entries.
+    pub async fn backup_log(&self, after: Option<u64>) -> Result<Option<Bytes>, Error> {
+        Ok(self.engine.context.metad.backup_log(after).await?)
+    }
+
+    /// Records the progress of the continuous backup. `None` stops monitoring it.
+    pub async fn set_backup_progress(&self, progress: Option<BackupProgressRow>) -> Result<(), Error> {
+        self.operate(Command::SetBackupProgress(progress), "record backup progress")
+            .await
     }
 
     /// Returns the most recent moves of each chunk, in request order. Accepts at most

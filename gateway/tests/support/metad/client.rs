@@ -2,6 +2,7 @@
 //! that a test has set: delays, lost requests and responses, and changes that race with a request.
 
 use super::Metad;
+use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::join;
 use std::collections::VecDeque;
@@ -176,6 +177,10 @@ impl MetadClient for Metad {
 
     fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply> {
         self.service.invite(request).boxed()
+    }
+
+    fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
+        self.delayed(self.service.backup_log(after).boxed())
     }
 
     fn backup(&self) -> MetadFuture<'_, BackupBytes> {

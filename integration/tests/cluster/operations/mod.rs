@@ -7,6 +7,7 @@ mod certificates;
 mod chunk_reports;
 mod class_changes;
 mod commands;
+mod continuous_backup;
 mod disks;
 mod five_nodes;
 mod fixture;

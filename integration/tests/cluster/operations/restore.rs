@@ -182,7 +182,11 @@ fn set_restore_from(node: &Node, backup: &str) -> anyhow::Result<()> {
 
 /// Waits until the findings whose codes start with `prefix` are exactly `expected`, each as code and severity. They must
 /// have the cluster as their subject, and must not make it unhealthy.
-async fn wait_for_findings(store: &Fixture, prefix: &str, expected: &[(&str, &str)]) -> anyhow::Result<()> {
+pub async fn wait_for_findings(
+    store: &Fixture,
+    prefix: &str,
+    expected: &[(&str, &str)],
+) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
         let mut findings = store.admin.status()?.findings;
         findings.retain(|finding| finding.code.starts_with(prefix));

@@ -77,6 +77,15 @@ impl Group {
         log.map_or(Ok(Stalls::default()), |log| log.write_stalls())
     }
 
+    /// Returns a function that reads some log entries from a given index up to `applied`, or none if they are purged. It blocks.
+    pub(crate) fn log_reader(&self, applied: u64) -> impl Fn(u64) -> Result<Vec<Bytes>, Error> + use<> {
+        let log = Weak::clone(&self.log);
+        move |first| {
+            let log = log.upgrade().ok_or_else(|| stopped("the log is closed"))?;
+            super::backup_log::read(&log, first..applied + 1)
+        }
+    }
+
     /// Waits until the node can serve requests: it belongs to a cluster, has re-applied its own log, knows a
     /// leader, and has applied everything that the leader had committed when it was queried.
     ///

@@ -89,6 +89,8 @@ impl Cluster {
             cluster_secret_file: "unused".into(),
             join_key_file: self.join_key.clone(),
             restore_from: None,
+            restore_until: None,
+            restore_key_file: None,
             lifecycle_day_ms: None,
             // Tests rely on the leader not changing, even if a sync takes seconds.
             raft: RaftSection {
@@ -111,6 +113,7 @@ impl Cluster {
             clock: Arc::new(TestClock::default()),
             wall: Arc::new(SystemTime::now),
             random: Box::new(StdRng::from_os_rng()),
+            backup: None,
             raft_seed: None,
             budget: None,
             data: None,

@@ -16,8 +16,8 @@ use crate::ids::{ImportId, SessionId};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::rejection::ImportProblem;
 use crate::reply::Reply;
-use crate::step::{ReadRows, Step, TransitionError};
-use crate::store::{Column, KeyRange, Read, StoreError};
+use crate::step::{LogPosition, ReadRows, Step, TransitionError};
+use crate::store::{Change, Column, KeyRange, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
 /// Every gateway polls all imports, which these limits keep cheap.
@@ -110,12 +110,7 @@ pub(super) fn control(
             return Err(ImportProblem::Finishing.into());
         }
         Control::StartPass(kind) => begin_pass(&mut job, *kind),
-        Control::Pause => {
-            job.paused = true;
-            if current != Some(PassKind::Copy) {
-                begin_pass(&mut job, PassKind::Copy);
-            }
-        }
+        Control::Pause => pause(&mut job),
         Control::Resume(new) => {
             job.paused = false;
             let stored = step.row(Column::System, &keys::import(import))?;
@@ -130,6 +125,36 @@ pub(super) fn control(
     }
     job.error = None;
     next_run(step, job, None)
+}
+
+/// Returns the changes that pause every active import in `rows`, which were restored at log `index`.
+///
+/// An import may have ended after the backup, and its source may have been emptied since. Another pass would then delete
+/// the only remaining copies. An import that is being cancelled does not read its source, and continues.
+pub fn pause_all(rows: &dyn Read, index: u64) -> Result<Vec<Change>, StoreError> {
+    let cluster_time = fat::query::cluster_time(rows)?;
+    let level = fat::member::supported_level(rows)?;
+    let mut step = Step::new(rows, LogPosition { index, cluster_time }, level);
+    for Import { mut job, .. } in all(rows)? {
+        let is_cancelling = job
+            .pass
+            .as_ref()
+            .is_some_and(|pass| pass.kind == PassKind::Cancel);
+        if job.state == JobState::Active && !is_cancelling {
+            pause(&mut job);
+            job.run.number += 1;
+            (job.claimed_by, job.error) = (None, None);
+            step.put(Column::System, keys::job(job.run.import), &job);
+        }
+    }
+    Ok(step.into_changes())
+}
+
+fn pause(job: &mut JobRow) {
+    job.paused = true;
+    if job.pass.as_ref().is_none_or(|pass| pass.kind != PassKind::Copy) {
+        begin_pass(job, PassKind::Copy);
+    }
 }
 
 pub(super) fn remove(step: &mut Step<'_>, import: ImportId) -> Result<Reply, TransitionError> {

@@ -21,7 +21,7 @@ mod write;
 
 pub use buckets::ImportedBucket;
 pub(crate) use buckets::forget_bucket;
-pub use job::{Control, Import, all};
+pub use job::{Control, Import, all, pause_all};
 pub use report::{ENTRIES_PER_PAGE, ReportEntry, ReportList};
 pub use rows::{Amount, Cursor, ImportRow, JobRow, JobState, Pass, PassKind, Progress, Run};
 pub use write::ImportWrite;

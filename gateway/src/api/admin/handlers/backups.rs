@@ -3,10 +3,16 @@
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
 use crate::api::admin::error::Result;
 use crate::api::io::response_body::ResponseBody;
+use crate::cluster::metad_client::BackupBytes;
+use futures::StreamExt as _;
 use http::{HeaderValue, Response, header};
-use ullage_admin_api::backups::{EndQuarantine, EndedQuarantine, GetBackup, RecordBackup, RecordedBackup};
+use ullage_admin_api::backups::{
+    ClearBackupProgress, EndQuarantine, EndedQuarantine, GetBackup, GetBackupLog, RecordBackup,
+    RecordBackupProgress, RecordedBackup,
+};
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_model::cluster_time::WallTime;
+use ullage_model::fat::backup_progress::{BACKUP_PROGRESS_LEVEL, BackupProgressRow};
 use ullage_model::fat::epoch::BACKUP_LEVEL;
 use ullage_protocol::members::MembersRequest;
 
@@ -16,16 +22,57 @@ pub(super) const HANDLERS: &[Handler] = &[
         run: stream,
     },
     handler!(RecordBackup => record),
+    Handler {
+        route: GetBackupLog::ROUTE.name,
+        run: log,
+    },
+    handler!(RecordBackupProgress => record_progress),
+    handler!(ClearBackupProgress => clear_progress),
     handler!(EndQuarantine => end_quarantine),
 ];
 
 fn stream<'a>(call: &'a Call, _: ReceivedRequest<'a>) -> PendingResponse<'a> {
+    Box::pin(async move { Ok(binary_response(call.store.backup().await?)) })
+}
+
+fn log<'a>(call: &'a Call, request: ReceivedRequest<'a>) -> PendingResponse<'a> {
     Box::pin(async move {
-        let mut response = Response::new(ResponseBody::Streamed(call.store.backup().await?));
-        let kind = HeaderValue::from_static("application/octet-stream");
-        response.headers_mut().insert(header::CONTENT_TYPE, kind);
-        Ok(response)
+        let segment = call
+            .store
+            .backup_log(GetBackupLog::decode(&request)?.after)
+            .await?;
+        Ok(binary_response(futures::stream::iter(segment.map(Ok)).boxed()))
     })
+}
+
+fn binary_response(bytes: BackupBytes) -> Response<ResponseBody> {
+    let mut response = Response::new(ResponseBody::Streamed(bytes));
+    let kind = HeaderValue::from_static("application/octet-stream");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+async fn record_progress(call: &Call, request: RecordBackupProgress) -> Result<RecordedBackup> {
+    let row = BackupProgressRow {
+        time: WallTime(request.body.time_ms),
+        failing: request.body.failing,
+    };
+    set_progress(call, Some(row)).await
+}
+
+async fn clear_progress(call: &Call, _: ClearBackupProgress) -> Result<RecordedBackup> {
+    set_progress(call, None).await
+}
+
+async fn set_progress(call: &Call, progress: Option<BackupProgressRow>) -> Result<RecordedBackup> {
+    let members = call.store.members(MembersRequest::List).await?;
+    let noted = members
+        .format_level
+        .is_some_and(|level| level >= BACKUP_PROGRESS_LEVEL);
+    if noted {
+        call.store.set_backup_progress(progress).await?;
+    }
+    Ok(RecordedBackup { noted })
 }
 
 async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {

@@ -1,4 +1,4 @@
-//! HTTP client setup for `ullage admin`.
+//! HTTP client setup for `ullage admin` and for backups.
 
 use crate::BadConfiguration;
 use reqwest::{Certificate, ClientBuilder, Url};
@@ -10,7 +10,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// `BadConfiguration` if `ca` cannot be read or contains no certificates.
-pub(super) fn client(url: &Url, ca: Option<&Path>) -> anyhow::Result<ClientBuilder> {
+pub fn client(url: &Url, ca: Option<&Path>) -> anyhow::Result<ClientBuilder> {
     let http = reqwest::Client::builder();
     let Some(ca) = ca else {
         // Minimal systems have no CA certificates, and plain HTTP needs none.

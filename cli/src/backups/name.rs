@@ -1,25 +1,20 @@
-//! Backup file names. They contain the cluster ID and a timestamp, so that they sort by age.
+//! The names of single backups. They contain the cluster ID and a timestamp, so that they sort by age.
 
-use anyhow::ensure;
+use super::catalog::Timeline;
+use super::prune::Retention;
 use ullage_metad::backup::{FILE_EXTENSION, Header};
 use ullage_s3_protocol::time::UnixMs;
 
 /// A backup's file name, and the prefix that all backups of its cluster share.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct BackupName {
+pub struct BackupName {
     prefix: String,
-    pub(super) file_name: String,
+    pub file_name: String,
 }
 
 impl BackupName {
-    pub(super) fn from_header(header: &Header) -> anyhow::Result<Self> {
-        let cluster = &header.cluster;
-        // The cluster ID becomes part of a path, so validate it.
-        ensure!(
-            cluster.len() == 32 && cluster.bytes().all(|byte| byte.is_ascii_hexdigit()),
-            "the backup's header has an invalid cluster ID"
-        );
-        let prefix = format!("ullage-{cluster}-");
+    pub fn from_header(header: &Header) -> anyhow::Result<Self> {
+        let prefix = format!("ullage-{:032x}-", Timeline::of(header)?.cluster);
         let time = UnixMs(header.time_ms).amz_date();
         let whole = format!("{prefix}{time}{FILE_EXTENSION}");
         Ok(Self {
@@ -28,7 +23,7 @@ impl BackupName {
         })
     }
 
-    pub(super) fn is_same_cluster(&self, name: &str) -> bool {
+    pub fn is_same_cluster(&self, name: &str) -> bool {
         let time = name.strip_prefix(&self.prefix);
         let time = time.and_then(|time| time.strip_suffix(FILE_EXTENSION));
         time.and_then(UnixMs::parse_amz_date).is_some()
@@ -37,7 +32,7 @@ impl BackupName {
     /// Returns, in sorted order, the backups of this cluster among `names` that must be deleted so that
     /// `keep` remain. This backup and the newest of the others are kept. This one is kept even if the others
     /// have later timestamps because of clock skew.
-    pub(super) fn expired(&self, names: impl IntoIterator<Item = String>, keep: u32) -> Vec<String> {
+    pub fn expired(&self, names: impl IntoIterator<Item = String>, keep: u32) -> Vec<String> {
         let mut ours: Vec<String> = names
             .into_iter()
             .filter(|name| self.is_same_cluster(name) && *name != self.file_name)
@@ -45,6 +40,23 @@ impl BackupName {
         ours.sort_unstable();
         ours.truncate(ours.len().saturating_sub((keep as usize).saturating_sub(1)));
         ours
+    }
+}
+
+/// The rule of `--keep` for single backups. It does not cover the files of a continuous backup.
+pub struct KeepNewest {
+    /// The backup that was just created.
+    pub newest: BackupName,
+    pub keep: u32,
+}
+
+impl Retention for KeepNewest {
+    fn covers(&self, name: &str) -> bool {
+        self.newest.is_same_cluster(name)
+    }
+
+    fn expired(&self, names: Vec<String>) -> Vec<String> {
+        self.newest.expired(names, self.keep)
     }
 }
 
@@ -56,6 +68,7 @@ mod tests {
         BackupName::from_header(&Header {
             cluster: format!("{cluster:032x}"),
             epoch: 0,
+            founded_ms: 0,
             format_level: 1,
             log_index: 1,
             term: 1,

@@ -6,54 +6,61 @@
 //! retained. Later runs retry such hidden backups. A lock is never bypassed. Stores that cannot list versions
 //! in S3's format (R2, Google Cloud Storage) get plain DELETEs.
 
-use super::name::BackupName;
+use super::bucket::Bucket;
 use reqwest::Method;
 use std::collections::BTreeMap;
-use ullage_s3_client::{Client, Error, ObjectVersion, Request};
+use ullage_s3_client::{Error, ObjectVersion};
 
 #[derive(Default)]
-pub(super) struct PruneResult {
-    pub(super) deleted: Vec<String>,
+pub struct PruneResult {
+    pub deleted: Vec<String>,
     /// Backups that still use space, with the reason.
-    pub(super) retained: BTreeMap<String, String>,
+    pub retained: BTreeMap<String, String>,
 }
 
-/// The backups of one cluster under one prefix.
-pub(super) struct Backups<'a> {
-    pub(super) client: &'a Client,
-    pub(super) bucket: &'a str,
-    pub(super) prefix: &'a str,
-    /// The backup that was just created.
-    pub(super) newest: &'a BackupName,
+/// Decides which files of a place are deleted.
+pub trait Retention {
+    /// Whether the rule applies to this file.
+    fn covers(&self, name: &str) -> bool;
+    /// Returns the files among `names` to delete, sorted.
+    fn expired(&self, names: Vec<String>) -> Vec<String>;
+}
+
+/// The backups under one prefix that a rule covers.
+pub struct Backups<'a> {
+    pub bucket: &'a Bucket,
+    pub rule: &'a (dyn Retention + Sync),
 }
 
 impl Backups<'_> {
-    pub(super) async fn prune(&self, keep: u32) -> Result<PruneResult, Error> {
+    pub async fn prune(&self) -> Result<PruneResult, Error> {
         let listed = self
+            .bucket
             .client
-            .list_versions(self.bucket, self.prefix, |key| self.is_backup(key));
+            .list_versions(&self.bucket.name, &self.bucket.prefix, |key| self.is_backup(key));
         match listed.await {
-            Ok(versions) => self.prune_versions(versions, keep).await,
+            Ok(versions) => self.prune_versions(versions).await,
             Err(error) if error.is_transient() => Err(error),
-            Err(error) => self.prune_keys(keep, &error).await,
+            Err(error) => self.prune_keys(&error).await,
         }
     }
 
     fn is_backup(&self, key: &str) -> bool {
-        let name = key.strip_prefix(self.prefix);
-        name.is_some_and(|name| self.newest.is_same_cluster(name))
+        let name = key.strip_prefix(&self.bucket.prefix);
+        name.is_some_and(|name| self.rule.covers(name))
     }
 
-    async fn prune_keys(&self, keep: u32, listing_error: &Error) -> Result<PruneResult, Error> {
+    async fn prune_keys(&self, listing_error: &Error) -> Result<PruneResult, Error> {
         let keys = self
+            .bucket
             .client
-            .list_keys(self.bucket, self.prefix, |key| self.is_backup(key));
+            .list_keys(&self.bucket.name, &self.bucket.prefix, |key| self.is_backup(key));
         let names = keys
             .await?
             .into_iter()
-            .map(|key| key[self.prefix.len()..].to_owned());
+            .map(|key| key[self.bucket.prefix.len()..].to_owned());
         let mut pruned = PruneResult::default();
-        for name in self.newest.expired(names, keep) {
+        for name in self.rule.expired(names.collect()) {
             if self.delete_current(&name).await? {
                 let reason = format!(
                     "only hidden by a delete marker, because versions cannot be listed: {listing_error}. Allow \
@@ -67,17 +74,17 @@ impl Backups<'_> {
         Ok(pruned)
     }
 
-    async fn prune_versions(&self, versions: Vec<ObjectVersion>, keep: u32) -> Result<PruneResult, Error> {
+    async fn prune_versions(&self, versions: Vec<ObjectVersion>) -> Result<PruneResult, Error> {
         let mut backups = BTreeMap::<String, Vec<ObjectVersion>>::new();
         for version in versions {
-            let name = version.key[self.prefix.len()..].to_owned();
+            let name = version.key[self.bucket.prefix.len()..].to_owned();
             backups.entry(name).or_default().push(version);
         }
         // A hidden backup does not count towards `keep`. It is left alone while it is among the newest,
         // because the operator may still want to undo its deletion.
         let visible = backups.iter().filter(|(_, versions)| is_visible(versions));
-        let surplus = self.newest.expired(visible.map(|(name, _)| name.clone()), keep);
-        let old = self.newest.expired(backups.keys().cloned(), keep);
+        let surplus = self.rule.expired(visible.map(|(name, _)| name.clone()).collect());
+        let old = self.rule.expired(backups.keys().cloned().collect());
         let mut pruned = PruneResult::default();
         for (name, versions) in backups {
             let expired = if is_visible(&versions) { &surplus } else { &old };
@@ -103,9 +110,10 @@ impl Backups<'_> {
         versions.sort_by_key(|version| version.is_latest);
         for version in &versions {
             let request = self
+                .bucket
                 .request(Method::DELETE, name)
                 .query("versionId", &version.version_id);
-            let refusal = match self.client.call(&request).await {
+            let refusal = match self.bucket.client.call(&request).await {
                 Ok(_) => continue,
                 Err(error) if error.code() == Some("NoSuchVersion") => continue,
                 Err(error) if error.is_transient() => return Err(error),
@@ -122,7 +130,11 @@ impl Backups<'_> {
 
     /// Sends a plain DELETE, and returns whether it added a delete marker.
     async fn delete_current(&self, name: &str) -> Result<bool, Error> {
-        let response = self.client.call(&self.request(Method::DELETE, name)).await?;
+        let response = self
+            .bucket
+            .client
+            .call(&self.bucket.request(Method::DELETE, name))
+            .await?;
         Ok(response.header("x-amz-delete-marker") == Some("true"))
     }
 
@@ -130,9 +142,10 @@ impl Backups<'_> {
     /// store's error.
     async fn explain(&self, name: &str, version: &ObjectVersion, refusal: &Error) -> String {
         let request = self
+            .bucket
             .request(Method::HEAD, name)
             .query("versionId", &version.version_id);
-        let head = self.client.call(&request).await.ok();
+        let head = self.bucket.client.call(&request).await.ok();
         let header = |name| head.as_ref().and_then(|head| head.header(name));
         if header("x-amz-object-lock-legal-hold") == Some("ON") {
             return "under an Object Lock legal hold; a later backup deletes it once the hold is removed"
@@ -147,10 +160,6 @@ impl Backups<'_> {
                  s3:DeleteObjectVersion"
             ),
         }
-    }
-
-    fn request(&self, method: Method, name: &str) -> Request {
-        Request::new(method, self.bucket, &format!("{}{name}", self.prefix))
     }
 }
 

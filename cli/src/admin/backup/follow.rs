@@ -1,0 +1,381 @@
+//! `ullage admin backup PLACE --follow`: keeps a place current.
+//!
+//! Two loops run side by side. One stores the log. The other takes a full backup when one is due, or when the stored log does not
+//! connect to any, and then deletes expired files. They do not wait for each other, because a full backup can take longer than
+//! the cluster keeps its log.
+//!
+//! The place is the only persistent state. At the start, and whenever the log does not continue where it left off, the follower
+//! lists the place to find the end of the newest chain. If that chain cannot be continued, it stores the log from its current end.
+
+use super::Backup;
+use super::download::Download;
+use super::full::IncomingBackup;
+use crate::admin::client::Client;
+use crate::admin::interrupt::Interrupts;
+use crate::backups::catalog::{ChainFile, Timeline};
+use crate::backups::encryption::{BackupKey, Encryptor};
+use crate::backups::place::{IDLE_TIMEOUT, Place};
+use crate::backups::source::Files;
+use crate::{BadConfiguration, format_error_chain};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use std::cell::Cell;
+use std::io::ErrorKind;
+use std::pin::pin;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+use ullage_admin_api::Request as _;
+use ullage_admin_api::backups::{
+    BackupProgress, CompletedBackup, GetBackupLog, RecordBackup, RecordBackupProgress,
+};
+use ullage_metad::backup::{BackupError, LOG_TARGET, Segment};
+use ullage_protocol::backup::SEGMENT_BYTES_MAX;
+
+/// Leaves time for a retry within the promised lag of 10 seconds.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The delay after a failed full backup doubles up to this, because each attempt may read all metadata.
+const FULL_RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+/// How long the loop that stores the log waits for a gateway or a place that makes no progress.
+const LOG_TIMEOUT: Duration = Duration::from_secs(20);
+/// A report of progress must not hold up the next segment for long.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The log of an idle cluster is stored once it has this many entries, long before the cluster would purge them.
+const IDLE_ENTRIES: usize = 4096;
+/// How often the follower checks that its full backup is still in the place.
+const PRESENCE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// An error that persists is logged this often.
+const WARNING_INTERVAL: Duration = Duration::from_secs(30);
+const KEEP_DEFAULT: u32 = 14;
+
+/// The part of the log that is stored without a gap.
+#[derive(Clone, Copy)]
+struct StoredLog {
+    timeline: Timeline,
+    /// The index that precedes the first entry.
+    after: u64,
+    last: u64,
+    /// When the log was last read, by the cluster's clock.
+    read_ms: u64,
+}
+
+struct Follower<'a> {
+    client: &'a Client,
+    options: &'a Backup,
+    /// The place, with the short timeout for segments.
+    files: Files,
+    /// The place, with the long timeout for full backups.
+    place: Place,
+    /// `None` while the follower has to find out where to continue.
+    log: Cell<Option<StoredLog>>,
+    newest_full: Cell<Option<ChainFile>>,
+    presence_checked: Cell<Instant>,
+    is_failing: Cell<bool>,
+    stop: CancellationToken,
+}
+
+/// Runs until it receives a signal, or finds that the place belongs to another cluster.
+pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()> {
+    let follower = Follower {
+        client,
+        options,
+        files: Files {
+            place: Place::new(options.target(), LOG_TIMEOUT)?,
+            key: BackupKey::read(options.key_file.as_deref())?,
+        },
+        place: Place::new(options.target(), IDLE_TIMEOUT)?,
+        log: Cell::new(None),
+        newest_full: Cell::new(None),
+        presence_checked: Cell::new(Instant::now()),
+        is_failing: Cell::new(false),
+        stop: CancellationToken::new(),
+    };
+    let mut interrupts = Interrupts::listen()?;
+    let mut full_backups = pin!(follower.keep_taking_full_backups());
+    let result = tokio::select! {
+        error = Box::pin(follower.keep_storing_log()) => Err(error),
+        () = &mut full_backups => return Ok(()),
+        () = interrupts.next() => Ok(()),
+    };
+    follower.stop.cancel();
+    tokio::select! {
+        () = full_backups => {}
+        () = interrupts.next() => eprintln!("interrupted again: a partial backup may have been left behind"),
+    }
+    result
+}
+
+impl Follower<'_> {
+    async fn keep_storing_log(&self) -> anyhow::Error {
+        let mut warned: Option<Instant> = None;
+        loop {
+            let started = Instant::now();
+            let step = match self.log.get() {
+                Some(log) => self.store_next_segment(log).await,
+                None => self.find_position().await.map(|()| Duration::ZERO),
+            };
+            match step {
+                Ok(interval) => {
+                    if warned.take().is_some() {
+                        tracing::info!(target: LOG_TARGET, "the backup of the log has resumed");
+                    }
+                    sleep_until(started + interval).await;
+                }
+                Err(error) if error.is::<BadConfiguration>() => return error,
+                Err(error) => {
+                    if warned.is_none_or(|at| at.elapsed() > WARNING_INTERVAL) {
+                        warned = Some(Instant::now());
+                        tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "cannot back up the log; retrying");
+                    }
+                    sleep(RETRY_DELAY).await;
+                }
+            }
+        }
+    }
+
+    /// Returns the interval from this poll to the next.
+    async fn store_next_segment(&self, mut log: StoredLog) -> anyhow::Result<Duration> {
+        let next = self.read_after(log.timeline, log.last).await?;
+        let (Some((segment, encoded)), false) = (next, self.has_lost_base().await?) else {
+            self.log.set(None);
+            return Ok(RETRY_DELAY);
+        };
+        if !segment.is_current() || segment.entries.len() >= IDLE_ENTRIES || !segment.is_idle() {
+            self.write_segment(ChainFile::segment(&segment)?, &encoded)
+                .await?;
+            log.last = segment.last();
+        }
+        log.read_ms = segment.header.state.time_ms;
+        self.log.set(Some(log));
+        // Without a full backup, the log restores nothing.
+        if self.base().is_some() {
+            let body = BackupProgress {
+                time_ms: segment.header.time_ms,
+                failing: self.is_failing.get(),
+            };
+            let report =
+                async { timeout(REPORT_TIMEOUT, self.client.call(&RecordBackupProgress { body })).await? };
+            report
+                .await
+                .context("the log is stored, but the cluster could not record the progress")?;
+        }
+        Ok(if segment.is_current() {
+            POLL_INTERVAL
+        } else {
+            Duration::ZERO
+        })
+    }
+
+    async fn write_segment(&self, file: ChainFile, encoded: &[u8]) -> anyhow::Result<()> {
+        let mut encryptor = Encryptor::new(self.files.key.as_ref())?;
+        let mut bytes = encryptor.update(encoded)?;
+        bytes.extend(encryptor.finish()?);
+        let mut destination = self.files.place.create(&file.to_string(), bytes.len()).await?;
+        let write = async {
+            destination.write(&bytes).await?;
+            destination.complete().await
+        };
+        let written = write.await;
+        if written.is_err() {
+            destination.abort().await;
+        }
+        written.map(drop)
+    }
+
+    /// Returns the newest full backup if the stored log continues it.
+    fn base(&self) -> Option<ChainFile> {
+        let log = self.log.get()?;
+        self.newest_full
+            .get()
+            .filter(|full| full.timeline == log.timeline && full.last >= log.after)
+    }
+
+    /// Notices a place that was emptied or replaced, and one that is unreachable while the cluster is idle.
+    async fn has_lost_base(&self) -> anyhow::Result<bool> {
+        let is_due = self.presence_checked.get().elapsed() >= PRESENCE_CHECK_INTERVAL;
+        let Some(base) = self.base().filter(|_| is_due) else {
+            return Ok(false);
+        };
+        let is_present = self.files.place.contains(&base.to_string()).await;
+        let is_present = is_present.with_context(|| format!("cannot read {}", self.place))?;
+        self.presence_checked.set(Instant::now());
+        Ok(!is_present)
+    }
+
+    async fn find_position(&self) -> anyhow::Result<()> {
+        let (end, _) = self
+            .read_log(None)
+            .await?
+            .context("the gateway returned no log position")?;
+        let timeline = Timeline::of(&end.header.state)?;
+        let catalog = self.files.place.catalog().await?;
+        if let Some(other) = catalog.clusters.iter().find(|id| **id != timeline.cluster) {
+            bail!(BadConfiguration(format!(
+                "{} contains backups of another cluster ({other:032x}; this one is {:032x}). Use a separate directory or prefix for \
+                 each cluster. If the metadata nodes were started empty by mistake, restore them from this backup",
+                self.place, timeline.cluster
+            )));
+        }
+        let mut log = StoredLog {
+            timeline,
+            after: end.last(),
+            last: end.last(),
+            read_ms: end.header.time_ms,
+        };
+        let mut base = None;
+        if let Some(full) = catalog.newest_full(timeline, u64::MAX) {
+            let last_segment = catalog.segments_after(full, u64::MAX).0.pop();
+            match self.obstacle(full, last_segment).await? {
+                None => {
+                    (base, log.after, log.last) = (Some(full), full.last, last_segment.unwrap_or(full).last)
+                }
+                Some(reason) => {
+                    tracing::warn!(target: LOG_TARGET, reason, "the backup cannot be continued, and needs a new full backup")
+                }
+            }
+        }
+        tracing::info!(target: LOG_TARGET, place = %self.place, log_index = log.last, "following the log");
+        self.newest_full.set(base);
+        self.log.set(Some(log));
+        Ok(())
+    }
+
+    /// Returns why the chain with these two ends cannot be continued: damage, another key, or a gap in the log.
+    async fn obstacle(
+        &self,
+        full: ChainFile,
+        last_segment: Option<ChainFile>,
+    ) -> anyhow::Result<Option<String>> {
+        for file in std::iter::once(full).chain(last_segment) {
+            let files = self.files.clone();
+            let check = move || match file.first {
+                None => files.full(&file.to_string()).map(drop),
+                Some(_) => files.segment(file).map(drop),
+            };
+            match tokio::task::spawn_blocking(check).await? {
+                Ok(()) => {}
+                Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
+                    bail!("cannot read {file}: {error}")
+                }
+                Err(error) => return Ok(Some(format!("{file}: {error}"))),
+            }
+        }
+        let last = last_segment.unwrap_or(full).last;
+        let next = self.read_after(full.timeline, last).await?;
+        Ok(next
+            .is_none()
+            .then(|| format!("the cluster has purged the log entries after {last}")))
+    }
+
+    /// Returns `None` if the cluster has purged the entries, or is on another timeline.
+    async fn read_after(&self, timeline: Timeline, after: u64) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+        let next = self.read_log(Some(after)).await?;
+        Ok(next.filter(|(segment, _)| Timeline::of(&segment.header.state).is_ok_and(|it| it == timeline)))
+    }
+
+    /// Returns a segment, both decoded and encoded.
+    async fn read_log(&self, after: Option<u64>) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+        let response = timeout(LOG_TIMEOUT, self.client.stream(GetBackupLog { after }.encode()?)).await;
+        let mut download = Download::from_response(response.context("the gateway did not respond")??);
+        let mut encoded = Vec::new();
+        while let Some(bytes) = download.next().await? {
+            encoded.extend_from_slice(&bytes);
+            ensure!(
+                encoded.len() <= SEGMENT_BYTES_MAX,
+                "the gateway sent an oversized log segment"
+            );
+        }
+        if encoded.is_empty() {
+            return Ok(None);
+        }
+        let segment = Segment::decode(&encoded).context("the gateway sent an invalid log segment")?;
+        Ok(Some((segment, encoded)))
+    }
+
+    async fn keep_taking_full_backups(&self) {
+        let (mut delay, mut pruned_for) = (RETRY_DELAY, None);
+        while self.stop.run_until_cancelled(sleep(delay)).await.is_some() {
+            let Some(log) = self.log.get() else { continue };
+            let is_recent = |base: &ChainFile| {
+                Duration::from_millis(log.read_ms.saturating_sub(base.time_ms)) < self.options.full_every
+            };
+            let mut result = Ok(());
+            if !self.base().as_ref().is_some_and(is_recent) {
+                result = Box::pin(self.take_full_backup(log.timeline))
+                    .await
+                    .context("cannot take a full backup");
+            }
+            // This also runs after a restart, so that a lower --keep can free a place that is full.
+            if let Some(base) = self.base().filter(|base| pruned_for != Some(*base)) {
+                let pruned = self.unless_stopped(Box::pin(self.prune(base))).await;
+                pruned_for = pruned.is_ok().then_some(base);
+                result = result.and(pruned.context("cannot delete expired backups"));
+            }
+            self.is_failing.set(result.is_err());
+            delay = match result {
+                Err(error) if !self.stop.is_cancelled() => {
+                    tracing::warn!(target: LOG_TARGET, "{}; retrying", format_error_chain(&error));
+                    (delay * 2).min(FULL_RETRY_DELAY_MAX)
+                }
+                _ => RETRY_DELAY,
+            };
+        }
+    }
+
+    async fn take_full_backup(&self, timeline: Timeline) -> anyhow::Result<()> {
+        self.place
+            .delete_abandoned_files()
+            .await
+            .with_context(|| format!("cannot delete partial files in {}", self.place))?;
+        let request = async {
+            timeout(IDLE_TIMEOUT, IncomingBackup::request(self.client))
+                .await
+                .context("the gateway did not respond")?
+        };
+        let incoming = self.unless_stopped(Box::pin(request)).await?;
+        let file = ChainFile::full(&incoming.header)?;
+        ensure!(
+            file.timeline == timeline,
+            "the cluster has just been restored or replaced"
+        );
+        let mut destination = self
+            .place
+            .create(&file.to_string(), self.options.part_size)
+            .await?;
+        let saved = self
+            .unless_stopped(Box::pin(incoming.save(&mut destination, self.files.key.as_ref())))
+            .await;
+        if saved.is_err() {
+            destination.abort().await;
+        }
+        let (backup, bytes) = saved?;
+        tracing::info!(target: LOG_TARGET, backup, bytes, "full backup complete");
+        self.newest_full.set(Some(file));
+        let body = CompletedBackup {
+            time_ms: file.time_ms,
+        };
+        if let Err(error) = self.client.call(&RecordBackup { body }).await {
+            tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "the cluster could not record the time of the full backup");
+        }
+        Ok(())
+    }
+
+    async fn prune(&self, base: ChainFile) -> anyhow::Result<()> {
+        let keep = self.options.keep.unwrap_or(KEEP_DEFAULT);
+        let Some(rule) = self.place.catalog().await?.retention(base.timeline.cluster, keep) else {
+            return Ok(());
+        };
+        let pruned = self.place.prune(&rule).await?;
+        if let Some((first, reason)) = pruned.retained.first_key_value() {
+            tracing::warn!(target: LOG_TARGET, files = pruned.retained.len(), first, reason, "expired backup files still use space");
+        }
+        Ok(())
+    }
+
+    async fn unless_stopped<T>(&self, work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
+        self.stop
+            .run_until_cancelled(work)
+            .await
+            .ok_or_else(|| anyhow!("interrupted"))?
+    }
+}

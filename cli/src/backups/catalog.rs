@@ -1,0 +1,286 @@
+//! The names of the files in a place, and what follows from them: the chain to restore, and the files that have expired.
+//!
+//! Every restore starts a new *timeline*. Within a timeline, a log index always denotes the same committed entry. Segments are
+//! therefore not tied to a full backup or to the process that wrote them, and may overlap. A chain never spans two timelines.
+
+use super::prune::Retention;
+use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeSet;
+use std::fmt;
+use ullage_metad::backup::{FILE_EXTENSION, Header, Segment};
+use ullage_s3_protocol::time::UnixMs;
+
+pub const LOG_DIRECTORY: &str = "ullage-log/";
+const SEGMENT_EXTENSION: &str = ".ullage-log";
+
+/// The history of one incarnation of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Timeline {
+    pub cluster: u128,
+    pub founded_ms: u64,
+}
+
+impl Timeline {
+    pub fn of(header: &Header) -> anyhow::Result<Self> {
+        let cluster = u128::from_str_radix(&header.cluster, 16);
+        Ok(Self {
+            cluster: cluster.context("the backup's header has an invalid cluster ID")?,
+            founded_ms: header.founded_ms,
+        })
+    }
+}
+
+/// A file of a continuous backup. Files sort by their position in the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ChainFile {
+    pub timeline: Timeline,
+    /// The index of the last log entry that it includes.
+    pub last: u64,
+    /// The index of a segment's first entry. `None` for a full backup.
+    pub first: Option<u64>,
+    pub time_ms: u64,
+}
+
+impl ChainFile {
+    pub fn full(header: &Header) -> anyhow::Result<Self> {
+        Ok(Self {
+            timeline: Timeline::of(header)?,
+            last: header.log_index,
+            first: None,
+            time_ms: header.time_ms,
+        })
+    }
+
+    pub fn segment(segment: &Segment) -> anyhow::Result<Self> {
+        let header = &segment.header;
+        Ok(Self {
+            timeline: Timeline::of(&header.state)?,
+            last: segment.last(),
+            first: Some(header.after.saturating_add(1)),
+            time_ms: header.time_ms,
+        })
+    }
+}
+
+impl fmt::Display for ChainFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Timeline { cluster, founded_ms }, last) = (self.timeline, self.last);
+        let (time, ms) = (UnixMs(self.time_ms).amz_date(), self.time_ms % 1000);
+        let stem = format!("{cluster:032x}-{time}-{ms:03}-{founded_ms}");
+        match self.first {
+            None => write!(f, "ullage-{stem}-{last}{FILE_EXTENSION}"),
+            Some(first) => write!(f, "{LOG_DIRECTORY}{stem}-{first}-{last}{SEGMENT_EXTENSION}"),
+        }
+    }
+}
+
+pub enum FileName {
+    Chain(ChainFile),
+    /// A backup that was taken without `--follow`. Its time is rounded down to a second.
+    Single {
+        cluster: u128,
+        time_ms: u64,
+    },
+}
+
+impl FileName {
+    pub fn parse(name: &str) -> Option<Self> {
+        let stem = match name.strip_prefix(LOG_DIRECTORY) {
+            Some(segment) => segment.strip_suffix(SEGMENT_EXTENSION)?,
+            None => name.strip_prefix("ullage-")?.strip_suffix(FILE_EXTENSION)?,
+        };
+        let mut parts = stem.split('-');
+        let cluster = u128::from_str_radix(parts.next()?, 16).ok()?;
+        let time_ms = UnixMs::parse_amz_date(parts.next()?)?.0;
+        let numbers: Vec<u64> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
+        let (ms, founded_ms, first, last) = match numbers[..] {
+            [] if name.ends_with(FILE_EXTENSION) => return Some(Self::Single { cluster, time_ms }),
+            [ms @ ..1000, founded_ms, last] => (ms, founded_ms, None, last),
+            [ms @ ..1000, founded_ms, first @ (1..), last] => (ms, founded_ms, Some(first), last),
+            _ => return None,
+        };
+        let file = ChainFile {
+            timeline: Timeline { cluster, founded_ms },
+            last,
+            first,
+            time_ms: time_ms + ms,
+        };
+        (file.to_string() == name).then_some(Self::Chain(file))
+    }
+}
+
+/// The files that restore one state.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Plan {
+    pub full: String,
+    pub segments: Vec<ChainFile>,
+}
+
+/// The backups in a place.
+#[derive(Default)]
+pub struct Catalog {
+    pub clusters: BTreeSet<u128>,
+    fulls: BTreeSet<ChainFile>,
+    /// Sorted by their first entries.
+    segments: Vec<ChainFile>,
+    /// Times and names.
+    singles: BTreeSet<(u64, String)>,
+}
+
+impl Catalog {
+    pub fn new(names: &[String]) -> Self {
+        let mut catalog = Self::default();
+        for name in names {
+            match FileName::parse(name) {
+                Some(FileName::Chain(file)) => {
+                    catalog.clusters.insert(file.timeline.cluster);
+                    if file.first.is_some() {
+                        catalog.segments.push(file);
+                    } else {
+                        catalog.fulls.insert(file);
+                    }
+                }
+                Some(FileName::Single { cluster, time_ms }) => {
+                    catalog.clusters.insert(cluster);
+                    catalog.singles.insert((time_ms, name.clone()));
+                }
+                None => {}
+            }
+        }
+        catalog
+            .segments
+            .sort_unstable_by_key(|file| (file.first, file.last));
+        catalog
+    }
+
+    /// Selects the files that restore the state at `until_ms`. Fails rather than silently restore an older state.
+    pub fn plan(&self, until_ms: u64) -> anyhow::Result<Plan> {
+        ensure!(
+            !self.clusters.is_empty(),
+            "the directory or prefix contains no backup; if one was renamed, specify that file"
+        );
+        ensure!(
+            self.clusters.len() == 1,
+            "it contains backups of several clusters ({}); move the files of the others away, or specify one file",
+            Vec::from_iter(self.clusters.iter().map(|id| format!("{id:032x}"))).join(", ")
+        );
+        let files = || self.fulls.iter().chain(&self.segments);
+        let timeline = files()
+            .map(|file| file.timeline)
+            .filter(|it| it.founded_ms <= until_ms)
+            .max();
+        let latest_ms = files()
+            .map(|file| file.time_ms)
+            .filter(|time| *time <= until_ms)
+            .max();
+        let full = timeline.and_then(|timeline| self.newest_full(timeline, until_ms));
+        let chain = full.map(|full| (full, self.segments_after(full, until_ms)));
+        let reaches_until = chain
+            .as_ref()
+            .and_then(|(_, (segments, _))| segments.last())
+            .is_some_and(|last| last.time_ms >= until_ms);
+        let single = self
+            .singles
+            .iter()
+            .rfind(|(time_ms, _)| time_ms + 999 <= until_ms);
+        if let Some((_, name)) = single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest_ms) {
+            return Ok(Plan {
+                full: name.clone(),
+                segments: Vec::new(),
+            });
+        }
+        let Some((full, (segments, beyond_gap))) = chain else {
+            bail!(self.explain_missing_full(timeline));
+        };
+        let end = segments.last().unwrap_or(&full);
+        if let Some(next) = beyond_gap {
+            bail!(
+                "log entries {} to {} are missing between {end} and {next}. {}",
+                end.last + 1,
+                next.first.unwrap_or(next.last) - 1,
+                restorable_until(end.time_ms)
+            );
+        }
+        Ok(Plan {
+            full: full.to_string(),
+            segments,
+        })
+    }
+
+    fn explain_missing_full(&self, timeline: Option<Timeline>) -> String {
+        let date = |time_ms| UnixMs(time_ms).iso8601();
+        if let Some(timeline) = timeline
+            && self.fulls.first().is_some_and(|full| full.timeline < timeline)
+        {
+            return format!(
+                "the cluster was restored at {}, and no full backup was completed between then and the requested time. \
+                 To use the history before that restore, set restore_until (for verify, --until) to an earlier time",
+                date(timeline.founded_ms)
+            );
+        }
+        let singles = self.singles.iter().map(|(time_ms, _)| time_ms + 1000);
+        match self.fulls.iter().map(|full| full.time_ms).chain(singles).min() {
+            Some(oldest_ms) => format!(
+                "no full backup precedes the requested time or the stored log; the oldest restores {}",
+                date(oldest_ms)
+            ),
+            None => "it contains log segments, but no complete full backup".to_owned(),
+        }
+    }
+
+    pub fn newest_full(&self, timeline: Timeline, until_ms: u64) -> Option<ChainFile> {
+        self.fulls
+            .iter()
+            .copied()
+            .rfind(|full| full.timeline == timeline && full.time_ms <= until_ms)
+    }
+
+    /// Returns the segments that continue `full` up to `until_ms`. If a gap ends them early, also returns the segment after it.
+    pub fn segments_after(&self, full: ChainFile, until_ms: u64) -> (Vec<ChainFile>, Option<ChainFile>) {
+        let (mut chain, mut end) = (Vec::new(), full);
+        for segment in self.segments.iter().filter(|it| it.timeline == full.timeline) {
+            if segment.last <= end.last || end.time_ms >= until_ms {
+                continue;
+            }
+            if segment.first > Some(end.last + 1) {
+                return (chain, Some(*segment));
+            }
+            end = *segment;
+            chain.push(end);
+        }
+        (chain, None)
+    }
+
+    /// Returns the rule that keeps the newest `keep` full backups of `cluster`, and the whole log after the oldest of them.
+    pub fn retention(&self, cluster: u128, keep: u32) -> Option<KeepFrom> {
+        let newest_first = self
+            .fulls
+            .iter()
+            .rev()
+            .filter(|full| full.timeline.cluster == cluster);
+        newest_first.take(keep as usize).min().copied().map(KeepFrom)
+    }
+}
+
+/// Advises how to restore the part of a chain that precedes a missing or damaged segment.
+pub fn restorable_until(time_ms: u64) -> String {
+    format!(
+        "To restore the state before that, set restore_until (for verify, --until) to {}",
+        UnixMs(time_ms).iso8601()
+    )
+}
+
+/// Expires the files of a continuous backup that have nothing newer than this full backup.
+pub struct KeepFrom(ChainFile);
+
+impl Retention for KeepFrom {
+    fn covers(&self, name: &str) -> bool {
+        matches!(FileName::parse(name), Some(FileName::Chain(file)) if file.timeline.cluster == self.0.timeline.cluster && file < self.0)
+    }
+
+    fn expired(&self, mut names: Vec<String>) -> Vec<String> {
+        names.retain(|name| self.covers(name));
+        names.sort_unstable();
+        names
+    }
+}

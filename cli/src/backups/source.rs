@@ -1,0 +1,185 @@
+//! Opens the chain that a restore or `ullage admin backup verify` replays. Reading must happen on one of the runtime's blocking threads.
+
+use super::catalog::{ChainFile, FileName, Plan, restorable_until};
+use super::encryption::{BackupKey, decrypt, read_up_to};
+use super::place::{IDLE_TIMEOUT, Place};
+use crate::{BadConfiguration, format_error_chain};
+use anyhow::{Context as _, anyhow, ensure};
+use futures::StreamExt as _;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, Segment};
+use ullage_metad::config::MetadFile;
+use ullage_protocol::backup::SEGMENT_BYTES_MAX;
+use ullage_s3_client::signing::system_time;
+use ullage_s3_protocol::time::UnixMs;
+use ullage_s3_protocol::time::human::parse_time_span;
+
+/// The number of segments that are read at once. Most are small, so the time of a request dominates.
+const SEGMENTS_AHEAD: usize = 8;
+
+/// A place or a single backup file, and the state to restore from it.
+#[derive(Clone, Debug)]
+pub struct Source {
+    pub location: PathBuf,
+    pub until: Option<UnixMs>,
+    pub key_file: Option<PathBuf>,
+}
+
+/// Returns the source that the `restore_` settings describe. Nothing is read yet, because a node that has data ignores them.
+pub fn from_settings(settings: &MetadFile) -> Result<Option<Arc<dyn BackupSource>>, BadConfiguration> {
+    let until = settings.restore_until.as_deref().map(parse_time).transpose();
+    let until = until.map_err(|reason| BadConfiguration(format!("restore_until: {reason}")))?;
+    match settings.restore_from.clone() {
+        Some(location) => Ok(Some(Arc::new(Source {
+            location,
+            until,
+            key_file: settings.restore_key_file.clone(),
+        }))),
+        None if until.is_some() => Err(BadConfiguration("restore_until needs restore_from".to_owned())),
+        None => Ok(None),
+    }
+}
+
+pub fn parse_time(text: &str) -> Result<UnixMs, String> {
+    Ok(parse_time_span(text, system_time())?.first)
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.location.display())
+    }
+}
+
+impl BackupSource for Source {
+    fn open(&self) -> Result<Option<Chain>, String> {
+        if !self.is_s3() && !self.location.try_exists().map_err(|error| error.to_string())? {
+            return Ok(None);
+        }
+        if let Some(until) = self.until {
+            tracing::warn!(target: LOG_TARGET, until = until.iso8601(), "restoring an earlier state; remove restore_until afterwards");
+        }
+        self.chain().map(Some).map_err(|error| format_error_chain(&error))
+    }
+}
+
+impl Source {
+    fn is_s3(&self) -> bool {
+        self.location.starts_with("s3:")
+    }
+
+    /// Whether the location is one backup file rather than a place.
+    pub fn is_file(&self) -> bool {
+        if self.is_s3() {
+            self.to_string().ends_with(FILE_EXTENSION)
+        } else {
+            !self.location.is_dir()
+        }
+    }
+
+    pub fn chain(&self) -> anyhow::Result<Chain> {
+        if let Some(until) = self.until {
+            ensure!(
+                until.seconds() <= system_time().seconds(),
+                "{} is in the future; a time without a zone is in UTC",
+                until.iso8601()
+            );
+        }
+        let until_ms = self.until.map_or(u64::MAX, |until| until.0);
+        let (place, Plan { full, segments }) = self.plan(until_ms)?;
+        let files = Files {
+            place,
+            key: BackupKey::read(self.key_file.as_deref())?,
+        };
+        let mut chain = files.full(&full).with_context(|| format!("cannot open {full}"))?;
+        let start_ms = chain.full.header().time_ms;
+        ensure!(
+            start_ms <= until_ms,
+            "{full} was taken at {}, after the requested time",
+            UnixMs(start_ms).iso8601()
+        );
+        let read = move |(file, previous_ms): (ChainFile, u64)| {
+            let segment = files.segment(file);
+            let mut segment =
+                segment.map_err(|error| format!("{file}: {error}. {}", restorable_until(previous_ms)))?;
+            segment.truncate_at(until_ms);
+            Ok::<_, String>((file.to_string(), segment))
+        };
+        let previous_times = std::iter::once(start_ms).chain(segments.iter().map(|file| file.time_ms));
+        let steps: Vec<_> = segments.iter().copied().zip(previous_times).collect();
+        if let Some(last) = steps.last() {
+            chain.last_header = read(*last).map_err(|reason| anyhow!(reason))?.1.header.state;
+        }
+        let tasks = steps.into_iter().map(move |step| {
+            let read = read.clone();
+            tokio::task::spawn_blocking(move || read(step))
+        });
+        let mut results = futures::stream::iter(tasks).buffered(SEGMENTS_AHEAD);
+        chain.segments = Box::new(std::iter::from_fn(move || {
+            let joined = Handle::current().block_on(results.next())?;
+            Some(joined.unwrap_or_else(|error| Err(error.to_string())))
+        }));
+        Ok(chain)
+    }
+
+    fn plan(&self, until_ms: u64) -> anyhow::Result<(Place, Plan)> {
+        if self.is_file() {
+            let place = Place::new(self.location.parent().unwrap_or(Path::new("")), IDLE_TIMEOUT)?;
+            let full = self
+                .location
+                .file_name()
+                .unwrap_or_default()
+                .display()
+                .to_string();
+            return Ok((
+                place,
+                Plan {
+                    full,
+                    segments: Vec::new(),
+                },
+            ));
+        }
+        let place = Place::new(&self.location, IDLE_TIMEOUT)?;
+        let plan = Handle::current().block_on(place.catalog())?.plan(until_ms)?;
+        Ok((place, plan))
+    }
+}
+
+/// Reads the files of a place, and checks that they are what their names say.
+#[derive(Clone)]
+pub struct Files {
+    pub place: Place,
+    pub key: Option<BackupKey>,
+}
+
+impl Files {
+    pub fn full(&self, name: &str) -> Result<Chain, BackupError> {
+        let chain = Chain::open(
+            name.to_owned(),
+            decrypt(self.place.read(name)?, self.key.as_ref())?,
+        )?;
+        if let Some(FileName::Chain(file)) = FileName::parse(name) {
+            check_name(file, ChainFile::full(chain.full.header()))?;
+        }
+        Ok(chain)
+    }
+
+    pub fn segment(&self, file: ChainFile) -> Result<Segment, BackupError> {
+        let mut input = decrypt(self.place.read(&file.to_string())?, self.key.as_ref())?;
+        let segment = Segment::decode(&read_up_to(&mut input, SEGMENT_BYTES_MAX)?)?;
+        check_name(file, ChainFile::segment(&segment))?;
+        Ok(segment)
+    }
+}
+
+fn check_name(named: ChainFile, content: anyhow::Result<ChainFile>) -> Result<(), BackupError> {
+    match content {
+        Ok(content) if content == named => Ok(()),
+        Ok(content) => Err(BackupError::Corrupt(format!(
+            "the file has the content of {content}"
+        ))),
+        Err(error) => Err(BackupError::Corrupt(error.to_string())),
+    }
+}

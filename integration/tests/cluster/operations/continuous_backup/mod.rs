@@ -1,0 +1,421 @@
+//! `ullage admin backup --follow`, and restoring what it has stored.
+
+mod place;
+mod relay;
+
+use std::fs;
+use std::path::Path;
+use std::sync::atomic::Ordering::SeqCst;
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
+use ullage_integration::admin_json::Admin;
+use ullage_integration::cluster::{AgentPlan, Plan};
+use ullage_integration::content::Content;
+use ullage_integration::daemon::Daemon;
+use ullage_integration::http1::Body;
+use ullage_integration::s3::S3;
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{layout, retry, settle};
+
+use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
+use super::restore::wait_for_findings;
+use place::{LAG, Place, now, wait_for_log, wait_until_backed_up};
+use relay::Relay;
+
+/// The log holds about 25 of the objects of [`put_inline`].
+const SHORT_LOG: &str = "raft.keep_log_bytes = 110000\nraft.snapshot_after_bytes = 16384";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Result<()> {
+    let mut store = Fixture::start(
+        "backup_drill",
+        Plan {
+            metads: 3,
+            ..two_vendors("")
+        },
+    )
+    .await?;
+    store.store(46).await?;
+    let mut place = Place::new()?;
+    place.use_new_key("key")?;
+    let mut follower = follow(&store, &place, &[])?;
+    backed_up(&store).await?;
+    store.store(40).await?;
+
+    follower.kill()?;
+    store.store(40).await?;
+    let _follower = follow(&store, &place, &[])?;
+    backed_up(&store).await?;
+    let leader = store.cluster.wait_for_leader(0).await?;
+    store.cluster.metads[leader].kill()?;
+    store.store(44).await?;
+    let written = Instant::now();
+    backed_up(&store).await?;
+    let lag = written.elapsed();
+    ensure!(
+        lag < Duration::from_secs(10),
+        "the backup took {lag:?} to catch up"
+    );
+    assert_eq!(place.full_backups()?.len(), 1);
+
+    restore(&mut store, &place).await?;
+    store.read_all().await?;
+    // The follower moves on to the new incarnation without a restart.
+    store.store(1).await?;
+    backed_up(&store).await?;
+    assert_eq!(place.full_backups()?.len(), 2);
+    assert_eq!(place.verify(&[])?["epoch"], 1);
+    assert_eq!(files_that_name_the_bucket(&place)?, 0);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restore_until_returns_to_an_earlier_state_and_abandons_the_rest() -> anyhow::Result<()> {
+    let mut store = Fixture::start("backup_until", two_vendors("")).await?;
+    let place = Place::new()?;
+    let mut follower = follow(&store, &place, &[])?;
+    backed_up(&store).await?;
+    // The follower is down, so the chosen time is in the middle of a segment that is stored later.
+    follower.stop().await?;
+    store.store(2).await?;
+    put_inline(&store.s3, "deleted", 1).await?;
+    // The log is dated to the second, and to the disadvantage of the latest writes.
+    tokio::time::sleep(Duration::from_secs(4)).await;
+    let until = now()?.iso8601();
+    store.s3.delete(BUCKET, "deleted-0").await?;
+    put_inline(&store.s3, "abandoned", 1).await?;
+    let _follower = follow(&store, &place, &[])?;
+    backed_up(&store).await?;
+    let (abandoned, before_restore) = (place.verify(&[])?, now()?.iso8601());
+    place.expect_rejection(&["--until", "yesterday"], "the oldest restores")?;
+    place.expect_rejection(&["--until", "2999-01-01 12:00"], "in the future")?;
+
+    let setting = format!("\nrestore_until = {until}\npeers = ");
+    store.cluster.metads[0].edit_settings("\npeers = ", &setting)?;
+    restore(&mut store, &place).await?;
+    store.store(1).await?;
+    backed_up(&store).await?;
+    store.cluster.metads[0].edit_settings(&setting, "\npeers = ")?;
+    restore(&mut store, &place).await?;
+    store.read_all().await?;
+    store.s3.check(BUCKET, "deleted-0", inline("deleted-0")).await?;
+    store.s3.get(BUCKET, "abandoned-0").await?.expect(404)?;
+    assert_eq!(
+        place.verify(&["--until", &before_restore])?["backup"],
+        abandoned["backup"]
+    );
+
+    // Without a full backup of the new timeline, the abandoned one must not be restored silently.
+    backed_up(&store).await?;
+    store.cluster.kill_all()?;
+    place.full_backups()?[1..].iter().try_for_each(fs::remove_file)?;
+    place
+        .expect_rejection(&[], "the cluster was restored at")
+        .map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn torn_damaged_and_missing_segments_are_named() -> anyhow::Result<()> {
+    let mut store = standalone().await?;
+    let mut place = Place::new()?;
+    for is_encrypted in [false, true] {
+        if is_encrypted {
+            ensure!(files_that_name_the_bucket(&place)? > 0);
+            place.use_new_key("key")?;
+            place.expect_rejection(&[], "not encrypted")?;
+        }
+        let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+        wait_for_log(&follower, "full backup complete").await?;
+        for prefix in ["first", "second"] {
+            put_inline(&store.s3()?, prefix, 20).await?;
+            wait_until_backed_up(async || store.metrics().await).await?;
+        }
+        follower.stop().await?;
+        let segments = place.segments()?;
+        let [victim, next] = segments.last_chunk().context("too few segments")?;
+        let bytes = fs::read(victim)?;
+        let mut flipped = bytes.clone();
+        flipped[bytes.len() / 2] ^= 1;
+        for content in [&flipped, &bytes[..bytes.len() - 1], &[], &fs::read(next)?] {
+            fs::write(victim, content)?;
+            verify_advice(&place, &place.expect_rejection(&[], name(victim)?)?)?;
+        }
+        fs::remove_file(victim)?;
+        let message = place.expect_rejection(&[], "are missing")?;
+        ensure!(message.contains(name(next)?), "{message}");
+        verify_advice(&place, &message)?;
+        fs::write(victim, bytes)?;
+        ensure!(place.verify(&[])?["segments"].as_u64() >= Some(2));
+    }
+    let last = place.segments()?.pop().context("no segment")?;
+    fs::write(&last, &fs::read(&last)?[..100])?;
+    let failure = restore_standalone(&mut store, &place)
+        .await
+        .err()
+        .context("a torn segment was restored")?;
+    ensure!(format!("{failure:#}").contains(name(&last)?), "{failure:#}");
+    place.use_new_key("other-key")?;
+    place.expect_rejection(&[], "another key")?;
+    place.key_file = None;
+    place.expect_rejection(&[], "is encrypted").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn log_is_stored_during_a_slow_full_backup_and_a_gap_starts_another() -> anyhow::Result<()> {
+    let mut store = Fixture::start("backup_gap", two_vendors(SHORT_LOG)).await?;
+    let (target, relay, place) = place_in_bucket().await?;
+    relay.faults.stalls_full_backups.store(true, SeqCst);
+    relay.faults.rejects_deletes.store(true, SeqCst);
+    let follower = follow(&store, &place, &["--keep", "1"])?;
+    wait_for_log(&follower, "following the log").await?;
+    for round in 0..5 {
+        let before = stored(&target, ".ullage-log").await?;
+        put_inline(&store.s3, &format!("during-{round}"), 10).await?;
+        settle::until(TIMEOUT, async || {
+            ensure!(stored(&target, ".ullage-log").await? != before, "no new segment");
+            Ok(())
+        })
+        .await?;
+    }
+    ensure!(metric(&store.cluster.metads[0], LAG, "").await.is_err());
+    relay.faults.stalls_full_backups.store(false, SeqCst);
+    backed_up(&store).await?;
+    ensure!(place.verify(&[])?["segments"].as_u64() >= Some(4));
+
+    follower.pause()?;
+    let expired = stored(&target, "").await?;
+    put_inline(&store.s3, "gap", 100).await?;
+    settle::until(TIMEOUT, async || {
+        let bytes = metric(&store.cluster.metads[0], "ullage_metad_raft_log_bytes", "").await?;
+        ensure!(bytes < 200_000.0, "the log still has {bytes} bytes");
+        Ok(())
+    })
+    .await?;
+    follower.resume()?;
+    wait_for_log(&follower, "has purged the log").await?;
+    wait_for_findings(&store, "backup_", &[("backup_failing", "warning")]).await?;
+    relay.faults.rejects_deletes.store(false, SeqCst);
+    wait_for_findings(&store, "backup_", &[]).await?;
+    settle::until(TIMEOUT, async || {
+        let left = stored(&target, "").await?;
+        ensure!(!left.iter().any(|key| expired.contains(key)), "{left:?}");
+        Ok(())
+    })
+    .await?;
+    store.store(1).await?;
+    backed_up(&store).await?;
+    restore(&mut store, &place).await?;
+    store.read_all().await?;
+    assert_eq!(store.s3.list_keys(BUCKET, "").await?.len(), 151);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()> {
+    /// More than fits into one segment.
+    const OBJECTS: usize = 4200;
+    let mut store = standalone().await?;
+    let (target, relay, mut place) = place_in_bucket().await?;
+    place.use_new_key("key")?;
+    let mut follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    relay.faults.is_down.store(true, SeqCst);
+    put_inline(&store.s3()?, "outage", OBJECTS).await?;
+    let admin = Admin::for_standalone(&store)?;
+    settle::until(TIMEOUT, async || {
+        admin
+            .status()?
+            .finding("backup_lagging")
+            .map(drop)
+            .context("no finding")
+    })
+    .await?;
+    admin.run(&["backup", "stop-monitoring"])?;
+    ensure!(admin.status()?.finding("backup_lagging").is_none());
+    relay.faults.is_down.store(false, SeqCst);
+    wait_until_backed_up(async || store.metrics().await).await?;
+    follower.kill()?;
+    assert_eq!(stored(&target, ".ullage-backup").await?.len(), 1);
+
+    restore_standalone(&mut store, &place).await?;
+    assert_eq!(store.s3()?.list_keys(BUCKET, "").await?.len(), OBJECTS);
+    store
+        .s3()?
+        .check(BUCKET, "outage-4199", inline("outage-4199"))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_followers_share_a_place_but_two_clusters_do_not() -> anyhow::Result<()> {
+    let (mut store, other) = (standalone().await?, standalone().await?);
+    let place = Place::new()?;
+    let follow = |store: &Standalone| {
+        place.follow(
+            store.admin_address(),
+            &store.credentials()?,
+            &["--keep", "2", "--full-every", "5s"],
+        )
+    };
+    let followers = [follow(&store)?, follow(&store)?];
+    wait_until_backed_up(async || store.metrics().await).await?;
+    let first = place.full_backups()?.remove(0);
+    for prefix in ["a", "b", "c"] {
+        put_inline(&store.s3()?, prefix, 5).await?;
+        wait_until_backed_up(async || store.metrics().await).await?;
+    }
+    settle::until(TIMEOUT, async || {
+        let kept = place.full_backups()?;
+        ensure!(kept.len() == 2 && !first.exists(), "{kept:?}");
+        Ok(())
+    })
+    .await?;
+    drop(followers);
+    let mut intruder = follow(&other)?;
+    assert_eq!(intruder.wait_exit(TIMEOUT).await?.code(), Some(2));
+    wait_for_log(&intruder, "another cluster").await?;
+    restore_standalone(&mut store, &place).await?;
+    assert_eq!(store.s3()?.list_keys(BUCKET, "").await?.len(), 15);
+
+    // A single backup leaves the chain alone, and is restored once it is newer. Its name has whole seconds.
+    settle::until(TIMEOUT, async || {
+        let single = json(
+            &Admin::for_standalone(&store)?,
+            &["backup", &place.location, "--keep", "1"],
+        )?;
+        ensure!(place.verify(&[])?["backup"] == single["backup"]);
+        Ok(())
+    })
+    .await?;
+    ensure!(place.full_backups()?.len() >= 3);
+    Admin::for_standalone(&other)?.run(&["backup", &place.location])?;
+    place.expect_rejection(&[], "several clusters").map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn idle_store_adds_no_files_and_a_deleted_full_backup_is_replaced() -> anyhow::Result<()> {
+    let (store, place) = (standalone().await?, Place::new()?);
+    let follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_for_log(&follower, "full backup complete").await?;
+    put_inline(&store.s3()?, "last", 1).await?;
+    settle::until(TIMEOUT, async || {
+        let before = place.segments()?;
+        // Long enough for a gateway to renew its session.
+        for _ in 0..4 {
+            wait_until_backed_up(async || store.metrics().await).await?;
+        }
+        ensure!(place.segments()? == before, "the idle store got new segments");
+        Ok(())
+    })
+    .await?;
+    let full = place.full_backups()?.remove(0);
+    let partial = full.with_added_extension("0123abcd.new");
+    fs::File::open(&full)?.set_modified(SystemTime::UNIX_EPOCH)?;
+    fs::rename(full, &partial)?;
+    settle::until(TIMEOUT, async || place.verify(&[])).await?;
+    ensure!(!partial.exists(), "an abandoned partial file was kept");
+    Ok(())
+}
+
+fn two_vendors(metad_settings: &str) -> Plan {
+    plan(vec![AgentPlan::default(); 2], metad_settings)
+}
+
+fn follow(store: &Fixture, place: &Place, flags: &[&str]) -> anyhow::Result<Daemon> {
+    place.follow(store.cluster.admin_address(0), store.cluster.credentials(), flags)
+}
+
+async fn backed_up(store: &Fixture) -> anyhow::Result<()> {
+    let node = store.cluster.metads.iter().find(|node| node.daemon.is_started());
+    let node = node.context("no metadata node is running")?;
+    wait_until_backed_up(async || node.daemon.metrics().await).await
+}
+
+/// Loses all metadata nodes, and restores them while the other services keep running.
+async fn restore(store: &mut Fixture, place: &Place) -> anyhow::Result<()> {
+    let nodes = &mut store.cluster.metads;
+    for node in nodes.iter_mut().filter(|node| node.daemon.is_started()) {
+        node.kill()?;
+    }
+    for node in nodes.iter_mut() {
+        fs::remove_dir_all(node.data())?;
+        node.environment = place.restore_environment();
+        node.spawn()?;
+    }
+    for node in nodes {
+        node.wait_ready(TIMEOUT).await?;
+    }
+    Ok(())
+}
+
+async fn standalone() -> anyhow::Result<Standalone> {
+    let store = Standalone::start(Options::single()).await?;
+    store.s3()?.create_bucket(BUCKET).await?;
+    Ok(store)
+}
+
+async fn restore_standalone(store: &mut Standalone, place: &Place) -> anyhow::Result<()> {
+    store.kill()?;
+    fs::remove_dir_all(layout::metad(store.data()))?;
+    store.set_environment(place.restore_environment());
+    store.restart().await
+}
+
+async fn place_in_bucket() -> anyhow::Result<(Standalone, Relay, Place)> {
+    let target = standalone().await?;
+    let (relay, keys) = (Relay::start(target.s3_address()).await?, target.credentials()?);
+    let variables = [
+        ("AWS_ENDPOINT_URL", format!("http://{}", relay.address)),
+        ("AWS_ACCESS_KEY_ID", keys.access_key),
+        ("AWS_SECRET_ACCESS_KEY", keys.secret_key),
+    ];
+    let place = Place {
+        location: format!("s3://{BUCKET}/env=prod"),
+        environment: variables.map(|(name, value)| (name.to_owned(), value)).to_vec(),
+        ..Place::new()?
+    };
+    Ok((target, relay, place))
+}
+
+async fn stored(target: &Standalone, suffix: &str) -> anyhow::Result<Vec<String>> {
+    let mut keys = target.s3()?.list_keys(BUCKET, "").await?;
+    keys.retain(|key| key.ends_with(suffix));
+    Ok(keys)
+}
+
+fn inline(key: &str) -> Content {
+    Content::new(0, key, 4096)
+}
+
+/// Stores objects whose data is in the metadata, and therefore in the log.
+async fn put_inline(s3: &S3, prefix: &str, count: usize) -> anyhow::Result<()> {
+    let keys = futures::stream::iter(0..count).map(|number| Ok(format!("{prefix}-{number}")));
+    keys.try_for_each_concurrent(16, async |key| {
+        retry::put(s3, BUCKET, &key, Body::Content(inline(&key)))
+            .await
+            .map(drop)
+    })
+    .await
+}
+
+fn files_that_name_the_bucket(place: &Place) -> anyhow::Result<usize> {
+    let mut count = 0;
+    for file in [place.full_backups()?, place.segments()?].concat() {
+        count += usize::from(String::from_utf8_lossy(&fs::read(file)?).contains(BUCKET));
+    }
+    Ok(count)
+}
+
+/// Checks that the time at the end of an error message can be restored.
+fn verify_advice(place: &Place, message: &str) -> anyhow::Result<()> {
+    let time = message.split_whitespace().next_back().context("no message")?;
+    assert_eq!(place.verify(&["--until", time])?["time"], time);
+    Ok(())
+}
+
+fn name(path: &Path) -> anyhow::Result<&str> {
+    path.file_name()
+        .and_then(|name| name.to_str())
+        .context("no file name")
+}

@@ -1,0 +1,200 @@
+//! A segment of the committed log, in the format that docs/internals/formats.md specifies.
+//!
+//! Log entries have no wall-clock time, but the leader appends a tick of cluster time every second. A segment's header pairs
+//! one cluster time with a wall-clock time, which dates every tick in the segment, even if it is read hours later. Cluster time
+//! stands still while there is no leader and never runs fast, so such a date can only be too late. A restore up to a given time
+//! therefore includes nothing that happened after it.
+
+use super::{BackupError, Header};
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::io;
+use ullage_model::codec;
+use ullage_model::command::Command;
+use ullage_protocol::backup::SEGMENT_BYTES_MAX;
+
+const FIRST_LINE: &[u8] = b"ullage log 1\n";
+/// A segment is closed once its entries reach this size.
+const ENTRIES_BYTES: usize = 16 * 1024 * 1024;
+/// The most that an entry's length prefix takes.
+const ENTRY_FRAMING_BYTES: usize = 4;
+/// Longer commands are not ticks, and need not be decoded to find that out.
+const TICK_BYTES_MAX: usize = 16;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentHeader {
+    /// The node's state when the segment was read. It is ahead of the last entry if the segment reached its size limit.
+    pub state: Header,
+    /// The index that precedes the first entry.
+    pub after: u64,
+    /// No entry is later than this, in ms since the Unix epoch.
+    pub time_ms: u64,
+    /// The cluster time at `time_ms`.
+    pub cluster_time_ms: u64,
+}
+
+/// Consecutive entries of the log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Segment {
+    pub header: SegmentHeader,
+    /// Encoded commands. Raft's own entries change no rows, and are empty.
+    pub entries: Vec<Bytes>,
+}
+
+impl Segment {
+    /// Builds the segment that starts after `header.after`. `read` returns some entries from the given index up to that of
+    /// `header.state`, or none if they are purged. Returns `None` in that case.
+    pub(crate) fn collect<E>(
+        mut header: SegmentHeader,
+        mut read: impl FnMut(u64) -> Result<Vec<Bytes>, E>,
+    ) -> Result<Option<Self>, E> {
+        let (mut entries, mut bytes, mut index) = (Vec::new(), 0, header.after);
+        'log: while index < header.state.log_index {
+            let batch = read(index + 1)?;
+            if batch.is_empty() {
+                return Ok(None);
+            }
+            for entry in batch {
+                index += 1;
+                if bytes < ENTRIES_BYTES {
+                    bytes += entry.len() + ENTRY_FRAMING_BYTES;
+                    entries.push(entry);
+                } else if let Some(tick_ms) = tick(&entry) {
+                    // The next tick dates a segment that is full.
+                    header.rewind(tick_ms);
+                    break 'log;
+                }
+            }
+        }
+        Ok(Some(Self { header, entries }))
+    }
+
+    /// Returns the index of the last entry.
+    #[must_use]
+    pub fn last(&self) -> u64 {
+        self.header.after.saturating_add(self.entries.len() as u64)
+    }
+
+    /// Whether the segment reaches the end of the log as it was when the segment was read.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.last() == self.header.state.log_index
+    }
+
+    /// Whether it has only the entries that an idle cluster keeps writing, whose loss no client or operator would notice.
+    #[must_use]
+    pub fn is_idle(&self) -> bool {
+        self.entries
+            .iter()
+            .filter(|entry| !entry.is_empty())
+            .all(|entry| {
+                matches!(
+                    codec::decode(entry),
+                    Ok(Command::Tick { .. }
+                        | Command::RenewSession { .. }
+                        | Command::UpdateDevices { .. }
+                        | Command::NoteAudit { .. }
+                        | Command::NoteBackup { .. }
+                        | Command::SetBackupProgress(_))
+                )
+            })
+    }
+
+    /// Drops the entries that may be later than `time_ms`.
+    pub fn truncate_at(&mut self, time_ms: u64) {
+        while self.header.time_ms > time_ms
+            && let Some(entry) = self.entries.pop()
+        {
+            if let Some(tick_ms) = tick(&entry) {
+                self.header.rewind(tick_ms);
+            }
+        }
+    }
+
+    pub(crate) fn encode(&self) -> io::Result<Bytes> {
+        let header = serde_json::to_vec(&self.header)?;
+        let content = postcard::to_stdvec(&(header, &self.entries)).map_err(io::Error::other)?;
+        let length = i32::try_from(content.len()).map_err(io::Error::other)?;
+        let packed = lz4::block::compress(&content, None, false)?;
+        let mut bytes = [FIRST_LINE, &length.to_be_bytes(), &packed].concat();
+        bytes.extend_from_slice(blake3::hash(&bytes).as_bytes());
+        Ok(bytes.into())
+    }
+
+    /// # Errors
+    /// Fails if the segment is truncated or corrupt, or needs a newer release.
+    pub fn decode(bytes: &[u8]) -> Result<Self, BackupError> {
+        let corrupt = |reason: &dyn ToString| BackupError::Corrupt(reason.to_string());
+        let truncated = || BackupError::Truncated(bytes.len() as u64);
+        let (content, digest) = bytes
+            .split_last_chunk::<{ blake3::OUT_LEN }>()
+            .ok_or_else(truncated)?;
+        if blake3::hash(content) != *digest {
+            return Err(corrupt(
+                &"the segment is truncated, or its digest does not match its content",
+            ));
+        }
+        let content = content.strip_prefix(FIRST_LINE);
+        let content =
+            content.ok_or_else(|| BackupError::Newer("the segment's layout is unknown".to_owned()))?;
+        let (length, packed) = content.split_first_chunk().ok_or_else(truncated)?;
+        if u32::from_be_bytes(*length) as usize > SEGMENT_BYTES_MAX {
+            return Err(corrupt(&"the segment exceeds the size limit"));
+        }
+        let content = lz4::block::decompress(packed, Some(i32::from_be_bytes(*length)))
+            .map_err(|error| corrupt(&error))?;
+        let (header, entries): (&[u8], _) =
+            postcard::from_bytes(&content).map_err(|error| corrupt(&error))?;
+        let mut header: SegmentHeader = serde_json::from_slice(header).map_err(|error| corrupt(&error))?;
+        header.state = header.state.check()?;
+        Ok(Self { header, entries })
+    }
+}
+
+impl SegmentHeader {
+    /// Sets both times back to those of an earlier tick.
+    fn rewind(&mut self, tick_ms: u64) {
+        let elapsed_ms = self.cluster_time_ms.saturating_sub(tick_ms);
+        self.time_ms = self.time_ms.saturating_sub(elapsed_ms);
+        self.cluster_time_ms -= elapsed_ms;
+    }
+}
+
+/// Returns the cluster time in ms if `entry` is a tick.
+fn tick(entry: &[u8]) -> Option<u64> {
+    match (entry.len() <= TICK_BYTES_MAX).then(|| codec::decode(entry))? {
+        Ok(Command::Tick { to }) => Some(to.0),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Bytes, Command, ENTRIES_BYTES, Header, Segment, SegmentHeader, codec};
+    use ullage_model::cluster_time::ClusterTime;
+
+    #[test]
+    fn ticks_date_a_full_segment_and_its_entries() {
+        let tick = |ms| codec::encode(&Command::Tick { to: ClusterTime(ms) });
+        let half = || Bytes::from(vec![0; ENTRIES_BYTES / 2]);
+        let log = [half(), tick(1000), half(), half(), tick(2000), tick(9000)];
+        let header = SegmentHeader {
+            state: Header {
+                log_index: 6,
+                ..Header::default()
+            },
+            after: 0,
+            time_ms: 59_000,
+            cluster_time_ms: 9000,
+        };
+        let mut segment = Segment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
+            .unwrap()
+            .unwrap();
+        assert_eq!((segment.last(), segment.header.time_ms), (3, 52_000));
+        assert!(Segment::decode(&segment.encode().unwrap()).unwrap() == segment);
+        for (time_ms, last) in [(52_000, 3), (51_999, 1), (51_000, 1), (50_999, 0)] {
+            segment.truncate_at(time_ms);
+            assert_eq!(segment.last(), last, "at {time_ms}");
+        }
+    }
+}
