@@ -28,7 +28,7 @@ packaging/licenses.py >"$work/LICENSES-OF-LIBRARIES"
 
 units=docs/examples/cluster/systemd
 services=(metad gateway vendor-agent)
-other_units=(ullage-node.service ullage-backup.service ullage-backup.timer)
+other_units=(ullage-node.service ullage-backup.service ullage-backup-follow.service ullage-backup.timer)
 
 for shell in bash zsh fish; do
     "$binary" completion "$shell" >"$work/completion.$shell"

@@ -25,7 +25,7 @@ DEFAULTS = Path("/dev/null")
 OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
 # Secrets and service accounts that the values of each case expect to exist.
 PREEXISTING = {
-    "everything": {"backup-user", "reports-user", "backup-keys"},
+    "everything": {"backup-user", "reports-user", "backup-keys", "backup-encryption"},
     "daemonset": {"minio", "mine", "vault-kek", "s3-tls", "my-account"},
     "given-secrets": {f"{RELEASE}-ullage-{kind}" for kind in ("cluster", "kek", "join", "root")},
 }

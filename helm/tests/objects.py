@@ -15,6 +15,7 @@ SECRETS = {
     "vendor": {"join"},
     "gateway": {"cluster", "kek", "root-access-key", "root-secret-key"},
     "admin": {"root-access-key", "root-secret-key"},
+    "backup": {"root-access-key", "root-secret-key"},
     "keygen": set(),
 }
 

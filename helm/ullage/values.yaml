@@ -384,11 +384,15 @@ policies: []
 # -- Users: `{accessKey: backup, existingSecret: backup-user, existingSecretKey: secretKey, policy: readwrite}`
 users: []
 
-# Scheduled metadata backups. A restore needs a backup, the vendors' data, the key-encryption key and the cluster secret.
+# Metadata backups. A restore needs a backup, the vendors' data, the key-encryption key and the cluster secret.
 backup:
-  # -- Create a CronJob that backs up the metadata
+  # -- Back up the metadata
   enabled: false
-  # -- Schedule, in cron format
+  # -- Back up continuously with a Deployment, at most 10 seconds behind. If false, a CronJob backs up on `schedule`
+  follow: false
+  # -- With `follow`, the time between full backups
+  fullEvery: 24h
+  # -- Without `follow`, the schedule in cron format
   schedule: "17 3 * * *"
   # -- Destination in another S3 store: `s3://BUCKET/PREFIX`
   target: ""
@@ -400,8 +404,17 @@ backup:
   existingSecret: ""
   # -- Existing PersistentVolumeClaim to write backups to, instead of `target`
   existingClaim: ""
-  # -- Number of backups to keep
+  # -- Number of full backups to keep
   keep: 14
+  # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, they are not encrypted
+  encryptionSecret: ""
+
+# Restores the metadata from the location that `backup` describes. Metadata nodes that have data ignore it.
+restore:
+  # -- Give the metadata nodes access to the backups, and restore if all of their volumes are empty
+  enabled: false
+  # -- Restore the state at this time, such as `2026-12-20T14:00:00Z`. If empty, the latest state is restored
+  until: ""
 
 # The Pods that run during installs, upgrades, backups and tests.
 jobs:

@@ -15,6 +15,7 @@ from node import NODE, Node, run
 from outside import outside
 from outside_vendors import outside_vendors
 from release import step
+from restore import restore
 from scheduling import scheduling
 
 
@@ -42,6 +43,7 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "kubectl-apply": lifecycle.kubectl_apply,
         "outside": outside,
         "outside-vendors": outside_vendors,
+        "restore": restore,
         "availability": availability,
     }
 

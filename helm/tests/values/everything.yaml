@@ -69,4 +69,11 @@ metrics:
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true, disabled: {QuotaFull: true}, additionalRuleLabels: {team: storage}}
   dashboards: {enabled: true}
-backup: {enabled: true, target: s3://backups/ullage, endpoint: https://s3.example.org, existingSecret: backup-keys}
+backup:
+  enabled: true
+  follow: true
+  target: s3://backups/ullage
+  endpoint: https://s3.example.org
+  existingSecret: backup-keys
+  encryptionSecret: backup-encryption
+restore: {enabled: true, until: "2026-12-20T14:00:00Z"}

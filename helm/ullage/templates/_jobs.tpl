@@ -1,8 +1,8 @@
 {{/* A Pod that runs one `ullage admin` command with the root user's keys. Takes (dict "root" $ "args" LIST), and optionally "env",
-"mounts", "volumes" and "account". */}}
+"mounts", "volumes", "account", "component" and "restartPolicy". */}}
 {{- define "ullage.admin.pod" -}}
 {{- $root := .root }}
-{{- $context := dict "root" $root "component" "admin" "settings" $root.Values.jobs -}}
+{{- $context := dict "root" $root "component" (.component | default "admin") "settings" $root.Values.jobs -}}
 metadata:
   {{- include "ullage.pod.metadata" $context | nindent 2 }}
 spec:
@@ -11,9 +11,9 @@ spec:
 
 {{- define "ullage.admin.spec" -}}
 {{- $root := .root }}
-{{- $context := dict "root" $root "component" "admin" "settings" $root.Values.jobs }}
+{{- $context := dict "root" $root "component" (.component | default "admin") "settings" $root.Values.jobs }}
 {{- include "ullage.pod.spec" (merge (pick . "account") $context) }}
-restartPolicy: Never
+restartPolicy: {{ .restartPolicy | default "Never" }}
 containers:
   - {{ include "ullage.container" $context | indent 4 | trim }}
     args: {{ concat (list "admin") .args | toJson }}

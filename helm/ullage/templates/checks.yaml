@@ -86,9 +86,9 @@
   {{- fail "networkPolicy.gatewayEgress is empty, so the policy would block gateway.clusterIssuer: add a rule for the API server" }}
 {{- end }}
 {{- $backup := .Values.backup }}
-{{- if $backup.enabled }}
+{{- if or $backup.enabled (.Values.restore).enabled }}
   {{- if eq (empty $backup.target) (empty $backup.existingClaim) }}
-    {{- fail "backup.enabled requires a destination: set exactly one of backup.target and backup.existingClaim" }}
+    {{- fail "backup.enabled and restore.enabled require the location of the backups: set exactly one of backup.target and backup.existingClaim" }}
   {{- end }}
   {{- if and $backup.target (not $backup.existingSecret) }}{{ fail "backup.existingSecret is empty: set it to the Secret that contains the credentials for backup.target" }}{{ end }}
 {{- end }}

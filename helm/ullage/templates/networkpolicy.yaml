@@ -4,6 +4,7 @@
 {{- $inside := empty .Values.metad.advertiseDomain }}
 {{- $metadPorts := list (dict "port" 9310) | toJson }}
 {{- $vendorPorts := list (dict "port" 9320) (dict "port" 9320 "protocol" "UDP") | toJson }}
+{{- $follows := and .Values.backup.enabled .Values.backup.follow }}
 # Metadata nodes accept connections from all services.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -28,6 +29,10 @@ spec:
       to:
         - {{ include "ullage.peer" (list . "metad") | indent 10 | trim }}
       {{- end }}
+    {{- if and (.Values.restore).enabled .Values.backup.target }}
+    # A restore reads the backup target.
+    {{- $policy.jobsEgress | default (list dict) | toYaml | nindent 4 }}
+    {{- end }}
 ---
 # Vendors accept connections from gateways and other vendors.
 apiVersion: networking.k8s.io/v1
@@ -73,19 +78,23 @@ spec:
     - ports: [{port: 9001}]
       from:
         - {{ include "ullage.peer" (list . "admin") | indent 10 | trim }}
+        {{- if $follows }}
+        - {{ include "ullage.peer" (list . "backup") | indent 10 | trim }}
+        {{- end }}
         {{- with $policy.consoleFrom }}{{ toYaml . | nindent 8 }}{{ end }}
     {{- with include "ullage.metrics.from" (list . 9001) }}{{ . | nindent 4 }}{{ end }}
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
     {{- with $policy.gatewayEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+{{- range $component := empty $follows | ternary (list "admin") (list "admin" "backup") }}
 ---
-# Jobs connect to the gateways and to the backup target.
+# Jobs and the continuous backup connect to the gateways and to the backup target.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "ullage.metadata" (dict "root" . "component" "admin" "suffix" "jobs") | nindent 2 }}
+  {{- include "ullage.metadata" (dict "root" $ "component" $component "suffix" (eq $component "admin" | ternary "jobs" $component)) | nindent 2 }}
 spec:
-  {{- include "ullage.peer" (list . "admin") | nindent 2 }}
+  {{- include "ullage.peer" (list $ $component) | nindent 2 }}
   policyTypes: [Ingress, Egress]
   {{- with $policy.jobsEgress }}
   egress:
@@ -97,6 +106,7 @@ spec:
   {{- else }}
   egress: [{}]
   {{- end }}
+{{- end }}
 ---
 # The job that generates Secrets connects to the Kubernetes API server, which a policy cannot select. This policy is a hook, because
 # the job runs before the other resources exist.

@@ -44,6 +44,13 @@ sed -n 's/^root_access_key = /ULLAGE_ROOT_ACCESS_KEY=/p' /node.secret >/etc/ulla
 rm -r /var/lib/ullage-backup/*
 systemctl start ullage-backup.service
 [ -n "$(ls /var/lib/ullage-backup/)" ]
+# The continuous backup, with encryption.
+ullage keygen /etc/ullage/backup-key
+mkdir -p /etc/systemd/system/ullage-backup-follow.service.d
+printf '%s\n' '[Service]' LoadCredential=backup-key:/etc/ullage/backup-key \
+    Environment=ULLAGE_BACKUP_KEY_FILE=/run/credentials/%n/backup-key >/etc/systemd/system/ullage-backup-follow.service.d/override.conf
+systemctl enable --now ullage-backup-follow
+until ullage admin backup verify /var/lib/ullage-backup/ --key-file /etc/ullage/backup-key; do sleep 0.5; done
 touch /passed
 CHECKS
 } >"$root/readme.sh"

@@ -1,19 +1,27 @@
 {{- $backup := .Values.backup }}
 {{- if $backup.enabled }}
+{{- $pod := include "ullage.backup.access" . | fromYaml }}
 {{- /* Pass the gateway's region explicitly, because AWS_REGION is the region of the backup target. */}}
-{{- $args := list "--region" .Values.gateway.region "backup" ($backup.target | default "/backups") "--keep" (toString $backup.keep) }}
-{{- $pod := dict "root" . "args" $args }}
-{{- if $backup.target }}
-{{- $env := list (dict "name" "AWS_REGION" "value" $backup.region) }}
-{{- with $backup.endpoint }}{{ $env = dict "name" "AWS_ENDPOINT_URL" "value" . | append $env }}{{ end }}
-{{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
-{{- $env = dict "name" . "valueFrom" (dict "secretKeyRef" (dict "name" $backup.existingSecret "key" .)) | append $env }}
-{{- end }}
-{{- $_ := set $pod "env" $env }}
+{{- $args := list "--region" .Values.gateway.region "backup" $pod.place "--keep" (toString $backup.keep) }}
+{{- with $pod.keyFile }}{{ $args = concat $args (list "--key-file" .) }}{{ end }}
+{{- if $backup.follow }}{{ $args = concat $args (list "--follow" "--full-every" ($backup.fullEvery | default "24h")) }}{{ end }}
+{{- $_ := set (set $pod "root" .) "args" $args }}
+{{- if $backup.follow }}
+{{- $_ := set (set $pod "component" "backup") "restartPolicy" "Always" }}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  {{- include "ullage.metadata" (dict "root" . "component" "backup" "suffix" "backup") | nindent 2 }}
+spec:
+  {{- /* During a restore, the metadata nodes need the volume. */}}
+  replicas: {{ if and (.Values.restore).enabled $backup.existingClaim }}0{{ else }}1{{ end }}
+  strategy: {type: Recreate}
+  selector:
+    matchLabels:
+      {{- include "ullage.selector" $pod | nindent 6 }}
+  template:
+    {{- include "ullage.admin.pod" $pod | nindent 4 }}
 {{- else }}
-{{- $_ := dict "name" "backups" "persistentVolumeClaim" (dict "claimName" $backup.existingClaim) | list | set $pod "volumes" }}
-{{- $_ := dict "name" "backups" "mountPath" "/backups" | list | set $pod "mounts" }}
-{{- end }}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -28,4 +36,5 @@ spec:
       backoffLimit: 2
       template:
         {{- include "ullage.admin.pod" $pod | nindent 8 }}
+{{- end }}
 {{- end }}

@@ -1,4 +1,10 @@
 {{- $settings := .Values.metad }}
+{{- $restore := dict }}
+{{- if (.Values.restore).enabled }}
+{{- $restore = include "ullage.backup.access" . | fromYaml }}
+{{- /* A node responds to probes only once it has read the backup, which can take hours. */}}
+{{- $settings = mergeOverwrite (deepCopy $settings) (dict "startupProbe" (dict "failureThreshold" 100000)) }}
+{{- end }}
 {{- $context := dict "root" . "component" "metad" "settings" $settings }}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -34,6 +40,14 @@ spec:
             - {name: ULLAGE_PEERS, value: {{ include "ullage.metad.addresses" (list . $settings.replicas) | quote }}}
             - {name: ULLAGE_CLUSTER_SECRET_FILE, value: /etc/ullage/secrets/cluster}
             - {name: ULLAGE_JOIN_KEY_FILE, value: /etc/ullage/secrets/join}
+            {{- if $restore }}
+            {{- range $name, $value := dict "FROM" $restore.place "UNTIL" .Values.restore.until "KEY_FILE" $restore.keyFile }}
+            {{- with $value }}
+            - {name: ULLAGE_RESTORE_{{ $name }}, value: {{ quote . }}}
+            {{- end }}
+            {{- end }}
+            {{- with $restore.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- end }}
             {{- with include "ullage.env" $settings }}{{ . | nindent 12 }}{{ end }}
           ports:
             - {name: metad, containerPort: 9310}
@@ -42,8 +56,10 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/ullage}
             - {{ include "ullage.secrets.mount" . }}
+            {{- with $restore.mounts }}{{ toYaml . | nindent 12 }}{{ end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         - {{ include "ullage.secrets.volume" (list . "cluster" "join") | indent 10 | trim }}
+        {{- with $restore.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- include "ullage.claims" $context | nindent 2 }}

@@ -1,0 +1,83 @@
+"""A store with a continuous backup loses the volumes of all metadata nodes, and is restored as the chart's README describes."""
+
+import json
+import secrets
+import time
+from datetime import UTC, datetime
+
+from load import BUCKET, Load, client
+from node import wait
+from release import SMALL, Release, Values, expect, release, step
+
+# The lag that the documentation promises.
+LAG_SECONDS = 10
+TO_VAULT = {"to": [{"namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "vault"}}}], "ports": [{"port": 9000}]}
+CLAIM = {
+    "apiVersion": "v1",
+    "kind": "PersistentVolumeClaim",
+    "metadata": {"name": "backups"},
+    "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+}
+
+
+def restore() -> None:
+    values: Values = {
+        "metad.replicas": 3,
+        "networkPolicy.enabled": True,
+        "networkPolicy.jobsEgress": [TO_VAULT],
+        "backup.enabled": True,
+        "backup.follow": True,
+        "backup.target": "s3://backups/store",
+        "backup.endpoint": "http://ullage.vault.svc.cluster.local:9000",
+        "backup.existingSecret": "vault-keys",
+        "backup.encryptionSecret": "backup-encryption",
+    }
+    with release("vault", SMALL) as vault, release("restore", SMALL | values) as store:
+        with step("install a store with an encrypted, continuous backup to a second store"):
+            vault.install({"buckets": [{"name": "backups"}]})
+            access_key, secret_key = vault.root_keys()
+            store.put_secret("vault-keys", AWS_ACCESS_KEY_ID=access_key, AWS_SECRET_ACCESS_KEY=secret_key)
+            store.put_secret("backup-encryption", key=secrets.token_hex(32))
+            store.install()
+            wait_for_full_backup(store, "s3://backups/store/")
+
+        with step("objects written after the full backup survive the loss of all metadata nodes"):
+            load = store.store_objects()
+            lose_and_restore(store, load, {})
+
+        with step("end the restore, and back up to a volume instead"):
+            store.kubectl("apply", "--filename=-", stdin=json.dumps(CLAIM))
+            store.upgrade({"restore.enabled": False, "backup.target": "", "backup.existingClaim": "backups"})
+            wait_for_full_backup(store, '"/backups/')
+
+        with step("restore an earlier time from the volume"):
+            s3 = client(store.endpoint(), store.root_keys())
+            s3.put_object(Bucket=BUCKET, Key="note", Body=b"original")
+            time.sleep(LAG_SECONDS)
+            until = datetime.now(UTC).isoformat()
+            s3.put_object(Bucket=BUCKET, Key="note", Body=b"mistake")
+            lose_and_restore(store, load, {"restore.until": until, "metad.replicas": 1})
+            body = s3.get_object(Bucket=BUCKET, Key="note")["Body"].read()
+            expect(body == b"original", f"the restored object contains {body!r}")
+
+        with step("end the restore; the backup continues"):
+            store.upgrade({"restore.enabled": False, "restore.until": "", "metad.replicas": 3})
+            wait_for_full_backup(store, '"/backups/')
+            load.check()
+
+
+def wait_for_full_backup(store: Release, place: str) -> None:
+    def is_complete() -> bool:
+        lines = store.kubectl("logs", "deploy/ullage-backup").splitlines()
+        return any("full backup complete" in line and place in line for line in lines)
+
+    wait("a full backup", 180, is_complete)
+
+
+def lose_and_restore(store: Release, load: Load, changes: Values) -> None:
+    time.sleep(LAG_SECONDS)
+    store.kubectl("delete", "statefulset", "ullage-metad")
+    store.kubectl("delete", "pvc", "--selector=app.kubernetes.io/instance=ullage,app.kubernetes.io/component=metad")
+    store.upgrade({"restore.enabled": True} | changes)
+    wait("a working store", 180, lambda: store.admin("doctor"))
+    load.check()
