@@ -91,6 +91,7 @@ fn save(state: &crate::store::StateSnapshot<'_>, path: &Path, ca: &ClusterCas) -
     let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
     let header = Header::new(
         &cluster,
+        query::incarnation(state)?.founded,
         &applied_position(state)?,
         Some(ca.fingerprint().0),
         wall_ms(),

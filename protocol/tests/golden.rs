@@ -17,6 +17,8 @@ mod choice;
 mod cluster_ca;
 #[path = "golden/commands.rs"]
 mod commands;
+#[path = "golden/continuous_backup.rs"]
+mod continuous_backup;
 #[path = "golden/encryption.rs"]
 mod encryption;
 #[path = "golden/grants.rs"]

@@ -105,7 +105,7 @@ impl Metad {
         };
         let restore_from = config.restore_from.clone();
         let group = GroupConfig {
-            restore_from: restore_from.map(|path| RestoreFrom { path, ca }),
+            restore_from: restore_from.map(|source| RestoreFrom { source, ca }),
             ..group
         };
         let group = Arc::new(Group::start(&group, parts).await?);
