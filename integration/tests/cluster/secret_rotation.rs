@@ -5,18 +5,18 @@ use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
-use ullage_admin_api::secret::{GetSecretRotation, SecretRotation};
+use std::time::{Duration, Instant, SystemTime};
+use ullage_admin_api::secret::{GetSecretRotation, RetireSecret, SecretRotation, SecretRotationOptions};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{Daemon, ready_deadline, ullage};
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
-use ullage_integration::nodes::Nodes;
+use ullage_integration::nodes::{NODE_PORT, Nodes};
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
-use ullage_integration::{retry, settle, validate};
+use ullage_integration::{metrics, retry, settle, validate};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::JoinToken;
@@ -164,6 +164,30 @@ async fn wait_for_log(daemon: &Daemon, text: &str) -> anyhow::Result<()> {
     .await
 }
 
+/// Waits until the continuous backup has every write so far.
+async fn wait_until_backed_up(metad: &Node) -> anyhow::Result<()> {
+    let started = Instant::now();
+    settle::until(ready_deadline(), async || {
+        let waited = started.elapsed().as_secs_f64();
+        let lag = metrics::sum(
+            &metad.daemon.metrics().await?,
+            "ullage_metad_backup_lag_seconds",
+            "",
+        );
+        ensure!(lag.is_some_and(|lag| lag + 1.0 < waited), "the lag is {lag:?}");
+        Ok(())
+    })
+    .await
+}
+
+/// Makes the join token of `agent` name the CA of the first secret in `file`.
+fn replace_token_ca(agent: &Node, file: &Path) -> anyhow::Result<()> {
+    let token_file = agent.directory.join("join-token");
+    let mut token = JoinToken::from_text(&fs::read_to_string(&token_file)?)?;
+    token.authority = ClusterCas::read(file)?.fingerprint().0;
+    Ok(fs::write(&token_file, token.to_text())?)
+}
+
 /// Returns a client that connects like a gateway with the secret in `file`, but never learns of a rotation.
 fn client_with(file: &Path) -> anyhow::Result<Client> {
     let credentials = ClusterCas::read(file)?.credentials(Identity::Gateway(7), SystemTime::now())?;
@@ -261,10 +285,7 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
 
     // The invitation is cancelled, also for a holder that replaces the CA in its token.
     let mut invited = cluster.agents.remove(invited);
-    let token_file = invited.directory.join("join-token");
-    let mut token = JoinToken::from_text(&fs::read_to_string(&token_file)?)?;
-    token.authority = ClusterCas::read(&file)?.fingerprint().0;
-    fs::write(&token_file, token.to_text())?;
+    replace_token_ca(&invited, &file)?;
     ensure_start_refused(&mut invited, &Rejection::NotInvited.to_string()).await?;
 
     cluster.metads[0].kill()?;
@@ -321,7 +342,11 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
     ])?)?;
     wait_for_log(&owner, "Joined the cluster").await?;
     step(&admin, &["status"]).await?;
+    let late = cluster.add_agent(&AgentPlan::default())?;
+    let mut late = cluster.agents.remove(late);
     admin.run(&["backup", &before])?;
+    late.restart().await?;
+    late.kill()?;
     owner.kill()?;
     cluster.agents[0].kill()?;
 
@@ -381,10 +406,90 @@ async fn offline_vendor_and_earlier_backup_return_under_the_new_secret() -> anyh
     cluster.agents[0].arguments = vec![format!("--cluster-ca={}", rotating.ca)];
     cluster.restart_all().await?;
     wait_until_readable(&cluster.s3(0), "only copy").await?;
+    // A vendor that joined after the backup needs a new invitation. The one in the backup is cancelled.
+    late.arguments = vec![format!("--cluster-ca={}", retired.ca)];
+    replace_token_ca(&late, &file)?;
+    ensure_start_refused(&mut late, &Rejection::NotInvited.to_string()).await?;
+    fs::write(late.directory.join("join-token"), admin.invite_vendor()?)?;
+    late.restart().await?;
     let restored = step(&admin, &["status"]).await?;
     ensure!((restored.ca, restored.retired_cas) == (retired.ca, retired.retired_cas));
     ensure!(responses(&cluster, &client_with(&file)?).await? == [true; 3]);
     ensure!(responses(&cluster, &old_client).await? == [false; 3]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotation_survives_mistakes_and_is_restored_from_a_continuous_backup() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        vendor_port: true,
+        ..small_plan()
+    })
+    .await?;
+    let (admin, file) = (cluster.admin(0), cluster.cluster_secret());
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let (old, new, old_client) = (fs::read_to_string(&file)?, new_secret(), client_with(&file)?);
+    step(&admin, &["status"]).await?;
+    let place = file.with_file_name("place");
+    fs::create_dir(&place)?;
+    let (address, keys) = (cluster.admin_address(0), cluster.credentials());
+    let mut follow = ullage(&[])?;
+    follow.args(["admin", "--endpoint", &address.to_string(), "backup", "--follow"]);
+    follow.arg(&place).env("ULLAGE_ROOT_ACCESS_KEY", &keys.access_key);
+    follow.env("ULLAGE_ROOT_SECRET_KEY", &keys.secret_key);
+    let mut follower = Daemon::new("backup".to_owned(), place.with_extension("log"), address);
+    follower.spawn(follow)?;
+    wait_until_backed_up(&cluster.metads[0]).await?;
+
+    // The second secret is lost, and a third one replaces it.
+    fs::write(&file, format!("{old}{}", new_secret()))?;
+    restart(cluster.metads.iter_mut().chain(&mut cluster.gateways)).await?;
+    step(&admin, &["rotate"]).await?;
+    fs::write(&file, &old)?;
+    restart(&mut cluster.metads).await?;
+    ensure_step_rejected(&admin, &["rotate"], "no new cluster secret").await?;
+    fs::write(&file, format!("{old}{new}"))?;
+    restart(cluster.metads.iter_mut().chain(&mut cluster.gateways)).await?;
+    step(&admin, &["rotate"]).await?;
+    wait_for_finding(&admin, "no service needs it").await?;
+
+    // The old secret is removed too early.
+    let invited = cluster.add_agent(&AgentPlan::default())?;
+    let mut invited = cluster.agents.remove(invited);
+    fs::write(&file, &new)?;
+    restart(&mut cluster.metads).await?;
+    replace_token_ca(&invited, &file)?;
+    invited.spawn()?;
+    wait_for_log(&invited.daemon, "does not have the current cluster secret").await?;
+    invited.kill()?;
+
+    // This directory keeps the vendor from saving its credentials.
+    let obstacle = cluster.agents[0].data().join("credentials.tmp");
+    fs::create_dir(&obstacle)?;
+    settle::until(ready_deadline(), async || {
+        let body = SecretRotationOptions { force: false };
+        admin.call(&RetireSecret { body }).await?;
+        ensure!(responses(&cluster, &old_client).await? == [false; 3]);
+        Ok(())
+    })
+    .await?;
+    wait_for_finding(&admin, "may still accept it: vendor vendor-1").await?;
+    fs::remove_dir(obstacle)?;
+    let retired = step(&admin, &["retire"]).await?;
+
+    write(&cluster.s3(0), "after").await?;
+    wait_until_backed_up(&cluster.metads[0]).await?;
+    follower.kill()?;
+    let names = fs::read_dir(&place)?.flatten().map(|entry| entry.file_name());
+    let full = names.filter(|name| name.to_string_lossy().ends_with(".ullage-backup"));
+    ensure!(full.count() == 1, "the rotation must be replayed from the log");
+    cluster.kill_all()?;
+    fs::remove_dir_all(cluster.metads[0].data())?;
+    cluster.metads[0].arguments = vec![format!("--restore-from={}", place.display())];
+    cluster.restart_all().await?;
+    wait_until_readable(&cluster.s3(0), "after").await?;
+    let restored = step(&admin, &["status"]).await?;
+    ensure!((restored.ca, restored.retired_cas) == (retired.ca, retired.retired_cas));
     Ok(())
 }
 
@@ -449,11 +554,18 @@ async fn nodes_rotate_and_an_offline_node_needs_only_the_new_file() -> anyhow::R
 
     fs::write(&file, format!("{old}{new_line}\n"))?;
     nodes.start_until_joined(3).await?;
+    nodes.machines[2].daemon.kill()?;
+    let removed = format!("{}:{NODE_PORT}", nodes.machines[2].ip);
+    let removal = ["metad", "remove", &removed, "--if-exists"];
+    settle::until(ready_deadline(), async || admin.run(&removal)).await?;
     step(&admin, &["rotate", "--force"]).await?;
     step(&admin, &["retire", "--force"]).await?;
     fs::write(&file, &old)?;
     ensure_rejected(&mut offline.command()?, WRONG_SECRET)?;
     fs::write(&file, old.replace(old_line, &new_line))?;
+    let removed = &nodes.machines[2];
+    ensure_rejected(&mut removed.command()?, "has missed a rotation: move")?;
+    fs::rename(removed.data.join("metad"), nodes.directory().join("old-metad"))?;
     offline.spawn()?;
     nodes.machines.push(offline);
     nodes.start_until_joined(4).await?;

@@ -5,19 +5,20 @@ use crate::leader::ca_reports::names;
 use ullage_model::fat::cluster_ca;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
-use ullage_protocol::cluster_ca::CaUsage;
+use ullage_protocol::cluster_ca::{CaUsage, ServiceKind};
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let Some(row) = cluster_ca::get(inputs.rows)? else {
         return Ok(());
     };
     let is_rotating = row.next.is_some();
-    let vendors = if is_rotating { inputs.vendors } else { &[] };
     let members = inputs.metad.group.status().members;
     let status = inputs
         .leadership
         .ca_reports
-        .status(row, inputs.rows, members, vendors)?;
+        .status(row, inputs.rows, members, inputs.vendors)?;
+    let secret_holders =
+        |usage: CaUsage| names(&status, |it| it.kind != ServiceKind::Vendor && it.usage == usage);
     let (cause, next_step) = if is_rotating {
         match names(&status, |it| !it.usage.has_newest()) {
             Some(waiting) => (
@@ -31,12 +32,21 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "Run `ullage admin secret retire`.",
             ),
         }
-    } else if let Some(services) = names(&status, |it| it.usage == CaUsage::RetiredInFile) {
+    } else if let Some(vendors) = names(&status, |it| {
+        it.kind == ServiceKind::Vendor && it.online && it.usage == CaUsage::Both
+    }) {
+        (
+            format!(
+                "these vendors have not confirmed the retirement of the old cluster secret, and may still accept it: {vendors}"
+            ),
+            "If this lasts more than a few minutes, check their logs, and that their data directories are writable.",
+        )
+    } else if let Some(services) = secret_holders(CaUsage::RetiredInFile) {
         (
             format!("these services were started with a cluster secret that is now retired: {services}"),
             "Remove the old secret from their files, and restart them one at a time.",
         )
-    } else if let Some(services) = names(&status, |it| it.usage == CaUsage::Both) {
+    } else if let Some(services) = secret_holders(CaUsage::Both) {
         (
             format!(
                 "these services accept a second cluster secret, but no rotation is in progress: {services}"

@@ -81,6 +81,13 @@ impl Metad {
     pub async fn enrol(&self, request: EnrolRequest, caller: Peer) -> Result<EnrolReply, MetadError> {
         self.check_enrolment(&request)?;
         let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
+        self.leading().await?;
+        // A vendor that got only the new CA's certificate would reject the services that still use the current one. This is
+        // checked first, so that the invitation is not used up.
+        let lacks_secret = || unavailable("the leader does not have the current cluster secret");
+        if issuing.ca.get(self.ca_row(issuing)?.current).is_none() {
+            return Err(lacks_secret());
+        }
         let EnrolRequest {
             secret,
             register,
@@ -115,9 +122,7 @@ impl Metad {
         let mut chains = chains
             .map_err(|error| MetadError::Refused(Rejection::Invalid(error.to_string())))?
             .into_iter();
-        let chain = chains
-            .next()
-            .ok_or_else(|| unavailable("the leader does not have the current cluster secret"))?;
+        let chain = chains.next().ok_or_else(lacks_secret)?;
         tracing::info!(vendor = %registered.vendor, name, "vendor enrolled");
         Ok(EnrolReply {
             registered,

@@ -63,7 +63,7 @@ impl Metad {
         force: bool,
     ) -> Result<Option<CaChange>, MetadError> {
         const ADVICE: &str = "Add the same new secret to the secret file of every metadata node and gateway, and restart them one at a time";
-        let Some(new) = self.new_ca(&row)?.or(row.next) else {
+        let Some(new) = self.new_ca(&row)? else {
             return Err(rejected(format!(
                 "the metadata leader has no new cluster secret. {ADVICE}. A retired secret cannot be used again"
             )));

@@ -42,7 +42,17 @@ pub(crate) fn load_into(data: &Path, cas: &ClusterCas) -> Result<Option<CaRow>, 
     let record = read(data)?;
     if let Some(row) = &record {
         if !cas.fits(row) {
-            return Err(mismatch(row, cas));
+            let mut error = mismatch(row, cas);
+            if let Error::Setting { reason, .. } = &mut error
+                && !row.retired.contains(&cas.fingerprint())
+            {
+                *reason = format!(
+                    "{reason}. If the other metadata nodes are running with this secret, this node has missed a rotation: move \
+                     {} away, and start the node again",
+                    data.display()
+                );
+            }
+            return Err(error);
         }
         cas.follow(row);
     }

@@ -14,7 +14,7 @@ use crate::sync::lock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
-use ullage_model::fat::cluster_ca::CaRow;
+use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
 use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
 use ullage_transport::credentials::Credentials;
 use ullage_transport::server::RECONNECT_DELAY;
@@ -39,9 +39,14 @@ impl CaFollower {
     /// Never returns.
     pub(crate) async fn run(self) {
         let (mut reported, mut interval_ms) = (self.credentials.cas(), FIRST_INTERVAL_MS);
+        let mut must_retry = false;
         loop {
-            // A regular renewal can change the CAs too.
-            let cas = self.credentials.cas();
+            // A regular renewal can change the CAs too. After a failure, the running credentials may not be saved yet.
+            let cas = if must_retry {
+                reported.clone()
+            } else {
+                self.credentials.cas()
+            };
             if cas != reported {
                 let names: Vec<String> = cas.iter().map(ToString::to_string).collect();
                 tracing::info!(trusted = names.join(" "), "the cluster's CAs have changed");
@@ -63,26 +68,36 @@ impl CaFollower {
                 .await
             {
                 interval_ms = reply.interval_ms.clamp(REPORT_INTERVAL_MS, INTERVAL_MS_MAX);
-                if let Some(row) = reply.row
-                    && let Err(error) = Box::pin(self.follow(row)).await
-                {
-                    tracing::warn!(%error, "cannot follow the rotation of the cluster secret yet; retrying");
+                if let Some(row) = reply.row {
+                    let followed = Box::pin(self.follow(row, &reported)).await;
+                    must_retry = followed.is_err();
+                    if let Err(error) = followed {
+                        tracing::warn!(%error, "cannot follow the rotation of the cluster secret yet; retrying");
+                    }
                 }
             }
-            if self.credentials.cas() == reported {
+            if must_retry || self.credentials.cas() == reported {
                 sleep(self.metad.nodes().with_jitter(Duration::from_millis(interval_ms))).await;
             }
         }
     }
 
-    async fn follow(&self, row: CaRow) -> Result<(), AgentError> {
-        let cas = self.credentials.cas();
+    async fn follow(&self, row: CaRow, cas: &[Fingerprint]) -> Result<(), AgentError> {
         if row.in_use().eq(cas.iter().copied()) {
+            return Ok(());
+        }
+        // Enrolling again cannot add a CA that this vendor has retired.
+        let saved = self
+            .storage
+            .blocking(|storage| lock(&storage.data_dir).credentials());
+        let retired = saved.await??.map(|saved| saved.retired).unwrap_or_default();
+        let wanted: Vec<Fingerprint> = row.in_use().filter(|ca| !retired.contains(ca)).collect();
+        if wanted.is_empty() || wanted == cas {
             return Ok(());
         }
         let (enroller, running) = (self.enroller.clone(), self.credentials.clone());
         // Retiring needs no enrolment, so the rate limit on enrolments does not delay it.
-        let issued = match cas.as_slice() {
+        let issued = match cas {
             [old, _] if row.retired.contains(old) => None,
             _ => Some(
                 enroller
@@ -93,8 +108,14 @@ impl CaFollower {
         };
         let saving = self.storage.save(move |data_dir| {
             let missing = || AgentError::Enrol("the credentials file is missing".to_owned());
+            let is_retirement = issued.is_none();
             let mut stored = issued.or(data_dir.credentials()?).ok_or_else(missing)?;
             stored.retire(&row.retired);
+            // Trust is withdrawn first, so that a full or read-only disk cannot keep a retired secret valid.
+            if is_retirement {
+                running.replace(&stored.decode()?);
+                enroller.trust_cas_of(&running)?;
+            }
             enroller.install(data_dir, stored, &running)
         });
         saving.await

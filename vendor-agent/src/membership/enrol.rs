@@ -151,7 +151,8 @@ impl EnrolmentState {
             .chain(from_token)
             .cloned()
             .collect();
-        let token = token.filter(|_| stored.is_none() || missed.is_none());
+        // A restored cluster may not know this vendor's key, so a token from the new CA is still needed.
+        let token = token.filter(|token| stored.is_none() || missed.is_none_or(|ca| ca.0 == token.authority));
         let credentials = stored
             .filter(|_| missed.is_none())
             .map(|stored| stored.decode())
