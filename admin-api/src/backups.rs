@@ -43,7 +43,7 @@ pub struct CompletedBackup {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BackupProgress {
-    /// The backup can restore the writes up to this time, in milliseconds since 1970.
+    /// The backup can restore the writes up to this time, in milliseconds since 1970. It is 0 if no full backup has succeeded.
     pub time_ms: u64,
     /// Whether the last attempt to take a full backup, or to delete expired files, failed.
     pub failing: bool,

@@ -69,10 +69,12 @@ pub struct Route {
 }
 
 impl Route {
-    /// Whether the gateway writes an audit log entry for each call, including calls that it denies.
+    /// Whether the gateway writes an audit log entry for a call, even if it denies the call. The continuous backup's progress
+    /// reports are exempt, because one arrives every few seconds.
     #[must_use]
-    pub fn is_audited(&self) -> bool {
-        self.method != "GET"
+    pub fn is_audited(&self, is_root: bool) -> bool {
+        let is_progress_report = is_root && self.name == crate::backups::RecordBackupProgress::ROUTE.name;
+        self.method != "GET" && !is_progress_report
     }
 }
 

@@ -22,6 +22,7 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     yield from replicas_prefer_distinct_hosts(chart)
     yield from outside_vendors_reach_each_pod(chart)
     yield from shards_replace_default_copies(chart)
+    yield from restore_suspends_backups(chart, everything)
     yield from readme_pods_are_restricted(readme.read_text())
 
 
@@ -122,3 +123,11 @@ def readme_pods_are_restricted(readme: str) -> Iterator[str]:
         for container in pod["spec"]["containers"]:
             if container.get("securityContext") != {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}:
                 yield f"README.md: the container of {name_of(pod)} is not restricted"
+
+
+def restore_suspends_backups(chart: Chart, everything: Path) -> Iterator[str]:
+    if named(chart.objects(everything), "Deployment", "backup")["spec"]["replicas"] != 0:
+        yield "the continuous backup runs during a restore"
+    nightly = chart.objects(everything, values={"backup": {"follow": False}})
+    if not named(nightly, "CronJob", "backup")["spec"].get("suspend"):
+        yield "the nightly backup runs during a restore"

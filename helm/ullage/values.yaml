@@ -404,6 +404,8 @@ backup:
   existingSecret: ""
   # -- Existing PersistentVolumeClaim to write backups to, instead of `target`
   existingClaim: ""
+  # -- Size of each part of an upload to `target`. One part is held in memory, and a full backup can have 10,000
+  partSize: 96MiB
   # -- Number of full backups to keep
   keep: 14
   # -- Secret whose entry `key`, created by `ullage keygen`, encrypts the backups. If empty, they are not encrypted

@@ -82,9 +82,18 @@ impl Bucket {
         Request::new(method, &self.name, &format!("{}{name}", self.prefix))
     }
 
-    pub async fn list(&self, filter: fn(&str) -> bool) -> Result<Vec<String>, Error> {
+    pub async fn list(
+        &self,
+        after: Option<&str>,
+        before: Option<&str>,
+        filter: fn(&str) -> bool,
+    ) -> Result<Vec<String>, Error> {
         let filter = |key: &str| key.strip_prefix(&self.prefix).is_some_and(filter);
-        let keys = self.client.list_keys(&self.name, &self.prefix, filter).await?;
+        let [after, before] = [after, before].map(|name| name.map(|name| format!("{}{name}", self.prefix)));
+        let keys = self
+            .client
+            .list_keys_between(&self.name, &self.prefix, after, before, filter)
+            .await?;
         Ok(keys
             .into_iter()
             .map(|key| key[self.prefix.len()..].to_owned())

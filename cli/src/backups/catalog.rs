@@ -12,6 +12,10 @@ use ullage_s3_protocol::time::UnixMs;
 
 pub const LOG_DIRECTORY: &str = "ullage-log/";
 const SEGMENT_EXTENSION: &str = ".ullage-log";
+/// The tolerated difference between the clocks of metadata nodes.
+const CLOCK_SKEW_MS: u64 = 5 * 60_000;
+/// A day, and two hours for a nightly backup to finish.
+const SINGLE_AGE_MAX_MS: u64 = 26 * 3_600_000;
 
 /// The history of one incarnation of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,6 +31,12 @@ impl Timeline {
             cluster: cluster.context("the backup's header has an invalid cluster ID")?,
             founded_ms: header.founded_ms,
         })
+    }
+
+    /// Returns a name that sorts before those of all segments that were written since `time_ms`.
+    pub fn name_before_segments(self, time_ms: u64) -> String {
+        let time = UnixMs(time_ms.saturating_sub(CLOCK_SKEW_MS)).amz_date();
+        format!("{LOG_DIRECTORY}{:032x}-{time}", self.cluster)
     }
 }
 
@@ -164,12 +174,16 @@ impl Catalog {
             "it contains backups of several clusters ({}); move the files of the others away, or specify one file",
             Vec::from_iter(self.clusters.iter().map(|id| format!("{id:032x}"))).join(", ")
         );
-        let files = || self.fulls.iter().chain(&self.segments);
-        let timeline = files()
+        let timeline = self
+            .files()
             .map(|file| file.timeline)
             .filter(|it| it.founded_ms <= until_ms)
             .max();
-        let latest_ms = files()
+        if let Some(timeline) = timeline {
+            self.check_earlier_timelines_ended(timeline)?;
+        }
+        let latest_ms = self
+            .files()
             .map(|file| file.time_ms)
             .filter(|time| *time <= until_ms)
             .max();
@@ -183,7 +197,16 @@ impl Catalog {
             .singles
             .iter()
             .rfind(|(time_ms, _)| time_ms + 999 <= until_ms);
-        if let Some((_, name)) = single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest_ms) {
+        if let Some((time_ms, name)) =
+            single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest_ms)
+        {
+            ensure!(
+                until_ms == u64::MAX
+                    || until_ms - time_ms <= SINGLE_AGE_MAX_MS
+                    || self.files().next().is_none(),
+                "the continuous backup does not cover the requested time, and the single backup {name} is more than 26 hours \
+                 older. Choose another time, or specify that file to restore it"
+            );
             return Ok(Plan {
                 full: name.clone(),
                 segments: Vec::new(),
@@ -205,6 +228,34 @@ impl Catalog {
             full: full.to_string(),
             segments,
         })
+    }
+
+    fn files(&self) -> impl Iterator<Item = &ChainFile> {
+        self.fulls.iter().chain(&self.segments)
+    }
+
+    /// Fails if the original cluster kept writing here after `timeline` was restored from it, as in a restore drill.
+    fn check_earlier_timelines_ended(&self, timeline: Timeline) -> anyhow::Result<()> {
+        let overlapping = self.files().find(|file| {
+            file.timeline.cluster == timeline.cluster
+                && file.timeline < timeline
+                && file.time_ms.saturating_sub(timeline.founded_ms) > CLOCK_SKEW_MS
+        });
+        match overlapping {
+            Some(file) => bail!(explain_two_writers(file.timeline, timeline)),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the running `timeline` shares the place with another incarnation of its cluster.
+    pub fn check_only_writer(&self, timeline: Timeline) -> anyhow::Result<()> {
+        let newer = self
+            .files()
+            .find(|file| file.timeline.cluster == timeline.cluster && file.timeline > timeline);
+        match newer {
+            Some(file) => bail!(explain_two_writers(timeline, file.timeline)),
+            None => self.check_earlier_timelines_ended(timeline),
+        }
     }
 
     fn explain_missing_full(&self, timeline: Option<Timeline>) -> String {
@@ -251,15 +302,37 @@ impl Catalog {
         (chain, None)
     }
 
-    /// Returns the rule that keeps the newest `keep` full backups of `cluster`, and the whole log after the oldest of them.
-    pub fn retention(&self, cluster: u128, keep: u32) -> Option<KeepFrom> {
-        let newest_first = self
-            .fulls
-            .iter()
+    /// Returns the rule that keeps the newest `keep` full backups, and the whole log after the oldest of them. A restore may have
+    /// been a mistake, so timelines before `timeline` also stay restorable from `since_ms` on.
+    pub fn retention(&self, timeline: Timeline, keep: u32, since_ms: u64) -> Option<KeepFrom> {
+        let fulls = || {
+            self.fulls
+                .iter()
+                .copied()
+                .filter(|full| full.timeline.cluster == timeline.cluster)
+        };
+        let by_age = fulls()
+            .rfind(|full| full.time_ms <= since_ms)
+            .or_else(|| fulls().next());
+        let earlier = by_age.filter(|full| full.timeline < timeline);
+        fulls()
             .rev()
-            .filter(|full| full.timeline.cluster == cluster);
-        newest_first.take(keep as usize).min().copied().map(KeepFrom)
+            .take(keep as usize)
+            .chain(earlier)
+            .min()
+            .map(KeepFrom)
     }
+}
+
+fn explain_two_writers(original: Timeline, copy: Timeline) -> String {
+    format!(
+        "both the original cluster and a copy that was restored at {} have written backups here. Stop the backup of the one \
+         that you do not need, and move its files away, including those in {LOG_DIRECTORY}. The copy's files match \
+         *Z-???-{}-*, and the original's match *Z-???-{}-*",
+        UnixMs(copy.founded_ms).iso8601(),
+        copy.founded_ms,
+        original.founded_ms
+    )
 }
 
 /// Advises how to restore the part of a chain that precedes a missing or damaged segment.
@@ -282,5 +355,84 @@ impl Retention for KeepFrom {
         names.retain(|name| self.covers(name));
         names.sort_unstable();
         names
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ORIGINAL: Timeline = Timeline {
+        cluster: 1,
+        founded_ms: 0,
+    };
+    const RESTORED: Timeline = Timeline {
+        cluster: 1,
+        founded_ms: hour(100),
+    };
+
+    const fn hour(number: u64) -> u64 {
+        1_800_000_000_000 + number * 3_600_000
+    }
+
+    fn full(timeline: Timeline, at: u64) -> String {
+        let file = ChainFile {
+            timeline,
+            last: at,
+            first: None,
+            time_ms: hour(at),
+        };
+        file.to_string()
+    }
+
+    #[test]
+    fn rejects_a_place_that_a_restore_drill_has_written_to() {
+        let names = [full(ORIGINAL, 90), full(RESTORED, 101), full(ORIGINAL, 114)];
+        let restored = Catalog::new(&names[..2]);
+        assert_eq!(restored.plan(u64::MAX).unwrap().full, names[1]);
+        restored.check_only_writer(RESTORED).unwrap();
+        restored.check_only_writer(ORIGINAL).unwrap_err();
+        let drilled = Catalog::new(&names);
+        drilled.check_only_writer(RESTORED).unwrap_err();
+        let error = drilled.plan(u64::MAX).unwrap_err().to_string();
+        assert!(error.contains(&format!("-{}-", hour(100))), "{error}");
+        assert_eq!(drilled.plan(hour(99)).unwrap().full, names[0]);
+    }
+
+    #[test]
+    fn earlier_timeline_expires_by_age() {
+        let names = [full(ORIGINAL, 66), full(ORIGINAL, 90), full(RESTORED, 101)];
+        for (since, expired) in [(0, 0), (77, 0), (100, 1), (101, 2)] {
+            let rule = Catalog::new(&names).retention(RESTORED, 1, hour(since)).unwrap();
+            assert_eq!(rule.expired(names.to_vec()), names[..expired]);
+        }
+    }
+
+    #[test]
+    fn old_single_backup_does_not_replace_an_expired_chain() {
+        let single = format!("ullage-{:032x}-{}{FILE_EXTENSION}", 1, UnixMs(hour(0)).amz_date());
+        let names = [single.clone(), full(ORIGINAL, 90)];
+        assert_eq!(Catalog::new(&names).plan(hour(26)).unwrap().full, single);
+        let error = Catalog::new(&names).plan(hour(27)).unwrap_err().to_string();
+        assert!(error.contains(&single), "{error}");
+        assert_eq!(Catalog::new(&names[..1]).plan(hour(27)).unwrap().full, single);
+    }
+
+    #[test]
+    fn listing_starts_shortly_before_the_given_time() {
+        let segment = |time_ms| ChainFile {
+            timeline: ORIGINAL,
+            last: 2,
+            first: Some(1),
+            time_ms,
+        };
+        let names = [
+            full(ORIGINAL, 9),
+            LOG_DIRECTORY.to_owned(),
+            segment(hour(1)).to_string(),
+            ORIGINAL.name_before_segments(hour(2)),
+            segment(hour(2) - CLOCK_SKEW_MS).to_string(),
+        ];
+        assert!(names.is_sorted(), "{names:?}");
     }
 }

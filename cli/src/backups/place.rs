@@ -1,7 +1,7 @@
 //! The operations on a directory or an S3 prefix that holds backups.
 
 use super::bucket::{Bucket, ObjectReader};
-use super::catalog::{Catalog, FileName, LOG_DIRECTORY};
+use super::catalog::{Catalog, FileName, LOG_DIRECTORY, Timeline};
 use super::file::NewFile;
 use super::prune::{Backups, PruneResult, Retention};
 use super::upload::NewObject;
@@ -44,14 +44,34 @@ impl Place {
     }
 
     pub async fn catalog(&self) -> anyhow::Result<Catalog> {
-        let is_backup = |name: &str| FileName::parse(name).is_some();
         let names = match self {
             Self::Directory(path) => list(path, is_backup).await.map_err(anyhow::Error::from),
-            Self::Bucket(bucket) => bucket.list(is_backup).await.map_err(anyhow::Error::from),
+            Self::Bucket(bucket) => bucket
+                .list(None, None, is_backup)
+                .await
+                .map_err(anyhow::Error::from),
         };
         Ok(Catalog::new(
             &names.with_context(|| format!("cannot list {self}"))?,
         ))
+    }
+
+    /// Like [`Self::catalog`], but may omit the segments before the newest full backup of `timeline`, which take minutes to list.
+    pub async fn recent_catalog(&self, timeline: Timeline, now_ms: u64) -> anyhow::Result<Catalog> {
+        let Self::Bucket(bucket) = self else {
+            return self.catalog().await;
+        };
+        let context = || format!("cannot list {self}");
+        // Full backups sort before the log directory, because cluster IDs are hexadecimal.
+        let mut names = bucket
+            .list(None, Some(LOG_DIRECTORY), is_backup)
+            .await
+            .with_context(context)?;
+        let full = Catalog::new(&names).newest_full(timeline, u64::MAX);
+        let start = timeline.name_before_segments(full.map_or(now_ms, |full| full.time_ms));
+        let segments = bucket.list(Some(&start), None, is_backup).await;
+        names.extend(segments.with_context(context)?);
+        Ok(Catalog::new(&names))
     }
 
     pub async fn contains(&self, name: &str) -> anyhow::Result<bool> {
@@ -183,6 +203,10 @@ async fn list(place: &Path, filter: impl Fn(&str) -> bool) -> io::Result<Vec<Str
         }
     }
     Ok(names)
+}
+
+fn is_backup(name: &str) -> bool {
+    FileName::parse(name).is_some()
 }
 
 fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {

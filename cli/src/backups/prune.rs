@@ -7,8 +7,10 @@
 //! in S3's format (R2, Google Cloud Storage) get plain DELETEs.
 
 use super::bucket::Bucket;
+use super::catalog::LOG_DIRECTORY;
 use reqwest::Method;
 use std::collections::BTreeMap;
+use ullage_s3_client::signing::system_time;
 use ullage_s3_client::{Error, ObjectVersion};
 
 #[derive(Default)]
@@ -16,6 +18,16 @@ pub struct PruneResult {
     pub deleted: Vec<String>,
     /// Backups that still use space, with the reason.
     pub retained: BTreeMap<String, String>,
+    /// The first rejected deletion that no lock explains.
+    pub denied: Option<String>,
+}
+
+/// Why the store did not delete a version.
+#[derive(PartialEq, Eq)]
+enum Obstacle {
+    LegalHold,
+    RetentionPeriod,
+    Denied,
 }
 
 /// Decides which files of a place are deleted.
@@ -86,15 +98,32 @@ impl Backups<'_> {
         let surplus = self.rule.expired(visible.map(|(name, _)| name.clone()).collect());
         let old = self.rule.expired(backups.keys().cloned().collect());
         let mut pruned = PruneResult::default();
+        // Segments are visited oldest first. Once one is locked or denied, the thousands after it would be too.
+        let mut segment_reason = None::<String>;
         for (name, versions) in backups {
             let expired = if is_visible(&versions) { &surplus } else { &old };
             if expired.binary_search(&name).is_err() {
                 continue;
             }
-            match self.delete_versions(&name, versions).await? {
-                None => pruned.deleted.push(name),
-                Some(reason) => drop(pruned.retained.insert(name, reason)),
+            let is_segment = name.starts_with(LOG_DIRECTORY);
+            if is_segment && let Some(reason) = &segment_reason {
+                if is_visible(&versions) {
+                    self.delete_current(&name).await?;
+                }
+                pruned.retained.insert(name, reason.clone());
+                continue;
             }
+            let Some((obstacle, reason)) = self.delete_versions(&name, versions).await? else {
+                pruned.deleted.push(name);
+                continue;
+            };
+            if obstacle == Obstacle::Denied && pruned.denied.is_none() {
+                pruned.denied = Some(format!("{name}: {reason}"));
+            }
+            if is_segment && obstacle != Obstacle::LegalHold {
+                segment_reason = Some(reason.clone());
+            }
+            pruned.retained.insert(name, reason);
         }
         Ok(pruned)
     }
@@ -104,7 +133,7 @@ impl Backups<'_> {
         &self,
         name: &str,
         mut versions: Vec<ObjectVersion>,
-    ) -> Result<Option<String>, Error> {
+    ) -> Result<Option<(Obstacle, String)>, Error> {
         let was_visible = is_visible(&versions);
         // Delete the current version last, so that a rejected delete does not expose an older version.
         versions.sort_by_key(|version| version.is_latest);
@@ -140,7 +169,7 @@ impl Backups<'_> {
 
     /// Describes the lock that protects a version, if the credentials may read it. Otherwise quotes the
     /// store's error.
-    async fn explain(&self, name: &str, version: &ObjectVersion, refusal: &Error) -> String {
+    async fn explain(&self, name: &str, version: &ObjectVersion, refusal: &Error) -> (Obstacle, String) {
         let request = self
             .bucket
             .request(Method::HEAD, name)
@@ -148,18 +177,23 @@ impl Backups<'_> {
         let head = self.bucket.client.call(&request).await.ok();
         let header = |name| head.as_ref().and_then(|head| head.header(name));
         if header("x-amz-object-lock-legal-hold") == Some("ON") {
-            return "under an Object Lock legal hold; a later backup deletes it once the hold is removed"
-                .to_owned();
+            let reason =
+                "under an Object Lock legal hold; a later backup deletes it once the hold is removed";
+            return (Obstacle::LegalHold, reason.to_owned());
         }
-        match header("x-amz-object-lock-retain-until-date") {
-            Some(date) => format!(
+        let now = system_time().iso8601();
+        if let Some(date) = header("x-amz-object-lock-retain-until-date").filter(|date| *date > now.as_str())
+        {
+            let reason = format!(
                 "under Object Lock retention until {date}; a backup after that date deletes it if the credentials have s3:DeleteObjectVersion"
-            ),
-            None => format!(
-                "its version cannot be deleted: {refusal}. Either Object Lock protects it, or the credentials lack \
-                 s3:DeleteObjectVersion"
-            ),
+            );
+            return (Obstacle::RetentionPeriod, reason);
         }
+        let reason = format!(
+            "its version cannot be deleted: {refusal}. Either Object Lock protects it, or the credentials lack \
+             s3:DeleteObjectVersion"
+        );
+        (Obstacle::Denied, reason)
     }
 }
 

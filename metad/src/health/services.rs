@@ -58,7 +58,7 @@ fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resul
         return Ok(());
     };
     let lag_ms = progress.lag_ms(inputs.metad.clock().wall());
-    if lag_ms > BACKUP_LAG_MS {
+    if progress.time.0 > 0 && lag_ms > BACKUP_LAG_MS {
         findings.push(Finding::new(
             Code::BackupLagging,
             Subject::Cluster,

@@ -372,7 +372,7 @@ impl Gauges {
         self.garbage_backlog.set(to_i64(counts.garbage_entries));
         self.inline.set(to_i64(query::inline(&rows)?.used_bytes));
         self.backup_lag.reset();
-        if let Some(progress) = backup_progress::get(&rows)? {
+        if let Some(progress) = backup_progress::get(&rows)?.filter(|it| it.time.0 > 0) {
             let lag_ms = progress.lag_ms(metad.clock().wall());
             self.backup_lag
                 .with_label_values::<&str>(&[])

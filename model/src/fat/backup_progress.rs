@@ -15,7 +15,7 @@ const KEY: &[u8] = b"backup-progress";
 /// The latest report of `ullage admin backup --follow`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupProgressRow {
-    /// The backup can restore the writes up to this time, by the wall clock of a metadata node.
+    /// The backup can restore the writes up to this time, by the wall clock of a metadata node. It is 0 if no full backup has succeeded.
     pub time: WallTime,
     /// The last attempt to take a full backup, or to delete expired files, failed.
     pub failing: bool,

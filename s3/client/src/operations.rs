@@ -143,8 +143,20 @@ impl Client {
         prefix: &'a str,
         filter: impl Fn(&str) -> bool + Send + 'a,
     ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
+        self.list_keys_between(bucket, prefix, None, None, filter)
+    }
+
+    /// Like [`Client::list_keys`], but only reads the keys between two exclusive bounds.
+    pub fn list_keys_between<'a>(
+        &'a self,
+        bucket: &'a str,
+        prefix: &'a str,
+        mut after: Option<String>,
+        before: Option<String>,
+        filter: impl Fn(&str) -> bool + Send + 'a,
+    ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
-            let (mut keys, mut after) = (Vec::new(), None::<String>);
+            let mut keys = Vec::new();
             loop {
                 let request = Request::new(Method::GET, bucket, "")
                     .query("list-type", "2")
@@ -154,6 +166,9 @@ impl Client {
                 let mut last = None;
                 for object in page.all("Contents") {
                     let key = required_text(object, "Key")?;
+                    if before.as_deref().is_some_and(|before| key >= before) {
+                        return Ok(keys);
+                    }
                     keys.extend(filter(key).then(|| key.to_owned()));
                     last = Some(key);
                 }

@@ -1,8 +1,8 @@
 //! `ullage admin backup PLACE --follow`: keeps a place current.
 //!
-//! Two loops run side by side. One stores the log. The other takes a full backup when one is due, or when the stored log does not
-//! connect to any, and then deletes expired files. They do not wait for each other, because a full backup can take longer than
-//! the cluster keeps its log.
+//! Three loops run side by side. One stores the log. One takes a full backup when one is due, or when the stored log does not
+//! connect to any. One deletes expired files. They do not wait for each other, because a full backup or a deletion can take longer
+//! than the cluster keeps its log.
 //!
 //! The place is the only persistent state. At the start, and whenever the log does not continue where it left off, the follower
 //! lists the place to find the end of the newest chain. If that chain cannot be continued, it stores the log from its current end.
@@ -18,7 +18,7 @@ use crate::backups::place::{IDLE_TIMEOUT, Place};
 use crate::backups::source::Files;
 use crate::{BadConfiguration, format_error_chain};
 use anyhow::{Context as _, anyhow, bail, ensure};
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::io::ErrorKind;
 use std::pin::pin;
 use std::time::Duration;
@@ -36,13 +36,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The delay after a failed full backup doubles up to this, because each attempt may read all metadata.
 const FULL_RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+/// The same for deleting expired files, where each attempt lists the whole place.
+const PRUNE_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
 /// How long the loop that stores the log waits for a gateway or a place that makes no progress.
 const LOG_TIMEOUT: Duration = Duration::from_secs(20);
 /// A report of progress must not hold up the next segment for long.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The log of an idle cluster is stored once it has this many entries, long before the cluster would purge them.
 const IDLE_ENTRIES: usize = 4096;
-/// How often the follower checks that its full backup is still in the place.
+/// How often the follower checks that the ends of its chain are still in the place.
 const PRESENCE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// An error that persists is logged this often.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
@@ -70,7 +72,12 @@ struct Follower<'a> {
     log: Cell<Option<StoredLog>>,
     newest_full: Cell<Option<ChainFile>>,
     presence_checked: Cell<Instant>,
-    is_failing: Cell<bool>,
+    /// The stored segments that are, or may become, the first or last after the base. Oldest first.
+    segments: RefCell<Vec<ChainFile>>,
+    /// The time of the newest state of this timeline that the place can restore, or 0.
+    restorable_ms: Cell<u64>,
+    full_backup_failed: Cell<bool>,
+    prune_failed: Cell<bool>,
     stop: CancellationToken,
 }
 
@@ -87,13 +94,17 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
         log: Cell::new(None),
         newest_full: Cell::new(None),
         presence_checked: Cell::new(Instant::now()),
-        is_failing: Cell::new(false),
+        segments: RefCell::default(),
+        restorable_ms: Cell::new(0),
+        full_backup_failed: Cell::new(false),
+        prune_failed: Cell::new(false),
         stop: CancellationToken::new(),
     };
     let mut interrupts = Interrupts::listen()?;
     let mut full_backups = pin!(follower.keep_taking_full_backups());
     let result = tokio::select! {
         error = Box::pin(follower.keep_storing_log()) => Err(error),
+        () = Box::pin(follower.keep_pruning()) => Ok(()),
         () = &mut full_backups => return Ok(()),
         () = interrupts.next() => Ok(()),
     };
@@ -141,21 +152,17 @@ impl Follower<'_> {
             return Ok(RETRY_DELAY);
         };
         if !segment.is_current() || segment.entries.len() >= IDLE_ENTRIES || !segment.is_idle() {
-            self.write_segment(ChainFile::segment(&segment)?, &encoded)
-                .await?;
+            let file = ChainFile::segment(&segment)?;
+            self.write_segment(file, &encoded).await?;
+            self.segments.borrow_mut().push(file);
             log.last = segment.last();
         }
         log.read_ms = segment.header.state.time_ms;
         self.log.set(Some(log));
         // Without a full backup, the log restores nothing.
         if self.base().is_some() {
-            let body = BackupProgress {
-                time_ms: segment.header.time_ms,
-                failing: self.is_failing.get(),
-            };
-            let report =
-                async { timeout(REPORT_TIMEOUT, self.client.call(&RecordBackupProgress { body })).await? };
-            report
+            self.restorable_ms.set(segment.header.time_ms);
+            self.report_progress()
                 .await
                 .context("the log is stored, but the cluster could not record the progress")?;
         }
@@ -164,6 +171,15 @@ impl Follower<'_> {
         } else {
             Duration::ZERO
         })
+    }
+
+    async fn report_progress(&self) -> anyhow::Result<()> {
+        let body = BackupProgress {
+            time_ms: self.restorable_ms.get(),
+            failing: self.full_backup_failed.get() || self.prune_failed.get(),
+        };
+        timeout(REPORT_TIMEOUT, self.client.call(&RecordBackupProgress { body })).await??;
+        Ok(())
     }
 
     async fn write_segment(&self, file: ChainFile, encoded: &[u8]) -> anyhow::Result<()> {
@@ -190,16 +206,29 @@ impl Follower<'_> {
             .filter(|full| full.timeline == log.timeline && full.last >= log.after)
     }
 
+    /// Returns the first and the last segment after the base.
+    fn outer_segments(&self) -> Vec<ChainFile> {
+        let after = self.base().map_or(u64::MAX, |base| base.last);
+        let segments = self.segments.borrow();
+        let mut chain = segments.iter().copied().filter(|file| file.last > after);
+        chain.next().into_iter().chain(chain.next_back()).collect()
+    }
+
     /// Notices a place that was emptied or replaced, and one that is unreachable while the cluster is idle.
     async fn has_lost_base(&self) -> anyhow::Result<bool> {
         let is_due = self.presence_checked.get().elapsed() >= PRESENCE_CHECK_INTERVAL;
         let Some(base) = self.base().filter(|_| is_due) else {
             return Ok(false);
         };
-        let is_present = self.files.place.contains(&base.to_string()).await;
-        let is_present = is_present.with_context(|| format!("cannot read {}", self.place))?;
+        for file in std::iter::once(base).chain(self.outer_segments()) {
+            let is_present = self.files.place.contains(&file.to_string()).await;
+            if !is_present.with_context(|| format!("cannot read {}", self.place))? {
+                tracing::warn!(target: LOG_TARGET, %file, "a file of the backup has been deleted");
+                return Ok(true);
+            }
+        }
         self.presence_checked.set(Instant::now());
-        Ok(!is_present)
+        Ok(false)
     }
 
     async fn find_position(&self) -> anyhow::Result<()> {
@@ -208,7 +237,11 @@ impl Follower<'_> {
             .await?
             .context("the gateway returned no log position")?;
         let timeline = Timeline::of(&end.header.state)?;
-        let catalog = self.files.place.catalog().await?;
+        let catalog = self
+            .files
+            .place
+            .recent_catalog(timeline, end.header.time_ms)
+            .await?;
         if let Some(other) = catalog.clusters.iter().find(|id| **id != timeline.cluster) {
             bail!(BadConfiguration(format!(
                 "{} contains backups of another cluster ({other:032x}; this one is {:032x}). Use a separate directory or prefix for \
@@ -222,9 +255,11 @@ impl Follower<'_> {
             last: end.last(),
             read_ms: end.header.time_ms,
         };
-        let mut base = None;
+        let (mut base, mut segments, mut restorable_ms) = (None, Vec::new(), 0);
         if let Some(full) = catalog.newest_full(timeline, u64::MAX) {
-            let last_segment = catalog.segments_after(full, u64::MAX).0.pop();
+            segments = catalog.segments_after(full, u64::MAX).0;
+            let last_segment = segments.last().copied();
+            restorable_ms = last_segment.unwrap_or(full).time_ms;
             match self.obstacle(full, last_segment).await? {
                 None => {
                     (base, log.after, log.last) = (Some(full), full.last, last_segment.unwrap_or(full).last)
@@ -236,6 +271,8 @@ impl Follower<'_> {
         }
         tracing::info!(target: LOG_TARGET, place = %self.place, log_index = log.last, "following the log");
         self.newest_full.set(base);
+        self.segments.replace(segments);
+        self.restorable_ms.set(restorable_ms);
         self.log.set(Some(log));
         Ok(())
     }
@@ -293,7 +330,7 @@ impl Follower<'_> {
     }
 
     async fn keep_taking_full_backups(&self) {
-        let (mut delay, mut pruned_for) = (RETRY_DELAY, None);
+        let mut delay = RETRY_DELAY;
         while self.stop.run_until_cancelled(sleep(delay)).await.is_some() {
             let Some(log) = self.log.get() else { continue };
             let is_recent = |base: &ChainFile| {
@@ -305,16 +342,16 @@ impl Follower<'_> {
                     .await
                     .context("cannot take a full backup");
             }
-            // This also runs after a restart, so that a lower --keep can free a place that is full.
-            if let Some(base) = self.base().filter(|base| pruned_for != Some(*base)) {
-                let pruned = self.unless_stopped(Box::pin(self.prune(base))).await;
-                pruned_for = pruned.is_ok().then_some(base);
-                result = result.and(pruned.context("cannot delete expired backups"));
-            }
-            self.is_failing.set(result.is_err());
+            self.full_backup_failed.set(result.is_err());
             delay = match result {
                 Err(error) if !self.stop.is_cancelled() => {
                     tracing::warn!(target: LOG_TARGET, "{}; retrying", format_error_chain(&error));
+                    // Without a base, the loop that stores the log reports nothing.
+                    if self.base().is_none()
+                        && let Err(error) = self.report_progress().await
+                    {
+                        tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "the cluster could not record the failure");
+                    }
                     (delay * 2).min(FULL_RETRY_DELAY_MAX)
                 }
                 _ => RETRY_DELAY,
@@ -323,6 +360,8 @@ impl Follower<'_> {
     }
 
     async fn take_full_backup(&self, timeline: Timeline) -> anyhow::Result<()> {
+        // The new full backup will include every segment so far.
+        self.segments.replace(self.outer_segments());
         self.place
             .delete_abandoned_files()
             .await
@@ -336,7 +375,7 @@ impl Follower<'_> {
         let file = ChainFile::full(&incoming.header)?;
         ensure!(
             file.timeline == timeline,
-            "the cluster has just been restored or replaced"
+            "the cluster has just been restored or replaced, or a metadata node runs a release without --follow and must be upgraded"
         );
         let mut destination = self
             .place
@@ -360,12 +399,42 @@ impl Follower<'_> {
         Ok(())
     }
 
-    async fn prune(&self, base: ChainFile) -> anyhow::Result<()> {
+    /// Prunes after each full backup. It also prunes at the start, so that a lower --keep can free a place that is full.
+    async fn keep_pruning(&self) {
+        let (mut delay, mut pruned_for) = (RETRY_DELAY, None);
+        while self.stop.run_until_cancelled(sleep(delay)).await.is_some() {
+            let base = self.base();
+            let Some(log) = self.log.get().filter(|_| pruned_for != Some(base)) else {
+                continue;
+            };
+            let result = Box::pin(self.prune(log)).await;
+            self.prune_failed.set(result.is_err());
+            pruned_for = result.is_ok().then_some(base);
+            delay = match result {
+                Ok(()) => RETRY_DELAY,
+                Err(error) => {
+                    tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "cannot delete expired backups; retrying");
+                    (delay * 2).min(PRUNE_RETRY_DELAY_MAX)
+                }
+            };
+        }
+    }
+
+    async fn prune(&self, log: StoredLog) -> anyhow::Result<()> {
         let keep = self.options.keep.unwrap_or(KEEP_DEFAULT);
-        let Some(rule) = self.place.catalog().await?.retention(base.timeline.cluster, keep) else {
+        let period_ms = u64::try_from(self.options.full_every.saturating_mul(keep).as_millis());
+        let since_ms = log.read_ms.saturating_sub(period_ms.unwrap_or(u64::MAX));
+        let catalog = self.place.catalog().await?;
+        // The other loops continue despite this error, because this cluster may be the one in production.
+        catalog.check_only_writer(log.timeline)?;
+        let Some(rule) = catalog.retention(log.timeline, keep, since_ms) else {
             return Ok(());
         };
+        drop(catalog);
         let pruned = self.place.prune(&rule).await?;
+        if let Some(reason) = pruned.denied {
+            bail!(reason);
+        }
         if let Some((first, reason)) = pruned.retained.first_key_value() {
             tracing::warn!(target: LOG_TARGET, files = pruned.retained.len(), first, reason, "expired backup files still use space");
         }

@@ -172,7 +172,7 @@ impl AdminApi {
             counters: Arc::clone(&self.counters),
         };
         let response = handlers::handle(route, &call, received);
-        if !route.is_audited() {
+        if !route.is_audited(call.caller.is_root()) {
             return response.await;
         }
         // Record who changed what in the audit log.

@@ -286,7 +286,7 @@ impl Store {
 
     /// Records the progress of the continuous backup. `None` stops monitoring it.
     pub async fn set_backup_progress(&self, progress: Option<BackupProgressRow>) -> Result<(), Error> {
-        self.operate(Command::SetBackupProgress(progress), "record backup progress")
+        self.operate_without_refresh(Command::SetBackupProgress(progress), "record backup progress")
             .await
     }
 
@@ -394,8 +394,17 @@ impl Store {
     }
 
     pub(super) async fn operate(&self, command: Command, request_name: &'static str) -> Result<(), Error> {
+        self.operate_without_refresh(command, request_name).await?;
+        self.refresh().await
+    }
+
+    async fn operate_without_refresh(
+        &self,
+        command: Command,
+        request_name: &'static str,
+    ) -> Result<(), Error> {
         match self.engine.context.metad.operate(command).await? {
-            Reply::Done => self.refresh().await,
+            Reply::Done => Ok(()),
             Reply::Refused(rejection) => Err(rejection.into()),
             _ => Err(Error::UnexpectedResponse(request_name)),
         }

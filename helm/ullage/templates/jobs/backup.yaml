@@ -3,6 +3,7 @@
 {{- $pod := include "ullage.backup.access" . | fromYaml }}
 {{- /* Pass the gateway's region explicitly, because AWS_REGION is the region of the backup target. */}}
 {{- $args := list "--region" .Values.gateway.region "backup" $pod.place "--keep" (toString $backup.keep) }}
+{{- with $backup.partSize }}{{ $args = concat $args (list "--part-size" .) }}{{ end }}
 {{- with $pod.keyFile }}{{ $args = concat $args (list "--key-file" .) }}{{ end }}
 {{- if $backup.follow }}{{ $args = concat $args (list "--follow" "--full-every" ($backup.fullEvery | default "24h")) }}{{ end }}
 {{- $_ := set (set $pod "root" .) "args" $args }}
@@ -13,8 +14,8 @@ kind: Deployment
 metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "backup" "suffix" "backup") | nindent 2 }}
 spec:
-  {{- /* During a restore, the metadata nodes need the volume. */}}
-  replicas: {{ if and (.Values.restore).enabled $backup.existingClaim }}0{{ else }}1{{ end }}
+  {{- /* During a restore, the metadata nodes need the volume, and a drill must not write to the original's backups. */}}
+  replicas: {{ if (.Values.restore).enabled }}0{{ else }}1{{ end }}
   strategy: {type: Recreate}
   selector:
     matchLabels:
@@ -28,6 +29,9 @@ metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "admin" "suffix" "backup") | nindent 2 }}
 spec:
   schedule: {{ $backup.schedule | quote }}
+  {{- if (.Values.restore).enabled }}
+  suspend: true
+  {{- end }}
   concurrencyPolicy: Forbid
   startingDeadlineSeconds: 3600
   successfulJobsHistoryLimit: 1

@@ -17,7 +17,7 @@ use ullage_integration::daemon::Daemon;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, retry, settle};
+use ullage_integration::{layout, metrics, retry, settle};
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
 use super::restore::wait_for_findings;
@@ -316,6 +316,60 @@ async fn idle_store_adds_no_files_and_a_deleted_full_backup_is_replaced() -> any
     settle::until(TIMEOUT, async || place.verify(&[])).await?;
     ensure!(!partial.exists(), "an abandoned partial file was kept");
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lag_stays_below_ten_seconds_under_load_and_a_deleted_segment_is_replaced() -> anyhow::Result<()> {
+    let (store, place) = (standalone().await?, Place::new()?);
+    let follower = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    let (s3, started) = (store.s3()?, Instant::now());
+    while started.elapsed() < Duration::from_secs(15) {
+        put_inline(&s3, "load", 32).await?;
+        let lag = metrics::sum(&store.metrics().await?, LAG, "").context("no lag is reported")?;
+        ensure!(lag < 10.0, "the backup is {lag} s behind");
+    }
+    place.segments()?.iter().try_for_each(fs::remove_file)?;
+    wait_for_log(&follower, "has been deleted").await?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    ensure!(place.verify(&[])?["segments"].as_u64() >= Some(1));
+    ensure!(
+        !store.log()?.contains("/v1/backup/progress"),
+        "progress reports are audited"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn full_place_is_reported_and_pruned_without_a_new_full_backup() -> anyhow::Result<()> {
+    let store = standalone().await?;
+    let (target, relay, mut place) = place_in_bucket().await?;
+    let (admin, keys) = (Admin::for_standalone(&store)?, store.credentials()?);
+    relay.faults.rejects_puts.store(true, SeqCst);
+    let mut follower = place.follow(store.admin_address(), &keys, &["--full-every", "5s"])?;
+    settle::until(TIMEOUT, async || {
+        ensure!(admin.status()?.finding("backup_failing").is_some());
+        Ok(())
+    })
+    .await?;
+    ensure!(metrics::sum(&store.metrics().await?, LAG, "").is_none());
+    relay.faults.rejects_puts.store(false, SeqCst);
+    settle::until(TIMEOUT, async || {
+        ensure!(stored(&target, ".ullage-backup").await?.len() >= 2);
+        Ok(())
+    })
+    .await?;
+    follower.stop().await?;
+
+    // With a new key, the stored chain cannot be continued.
+    place.use_new_key("key")?;
+    relay.faults.rejects_puts.store(true, SeqCst);
+    let _follower = place.follow(store.admin_address(), &keys, &["--keep", "1"])?;
+    settle::until(TIMEOUT, async || {
+        ensure!(stored(&target, ".ullage-backup").await?.len() == 1);
+        Ok(())
+    })
+    .await
 }
 
 fn two_vendors(metad_settings: &str) -> Plan {

@@ -17,6 +17,7 @@ const RESPONSE_BYTES_MAX: u64 = 5 << 20;
 pub struct Faults {
     pub is_down: AtomicBool,
     pub stalls_full_backups: AtomicBool,
+    pub rejects_puts: AtomicBool,
     pub rejects_deletes: AtomicBool,
 }
 
@@ -53,7 +54,8 @@ async fn relay(client: TcpStream, upstream: SocketAddr, faults: Arc<Faults>) -> 
         let mut buffer = vec![0; 1 << 16];
         while let length @ 1.. = requests.read(&mut buffer).await? {
             let start = String::from_utf8_lossy(&buffer[..length.min(200)]);
-            let is_rejected = start.starts_with("DELETE ") && is_set(&faults.rejects_deletes);
+            let is_rejected = (start.starts_with("DELETE ") && is_set(&faults.rejects_deletes))
+                || (start.starts_with("PUT ") && is_set(&faults.rejects_puts));
             ensure!(!is_rejected && !is_set(&faults.is_down), "the connection was cut");
             while start.contains(".ullage-backup") && is_set(&faults.stalls_full_backups) {
                 tokio::time::sleep(Duration::from_millis(50)).await;
