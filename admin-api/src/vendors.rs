@@ -20,7 +20,7 @@ routes! {
     /// Lists all vendors with their devices.
     ListVendors = GET "/v1/vendors", Root, query(
         /// `false` omits the devices' paths, so that an unresponsive vendor cannot delay the response.
-        /// It is the default with more than 128 vendors.
+        /// It is the default with more than 4,096 vendors that are not revoked.
         device_paths: Option<bool> = opt_out,
     ) -> Vec<Vendor>;
 

@@ -426,6 +426,11 @@ impl Admin {
         self.json(&["vendor", "list"])
     }
 
+    /// Runs `vendor list` without making the gateway call the vendors.
+    pub fn vendors_without_paths(&self) -> anyhow::Result<Vec<Vendor>> {
+        self.json(&["vendor", "list", "--device-paths=false"])
+    }
+
     /// Returns the vendor that stores the most data. Copies are placed at random, so a vendor that the test
     /// picks in advance might store nothing.
     pub fn fullest_vendor(&self) -> anyhow::Result<Vendor> {

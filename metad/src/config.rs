@@ -50,8 +50,8 @@ pub struct MetadConfig {
     pub lost_after_ms: u64,
     /// The average number of audits per vendor and day. 0 disables audits.
     pub audits_per_day: u32,
-    /// The maximum number of vendors that have their own metric series.
-    pub metrics_vendors: u32,
+    /// The maximum number of vendors that have their own metric series. `None` selects the default.
+    pub metrics_vendors: Option<u32>,
     /// The time that a vendor has to respond to an audit.
     pub audit_timeout_ms: u64,
     /// For trials only: the length of a day in lifecycle rules, instead of 24 hours.
@@ -129,7 +129,7 @@ impl MetadConfig {
             dead_ms: DEAD_MS_DEFAULT,
             lost_after_ms: LOST_AFTER_MS_DEFAULT,
             audits_per_day: AUDITS_PER_DAY_DEFAULT,
-            metrics_vendors: METRICS_VENDORS_DEFAULT,
+            metrics_vendors: None,
             audit_timeout_ms: 60_000,
             lifecycle_day_ms: None,
             tick_ms: 1_000,
@@ -262,7 +262,6 @@ const VENDOR_HEARTBEAT_MS_DEFAULT: u64 = 1_000;
 const STALE_MS_DEFAULT: u64 = 5_000;
 const DEAD_MS_DEFAULT: u64 = 60_000;
 const AUDITS_PER_DAY_DEFAULT: u32 = 96;
-const METRICS_VENDORS_DEFAULT: u32 = 500;
 
 settings! {
     /// The `[vendors]` section. `None` selects the default.
@@ -284,7 +283,7 @@ settings! {
         #[setting(Count, value_name = "NUMBER", shown_default = AUDITS_PER_DAY_DEFAULT)]
         pub audits_per_day: Option<u32>,
         /// Maximum number of vendors with their own metric series. Vendors that need attention come first.
-        #[setting(Count, value_name = "NUMBER", shown_default = METRICS_VENDORS_DEFAULT)]
+        #[setting(Count, value_name = "NUMBER", shown_default = "all of up to 4,096 vendors, otherwise 500")]
         pub metrics_limit: Option<u32>,
     }
 }
@@ -454,7 +453,7 @@ impl MetadFile {
         config.stale_ms = vendors.stale_ms.unwrap_or(config.stale_ms);
         config.dead_ms = vendors.dead_ms.unwrap_or(config.dead_ms);
         config.lost_after_ms = vendors.lost_after_ms.unwrap_or(config.lost_after_ms);
-        config.metrics_vendors = vendors.metrics_limit.unwrap_or(config.metrics_vendors);
+        config.metrics_vendors = vendors.metrics_limit;
         config.audits_per_day = vendors.audits_per_day.unwrap_or(config.audits_per_day);
         match self.metadata_memory {
             Some(bytes) => config.with_memory(bytes),

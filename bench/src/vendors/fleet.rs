@@ -1,9 +1,9 @@
 //! Simulated vendors. Each has its own keys, enrols with an invitation, and keeps its own mutual TLS
-//! connection to the leader. It sends heartbeats at the interval that the leader sets, and confirms closing
-//! leases. It stores nothing.
+//! connection to the leader. It sends heartbeats at the interval that the leader sets, reports its CAs, and
+//! confirms closing leases. It stores nothing.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -15,6 +15,7 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{CommandOutcome, Heartbeat, HeartbeatReply};
+use ullage_protocol::cluster_ca::{CaReport, REPORT_INTERVAL_MS};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::rebuild::RebuildReport;
@@ -37,6 +38,8 @@ const ZONES: usize = 50;
 /// The timeout and the retry pause of the real agent.
 const CALL_TIMEOUT: Duration = Duration::from_secs(9);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
+/// The real agent's interval until the leader has specified one.
+const FIRST_CA_REPORT_INTERVAL_MS: u64 = 10_000;
 const ENROL_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub struct Fleet {
@@ -46,6 +49,10 @@ pub struct Fleet {
     pub heartbeats: AtomicU64,
     pub failed_heartbeats: AtomicU64,
     pub confirmed_closes: AtomicU64,
+    pub ca_reports: AtomicU64,
+    pub is_failing_over: AtomicBool,
+    /// The vendors that have had a response from a new leader since `is_failing_over` was set.
+    pub failed_over: AtomicU64,
 }
 
 impl Fleet {
@@ -56,6 +63,9 @@ impl Fleet {
             heartbeats: AtomicU64::new(0),
             failed_heartbeats: AtomicU64::new(0),
             confirmed_closes: AtomicU64::new(0),
+            ca_reports: AtomicU64::new(0),
+            is_failing_over: AtomicBool::new(false),
+            failed_over: AtomicU64::new(0),
         }
     }
 
@@ -80,7 +90,18 @@ impl Fleet {
                 Default::default(),
             ));
         }
-        tokio::spawn(async move { self.send_heartbeats(vendor, credentials).await });
+        let report = CaReport {
+            cas: credentials.cas(),
+            has_retired_secret: false,
+        };
+        let metad = self.client(credentials);
+        tokio::spawn(async move {
+            futures::future::join(
+                self.send_heartbeats(vendor, &metad),
+                self.send_ca_reports(&report, &metad),
+            )
+            .await;
+        });
         Ok(())
     }
 
@@ -131,8 +152,19 @@ impl Fleet {
         ))
     }
 
-    async fn send_heartbeats(&self, vendor: VendorId, credentials: Credentials) {
-        let metad = self.client(credentials);
+    async fn send_ca_reports(&self, report: &CaReport, metad: &MetadNodes) {
+        let mut interval_ms = FIRST_CA_REPORT_INTERVAL_MS;
+        loop {
+            if let Some(reply) = metad.report_cas(report).await {
+                self.ca_reports.fetch_add(1, Relaxed);
+                interval_ms = reply.interval_ms.max(REPORT_INTERVAL_MS);
+            }
+            sleep(metad.with_jitter(Duration::from_millis(interval_ms))).await;
+        }
+    }
+
+    async fn send_heartbeats(&self, vendor: VendorId, metad: &MetadNodes) {
+        let (mut term, mut has_failed_over) = (None, false);
         let mut heartbeat = Heartbeat {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             audits: Some(Vec::new()),
@@ -148,6 +180,11 @@ impl Fleet {
                 continue;
             };
             self.heartbeats.fetch_add(1, Relaxed);
+            let is_new_term = term.replace(reply.term) != Some(reply.term);
+            if is_new_term && !has_failed_over && self.is_failing_over.load(Relaxed) {
+                has_failed_over = true;
+                self.failed_over.fetch_add(1, Relaxed);
+            }
             self.confirmed_closes
                 .fetch_add(heartbeat.outcomes.len() as u64, Relaxed);
             heartbeat.incarnation = Some(ullage_model::ids::ClusterIncarnation {

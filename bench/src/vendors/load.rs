@@ -145,7 +145,7 @@ impl<'a> Session<'a> {
     }
 }
 
-async fn repeat(
+pub async fn repeat(
     interval: Duration,
     duration: Duration,
     request: impl AsyncFn(u32) -> anyhow::Result<()>,

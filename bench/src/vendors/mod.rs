@@ -30,6 +30,9 @@ const REAL_AGENTS: usize = 2;
 const CONCURRENT_ENROLMENTS: usize = 12;
 /// The time for heartbeats and the gateway's view to adapt to a new size.
 const WARM_UP: Duration = Duration::from_secs(10);
+const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(180);
+const FAILOVER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const LEADER_CORES_GOAL: f64 = 1.0;
 const P99_RATIO_GOAL: f64 = 2.0;
 const MIB: f64 = 1024.0 * 1024.0;
@@ -55,6 +58,7 @@ struct Measurement {
     leader_cores: f64,
     commit_p99: Duration,
     offline: usize,
+    failed_heartbeats: u64,
     figures: Vec<(String, f64)>,
 }
 
@@ -75,7 +79,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         .enable_all()
         .build()?;
     let clients = Builder::new_current_thread().enable_all().build()?;
-    let results = clients.block_on(Box::pin(measure_sizes(options, vendors.handle())))?;
+    clients.block_on(Box::pin(measure_sizes(options, vendors.handle())))
+}
+
+fn check_goals(results: &[Measurement]) -> anyhow::Result<()> {
     let (first, last) = results
         .first()
         .zip(results.last())
@@ -86,6 +93,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     );
     println!("leader: {cores:.2} cores (goal: at most {LEADER_CORES_GOAL})");
     println!("commit p99: {ratio:.2} x that of the first size (goal: at most {P99_RATIO_GOAL})");
+    let failed: u64 = results.iter().map(|result| result.failed_heartbeats).sum();
+    ensure!(failed == 0, "{failed} heartbeats failed");
     ensure!(last.offline == 0, "{} vendors were marked offline", last.offline);
     ensure!(
         cores <= LEADER_CORES_GOAL && ratio <= P99_RATIO_GOAL,
@@ -104,8 +113,8 @@ fn raise_file_limit(needed: usize) -> anyhow::Result<()> {
     setrlimit(Resource::Nofile, limit).context("cannot raise the limit on open files")
 }
 
-async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<Vec<Measurement>> {
-    let cluster = Cluster::start(Plan {
+async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
         agents: vec![AgentPlan::default(); REAL_AGENTS],
         gateways: 1,
         ..Plan::default()
@@ -170,7 +179,22 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<Ve
         );
         results.push(result);
     }
-    Ok(results)
+    let goals = check_goals(&results);
+    fleet.is_failing_over.store(true, Relaxed);
+    let killed = Instant::now();
+    cluster.metads[leader].kill()?;
+    goals.and(measure_failover(&fleet, enrolled as u64, killed).await)
+}
+
+/// Prints how long after the leader was `killed` all `vendors` had a successful heartbeat again.
+async fn measure_failover(fleet: &Fleet, vendors: u64, killed: Instant) -> anyhow::Result<()> {
+    while fleet.failed_over.load(Relaxed) < vendors && killed.elapsed() < FAILOVER_TIMEOUT {
+        tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
+    }
+    let (back, elapsed) = (fleet.failed_over.load(Relaxed), killed.elapsed());
+    println!("leader killed: {back} of {vendors} vendors had a successful heartbeat within {elapsed:.1?}");
+    ensure!(back == vendors, "some vendors did not reach the new leader");
+    Ok(())
 }
 
 async fn measure(
@@ -196,6 +220,7 @@ async fn measure(
             ("leader cores", processor_time(leader.pid()?)?.as_secs_f64()),
             ("gateway cores", processor_time(gateway.pid()?)?.as_secs_f64()),
             ("gateway probes/s", probes.unwrap_or(0.0)),
+            ("CA reports/s", fleet.ca_reports.load(Relaxed) as f64),
             ("heartbeats/s", fleet.heartbeats.load(Relaxed) as f64),
             (
                 "failed heartbeats/s",
@@ -209,7 +234,14 @@ async fn measure(
     };
     let session = Session::open(cluster, metad).await?;
     let (before, started) = (counters().await?, Instant::now());
-    let timings = Box::pin(session.run(cluster, options.rate, Duration::from_secs(options.seconds))).await?;
+    let failed_before = fleet.failed_heartbeats.load(Relaxed);
+    let duration = Duration::from_secs(options.seconds);
+    let (timings, _) = tokio::try_join!(
+        Box::pin(session.run(cluster, options.rate, duration)),
+        Box::pin(load::repeat(SCRAPE_INTERVAL, duration, async |_| {
+            leader.metrics().await.map(drop)
+        })),
+    )?;
     let (after, seconds) = (counters().await?, started.elapsed().as_secs_f64());
     let rates = before.into_iter().zip(after);
     let mut figures: Vec<(String, f64)> = rates
@@ -252,7 +284,10 @@ async fn measure(
     record(
         "vendor list",
         Instant::now(),
-        cluster.admin(0).run(&["vendor", "list"])?.len(),
+        cluster
+            .admin(0)
+            .run(&["vendor", "list", "--device-paths=false"])?
+            .len(),
     );
     record(
         "status",
@@ -260,11 +295,12 @@ async fn measure(
         cluster.admin(0).output(&["status"])?.stdout.len(),
     );
     record("metrics scrape", Instant::now(), leader.metrics().await?.len());
-    let vendors = cluster.admin(0).vendors()?;
+    let vendors = cluster.admin(0).vendors_without_paths()?;
     Ok(Measurement {
         leader_cores,
         commit_p99: timings.commits.quantile(0.99),
         offline: vendors.iter().filter(|vendor| vendor.state != "alive").count(),
+        failed_heartbeats: fleet.failed_heartbeats.load(Relaxed) - failed_before,
         figures,
     })
 }

@@ -5,6 +5,7 @@ use super::client::{Client, Raw};
 use super::doctor::fault::Fault;
 use super::print::{Cell, Printer, Table, ToCell as _};
 use super::units::Unit;
+use super::vendors::LIST_WITHOUT_PATHS;
 use crate::BadConfiguration;
 use anyhow::Context as _;
 use clap::builder::PossibleValue;
@@ -12,7 +13,7 @@ use clap::{Arg, Args};
 use std::collections::BTreeSet;
 use ullage_admin_api::classes::{self as api, Class, DeleteClass, ListClasses, SetClass, UpdateClass};
 use ullage_admin_api::redundancy::Redundancy;
-use ullage_admin_api::vendors::{ListVendors, Vendor};
+use ullage_admin_api::vendors::Vendor;
 use ullage_metad::node::DEFAULT_CLASS;
 use ullage_model::fat::class::BUILT_IN;
 use ullage_model::fat::rows::majority;
@@ -355,7 +356,7 @@ fn flag_values(class: &Class) -> [(&'static str, Option<String>); 11] {
 
 async fn warn_if_unsatisfiable(client: &Client, class: &Class) {
     // The class has already been saved, so a failure of this advisory check is ignored.
-    let Ok(vendors) = client.call(&ListVendors::default()).await else {
+    let Ok(vendors) = client.call(&LIST_WITHOUT_PATHS).await else {
         return;
     };
     if let Some(warning) = unknown_device_class(class, &vendors) {

@@ -1,12 +1,12 @@
 //! `ullage admin vendor drain --wait`: polls a vendor until it is empty.
 
 use super::client::{AdminApiError, Client, Raw};
+use super::vendors::LIST_WITHOUT_PATHS;
 use crate::progress::{Measure, Progress};
 use anyhow::ensure;
 use std::time::Duration;
 use ullage_admin_api::repair::VendorPlanStatus;
 use ullage_admin_api::status::GetStatus;
-use ullage_admin_api::vendors::ListVendors;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -51,7 +51,7 @@ pub(super) async fn wait(
 
 /// Returns the vendor's status, and whether it is empty.
 async fn poll_vendor(client: &Client, number: u64) -> anyhow::Result<Option<(Raw<VendorPlanStatus>, bool)>> {
-    let vendors = client.call(&ListVendors::default()).await?;
+    let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
     let row = vendors.iter().find(|row| row.vendor == number);
     let is_empty = row.is_some_and(|row| row.room.used == 0 && row.room.leased == 0);
     let Raw { typed, json } = client.call_raw(&GetStatus {}).await?;

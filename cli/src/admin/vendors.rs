@@ -21,6 +21,11 @@ use ullage_model::fat::names::{self, VendorIdentifiers};
 use ullage_model::ids::VendorId;
 use ullage_model::units::{format_bytes, parse_milliseconds};
 
+/// Lists the vendors without a call to each of them.
+pub(super) const LIST_WITHOUT_PATHS: ListVendors = ListVendors {
+    device_paths: Some(false),
+};
+
 #[derive(Debug, Subcommand)]
 pub(super) enum VendorCommand {
     /// List vendors with their devices and space.
@@ -28,6 +33,10 @@ pub(super) enum VendorCommand {
         /// Include removed vendors. JSON output always includes them.
         #[arg(long)]
         all: bool,
+        /// Query every vendor for the paths of its devices, which JSON output includes [default: true with up to
+        /// 4,096 vendors].
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+        device_paths: Option<bool>,
     },
     /// Show each vendor's storage audit results.
     Audits,
@@ -163,8 +172,9 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
         for_ms: Some(ms),
     };
     let facts = match command {
-        VendorCommand::List { all } => {
-            let vendors = client.call_raw(&ListVendors::default()).await?;
+        VendorCommand::List { all, device_paths } => {
+            let device_paths = *device_paths;
+            let vendors = client.call_raw(&ListVendors { device_paths }).await?;
             return out.in_units().table(&vendors.json, &table(&vendors.typed, *all));
         }
         VendorCommand::Audits => {
@@ -242,7 +252,7 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
             client.call_raw(&SetPriceApproval { body }).await?.json
         }
         VendorCommand::CheckEmpty { prefix, from } => {
-            check_empty(&client.call(&ListVendors::default()).await?, prefix, *from)?
+            check_empty(&client.call(&LIST_WITHOUT_PATHS).await?, prefix, *from)?
         }
     };
     out.facts(&facts)
@@ -250,7 +260,7 @@ pub(super) async fn run(client: &Client, command: &VendorCommand, out: Printer) 
 
 /// Returns the ID of the vendor with this name or, if there is none, with this number.
 async fn name_or_number(client: &Client, vendor: &str) -> anyhow::Result<VendorId> {
-    let vendors = client.call(&ListVendors::default()).await?;
+    let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
     names::find(name_entries(&vendors), vendor).with_context(|| not_found_message(vendor))
 }
 
@@ -265,7 +275,7 @@ fn not_found_message(vendor: &str) -> String {
 /// # Errors
 /// No vendor matches, or the request to the gateway fails.
 pub(super) async fn number_or_name(client: &Client, vendor: &str) -> anyhow::Result<VendorId> {
-    let vendors = client.call(&ListVendors::default()).await?;
+    let vendors = client.call(&LIST_WITHOUT_PATHS).await?;
     names::by_number(name_entries(&vendors), vendor)
         .or_else(|| names::find(name_entries(&vendors), vendor))
         .with_context(|| not_found_message(vendor))

@@ -14,7 +14,7 @@ use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
 use ullage_integration::{metrics, retry, seed, settle};
 use ullage_model::codec::Versioned;
-use ullage_model::fat::rows::Characteristics;
+use ullage_model::fat::rows::{Characteristics, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
@@ -27,6 +27,7 @@ use ullage_protocol::metad::{
 };
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::rebuild::RebuildReport;
+use ullage_protocol::repair::{OffloadRequest, VendorPressure};
 use ullage_protocol::routes;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
 use ullage_transport::client::{Client, ClientLimits};
@@ -164,9 +165,10 @@ async fn gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use() -> a
 
     forget_vendors(&mut cluster).await?;
     cluster.s3(0).check(BUCKET, "object", content).await?;
-    let vendors = admin.vendors()?;
+    let vendors = admin.vendors_without_paths()?;
     assert_eq!(vendors.len(), 3 + IDLE_VENDORS);
     assert!((2..=3).contains(&admin.paths()?.len()));
+    assert_ne!(admin.vendors()?[0].devices[0].path, "");
 
     let page = cluster.metads[0].daemon.metrics().await?;
     assert_eq!(metrics::sum(&page, "ullage_metad_vendor_info", ""), Some(1.0));
@@ -204,10 +206,11 @@ async fn lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor() -> a
     cluster.s3(0).create_bucket(BUCKET).await?;
     retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
     admin.wait_until_replicated(settle::deadline()).await?;
+    let holder = admin.fullest_vendor()?;
     make_large(&mut cluster, "").await?;
-    admin.run(&["vendor", "revoke", &admin.fullest_vendor()?.name])?;
+    admin.run(&["vendor", "revoke", &holder.name])?;
     settle::until(settle::deadline(), async || {
-        let vendors = admin.vendors()?;
+        let vendors = admin.vendors_without_paths()?;
         let alive = vendors.iter().filter(|vendor| vendor.state == "alive");
         let has_copy: Vec<bool> = alive.map(|vendor| vendor.room.used > 0).collect();
         // The idle vendors, which fill more than one page of the leader's scan, must all be found offline.
@@ -242,6 +245,19 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
         .call(routes::HEARTBEAT, &Heartbeat5::from(&heartbeat))
         .await?;
     assert_eq!(released.interval_ms, 10);
+    assert_eq!(
+        released.directory.context("no directory")?.vendors.len(),
+        IDLE_VENDORS - 1
+    );
+    let offloading = Heartbeat {
+        offload: Some(OffloadRequest {
+            reason: VendorPressure::Full,
+            copies: Vec::new(),
+        }),
+        ..heartbeat.clone()
+    };
+    let reply: HeartbeatReply = vendor.call(routes::HEARTBEAT, &offloading).await?;
+    assert_eq!(reply.interval_ms, 10);
 
     let (gateway, kek) = (
         Caller::new(&cluster, Some(Identity::Gateway(2)))?,
@@ -285,6 +301,21 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
         ensure!(sent == [ids[0], ids[1], used, unreachable], "{sent:?}");
         ensure!(reply.revoked == [revoked] && orders.revoked == [revoked]);
         Ok(())
+    })
+    .await?;
+
+    // A new leader has no verdict, but must still have the vendor checked before it returns.
+    cluster.metads[0].kill()?;
+    cluster.metads[0].restart().await?;
+    settle::until(settle::deadline(), async || {
+        vendor
+            .call::<HeartbeatReply>(routes::HEARTBEAT, &heartbeat)
+            .await?;
+        let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &renewal).await?;
+        let sent = reply.vendors.iter().find(|info| info.row.vendor == unreachable);
+        let state = sent.map(|info| info.row.state);
+        ensure!(state == Some(VendorState::Stale), "{state:?}");
+        admin.vendors_without_paths().map(drop)
     })
     .await?;
 

@@ -46,7 +46,15 @@ pub(super) async fn run(metad: Arc<Metad>) {
 /// Evaluates health once, and uses the time until the next evaluation for the scans.
 async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut FindingLog) -> Result<(), Error> {
     let state = &leadership.health;
-    let next_round = Instant::now() + pacing::health_interval(leadership.roster_size());
+    let vendors = leadership.roster_size();
+    // An incomplete report is replaced soon, and status requests do not reuse it.
+    let (interval, ttl) = if state.last_report().is_none() || awaits_vendors(leadership) {
+        (pacing::pass_interval(vendors).max(RETRY_INTERVAL), Duration::ZERO)
+    } else {
+        let interval = pacing::health_interval(vendors);
+        (interval, interval)
+    };
+    let next_round = Instant::now() + interval;
     let impaired = offload(metad, leadership, |metad, leadership| {
         classes::impaired(leadership, &metad.stale().snapshot())
     });
@@ -56,12 +64,13 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     let report = offload(metad, leadership, |metad, leadership| {
         let state = metad.stale();
         let rows = state.snapshot();
-        let is_warm = is_warm(metad, leadership, &rows)?;
-        is_warm
-            .then(|| metad.evaluate_health(leadership, &rows))
-            .transpose()
+        if !is_warm(metad, leadership, &rows)? {
+            return Ok(None);
+        }
+        let report = metad.evaluate_health(leadership, &rows)?;
+        Ok(Some((report, query::chunk_counts(&rows)?)))
     });
-    let Some(report) = report.await? else {
+    let Some((report, counts)) = report.await? else {
         sleep(WARM_UP_POLL_INTERVAL).await;
         return Ok(());
     };
@@ -71,7 +80,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     if state.started.elapsed() >= LOG_DELAY {
         log_changes(log, &report.findings, state.started.elapsed());
     }
-    state.publish(report);
+    state.publish(report, counts, ttl);
     while is_scanning && Instant::now() < next_round {
         let started = Instant::now();
         is_scanning = step_scans(metad, leadership, &wanted).await?;
@@ -110,6 +119,16 @@ async fn step_scans(
         Ok(counts || searches)
     });
     step.await
+}
+
+/// Whether an online vendor of a large cluster has not contacted this leader yet. That can outlast the warm-up.
+fn awaits_vendors(leadership: &Leadership) -> bool {
+    leadership.roster().is_some_and(|roster| {
+        let mut rows = roster.vendors.all.iter().map(|view| &view.row);
+        rows.any(|row| {
+            row.state == VendorState::Healthy && leadership.soft.last_contact(row.vendor).is_none()
+        })
+    })
 }
 
 fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<bool, StoreError> {

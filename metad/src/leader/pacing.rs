@@ -1,12 +1,14 @@
 //! Intervals that grow with the cluster, so that the leader's routine work stays within fixed rates.
 
 use std::time::Duration;
-use ullage_protocol::agent::COMPARE_INTERVAL_MS;
+use ullage_protocol::agent::{COMPARE_INTERVAL_MS, Heartbeat};
 
 /// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 2,000 heartbeats a second.
 const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(600);
 /// An agent's cluster time stops 10 s after its last heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(8);
+/// After an election, thousands of vendors may have to reconnect. They get this multiple of the heartbeat stretch.
+pub(crate) const RECONNECT_STRETCHES: u32 = 3;
 /// The time between two passes over all vendors, per vendor.
 const PASS_PER_VENDOR: Duration = Duration::from_micros(300);
 const PASS_MIN: Duration = Duration::from_millis(500);
@@ -21,6 +23,19 @@ pub(crate) fn heartbeat_stretch(vendors: usize, configured: Duration) -> Duratio
     scaled(HEARTBEAT_PER_VENDOR, vendors)
         .min(HEARTBEAT_MAX)
         .saturating_sub(configured)
+}
+
+/// Whether the vendor's next heartbeat may be delayed. A vendor that has finished moves or requests an offload is
+/// about to get orders. An agent before format level 7 does not call when it lacks an address.
+pub(crate) fn may_wait(heartbeat: &Heartbeat) -> bool {
+    heartbeat
+        .rebuilds
+        .as_ref()
+        .is_some_and(|rebuilds| rebuilds.finished.is_empty())
+        && heartbeat.sent.is_empty()
+        && heartbeat.offload.is_none()
+        && !heartbeat.leaving
+        && !heartbeat.is_unready
 }
 
 pub(crate) fn pass_interval(vendors: usize) -> Duration {

@@ -81,6 +81,8 @@ pub(crate) struct MissingVendors {
 struct Vendor {
     /// The first and the last of the heartbeats that arrived without a gap.
     heartbeats: Option<(Duration, Duration)>,
+    /// When the next heartbeat is overdue.
+    running_until: Duration,
     /// Whether a gateway has reached the vendor during this leadership.
     reached: bool,
     verdict: Option<Unreachable>,
@@ -176,7 +178,9 @@ impl Reachability {
     /// Records a heartbeat. After a gap of `gap`, earlier failures no longer count.
     pub(crate) fn heartbeat(&self, vendor: VendorId, now: Duration, gap: Duration) {
         let mut inner = self.lock();
-        let heartbeats = &mut inner.vendors.entry(vendor).or_default().heartbeats;
+        let state = inner.vendors.entry(vendor).or_default();
+        state.running_until = now + gap;
+        let heartbeats = &mut state.heartbeats;
         let unbroken = heartbeats.filter(|(_, last)| now.saturating_sub(*last) < gap);
         *heartbeats = Some((unbroken.map_or(now, |(first, _)| first), now));
     }
@@ -277,8 +281,17 @@ impl Reachability {
         self.lock().verdict(row).cloned()
     }
 
+    /// Whether the vendor sends heartbeats, but has been neither reached nor declared unreachable in this term.
+    pub(crate) fn is_unchecked(&self, row: &VendorRow, now: Duration) -> bool {
+        let inner = self.lock();
+        let state = inner.vendors.get(&row.vendor);
+        state.is_some_and(|state| !state.reached && now < state.running_until)
+            && expects_connections(row)
+            && inner.verdict(row).is_none()
+    }
+
     /// Whether a stale or dead vendor must keep that state although it is running. `awaits_reports` is true
-    /// while gateways may not have found this leader yet.
+    /// while gateways may not have found this leader, or checked this vendor, yet.
     pub(crate) fn blocks_return(&self, row: &VendorRow, now: Duration, awaits_reports: bool) -> bool {
         let inner = self.lock();
         if inner.verdict(row).is_some() {
@@ -436,6 +449,16 @@ mod tests {
         assert_eq!(leader.gateway_ports(at(100)).addresses, ["g1:1", "g2:1"]);
         leader.report(1, reports[0].clone(), at(110));
         assert_eq!(leader.gateway_ports(at(100) + REPORT_TTL).addresses, ["g2:1"]);
+    }
+
+    #[test]
+    fn running_vendor_is_unchecked_until_reached_or_declared_unreachable() {
+        let is_unchecked = |leader: &Reachability| leader.is_unchecked(&row("a:1"), at(100));
+        assert!(!is_unchecked(&leader([50], &[])));
+        assert!(!is_unchecked(&leader([100], &[report(&[1], &[], 0)])));
+        let failing = leader(0..=100, &[report(&[2], &[1], 10)]);
+        assert!(is_unchecked(&failing));
+        assert!(is_declared(&failing) && !is_unchecked(&failing));
     }
 
     #[test]

@@ -6,13 +6,16 @@
 
 use super::soft_state::SoftState;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use ullage_model::fat::lost_after::{self, Timeouts};
 use ullage_model::fat::moves::Vendors;
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{SessionState, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::SMALL_CLUSTER_VENDORS;
+use ullage_model::limits::{MOVER_INSTANCE, SMALL_CLUSTER_VENDORS};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
+use ullage_protocol::reachability::REACHABILITY_LEVEL;
 
 /// The largest [`Roster::move_scale`].
 const MOVE_SCALE_MAX: usize = 16;
@@ -29,6 +32,10 @@ pub(crate) struct Roster {
     pub(crate) revoked: Vec<VendorId>,
     /// Vendors that cannot return to service until a gateway has reached them.
     pub(crate) unreachable: Vec<VendorId>,
+    /// Stale or dead vendors that send heartbeats and await their first check in this term. A previous leader may
+    /// have found them unreachable.
+    pub(crate) unchecked: Vec<VendorId>,
+    pub(crate) has_reporting_gateways: bool,
     /// Whether a draining vendor still has copies.
     pub(crate) is_draining: bool,
 }
@@ -70,6 +77,23 @@ impl Roster {
         Ok(roster)
     }
 
+    /// Sets `unchecked` and `has_reporting_gateways`, which only a large cluster needs.
+    pub(crate) fn plan_checks(
+        &mut self,
+        rows: &impl Read,
+        soft: &SoftState,
+        now: Duration,
+    ) -> Result<(), StoreError> {
+        let all = self.vendors.all.iter().map(|view| &view.row);
+        self.unchecked = all
+            .filter(|row| matches!(row.state, VendorState::Stale | VendorState::Dead))
+            .filter(|row| soft.reachability.is_unchecked(row, now))
+            .map(|row| row.vendor)
+            .collect();
+        self.has_reporting_gateways = has_reporting_gateways(rows)?;
+        Ok(())
+    }
+
     /// Returns the number of vendors that are not revoked.
     pub(crate) fn admitted(&self) -> usize {
         self.vendors.all.len() - self.revoked.len()
@@ -81,4 +105,14 @@ impl Roster {
             .div_ceil(SMALL_CLUSTER_VENDORS)
             .clamp(1, MOVE_SCALE_MAX)
     }
+}
+
+/// Whether any gateway checks which vendors it can connect to.
+pub(crate) fn has_reporting_gateways(rows: &impl Read) -> Result<bool, StoreError> {
+    let level = query::cluster(rows)?.map_or(0, |row| row.format_level);
+    let mut sessions = query::sessions(rows)?.into_iter();
+    // Instance 0 is a gateway in this process, whose vendors need no network.
+    let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
+    Ok(level >= REACHABILITY_LEVEL
+        && sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
 }

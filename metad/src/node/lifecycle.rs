@@ -130,6 +130,7 @@ impl Metad {
             allocation: Mutex::default(),
             kek: Mutex::default(),
             long_queries: Arc::new(Semaphore::new(LONG_QUERIES_MAX)),
+            comparisons: Default::default(),
             task_states: TaskStates::default(),
             lacks_quorum: AtomicBool::new(false),
             wake: Notify::new(),

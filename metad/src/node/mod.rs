@@ -1,6 +1,7 @@
 //! One metadata node: its Raft group, the leader's state while it is the leader, and the limits that its
 //! calls share. The calls themselves are in [`crate::service`], which also starts the node.
 
+mod comparisons;
 mod lifecycle;
 mod roster;
 mod take_over;
@@ -83,6 +84,7 @@ pub struct Metad {
     allocation: Mutex<()>,
     kek: Mutex<()>,
     long_queries: Arc<Semaphore>,
+    pub(crate) comparisons: comparisons::Comparisons,
     /// The progress of the leader's background tasks.
     pub(crate) task_states: TaskStates,
     /// This node has seen no sign of a quorum for several seconds.

@@ -39,8 +39,11 @@ impl Metad {
         }
         let (leadership, timeouts) = (Arc::clone(leadership), self.config.vendor_timeouts());
         let heartbeat = Duration::from_millis(self.config.heartbeat_ms);
+        let now = self.clock().now();
         let refresh = move || {
-            let roster = Roster::read(&state.snapshot(), &leadership.soft, timeouts)?;
+            let rows = state.snapshot();
+            let mut roster = Roster::read(&rows, &leadership.soft, timeouts)?;
+            roster.plan_checks(&rows, &leadership.soft, now)?;
             leadership
                 .soft
                 .set_heartbeat_stretch(pacing::heartbeat_stretch(roster.admitted(), heartbeat));

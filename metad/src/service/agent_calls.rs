@@ -14,7 +14,7 @@ use super::member_calls::is_signed;
 use super::unavailable;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
-use crate::leader::pacing::jittered_ms;
+use crate::leader::pacing::{self, jittered_ms};
 use crate::leader::soft_state::DeletionOrderPosition;
 use crate::node::Metad;
 use std::collections::BTreeMap;
@@ -134,15 +134,15 @@ impl Metad {
         leadership.moves.lock().heartbeat(&heartbeat, self.clock().now());
         let offline = row.state != VendorState::Healthy;
         let mut all_accepted = true;
-        // An agent before format level 7 does not call when it lacks an address, so it keeps the short interval.
-        let may_wait =
-            heartbeat.rebuilds.is_some() && !(offline || heartbeat.leaving || heartbeat.is_unready);
+        let awaits_check = self.awaits_check(&leadership, &row)?;
+        let may_wait = pacing::may_wait(&heartbeat) && (!offline || awaits_check);
+        let needs_all_peers = heartbeat.rebuilds.is_none();
         if let Some(devices) = self.devices_to_commit(&leadership, &row, &heartbeat)? {
             all_accepted &= self
                 .propose_from_report(vendor, Command::UpdateDevices { vendor, devices })
                 .await?;
         }
-        if offline && steady && !self.awaits_check(&leadership, &row)? {
+        if offline && steady && !awaits_check {
             tracing::info!(%vendor, name = row.name, "vendor is back online");
             let state = VendorState::Healthy;
             all_accepted &= self
@@ -193,7 +193,7 @@ impl Metad {
                 &leadership,
                 (&row, has_missing_device),
                 &heartbeat.traffic,
-                heartbeat.directory,
+                (heartbeat.directory, needs_all_peers),
             )
             .await?;
         if heartbeat.quarantined.copies > 0 {
@@ -301,12 +301,17 @@ impl Metad {
     /// Compares a range of a vendor's local FAT with the FAT.
     ///
     /// # Errors
-    /// Fails if the vendor is unknown or revoked, the read cannot be confirmed, or the store fails.
+    /// Fails if the vendor is unknown or revoked, the read cannot be confirmed, too many comparisons are
+    /// waiting, or the store fails.
     pub async fn compare(&self, request: CompareRequest) -> Result<CompareReply, MetadError> {
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;
-        self.offload(move || query::compare(&state.snapshot(), &request).map_err(unavailable))
-            .await?
+        let permit = self.comparisons.acquire().await?;
+        let compare = move || {
+            let _permit = permit;
+            query::compare(&state.snapshot(), &request).map_err(unavailable)
+        };
+        self.offload(compare).await?
     }
 
     /// Records the vendor's software release if it has changed.
@@ -425,7 +430,7 @@ impl Metad {
         leadership: &Leadership,
         (row, has_missing_device): (&VendorRow, bool),
         traffic: &TrafficReport,
-        known: u64,
+        (known, needs_all_peers): (u64, bool),
     ) -> Result<(HeartbeatReply, bool), MetadError> {
         let vendor = row.vendor;
         let shared = self.shared_heartbeat_state(leadership).await?;
@@ -451,8 +456,8 @@ impl Metad {
             deletions.len() == COPIES_PER_BATCH && !has_missing_device || close.len() == CLOSES_PER_REPLY;
         let send = leadership.moves.orders(vendor);
         let rebuild = leadership.moves.rebuild_orders(vendor);
-        let directory =
-            directory_for(&rows, &common, row, traffic, (&send, &rebuild)).map_err(unavailable)?;
+        let directory = directory_for(&rows, &common, row, traffic, (&send, &rebuild), needs_all_peers)
+            .map_err(unavailable)?;
         let reply = HeartbeatReply {
             epoch: common.incarnation.epoch,
             term: leadership.term,

@@ -14,6 +14,9 @@ use ullage_protocol::reachability::expects_connections;
 
 /// No gateway uses an unreachable vendor, so each gets this many to check. They rotate once per session TTL.
 const UNREACHABLE_PER_GATEWAY: usize = 32;
+/// Thousands of vendors may return at once, and most pass their first check quickly. These do not rotate, because
+/// each leaves the list when it is reached or declared unreachable.
+const UNCHECKED_PER_GATEWAY: usize = 1024;
 /// Healthy vendors that every gateway also checks, so that the leader can distinguish an isolated gateway from
 /// one that knows only unreachable vendors.
 const REFERENCE_VENDORS: usize = 2;
@@ -43,9 +46,9 @@ pub(super) fn select(
                         .map(|(vendor, _)| vendor),
                 );
             }
-            let mut groups = roster.unreachable.chunks(UNREACHABLE_PER_GATEWAY);
-            let turn = session.0.wrapping_add(roster.vendors.now.0 / SESSION_MS) % groups.len().max(1) as u64;
-            ids.extend(groups.nth(usize::try_from(turn).unwrap_or(0)).unwrap_or_default());
+            let turn = session.0.wrapping_add(roster.vendors.now.0 / SESSION_MS);
+            ids.extend(group(&roster.unreachable, UNREACHABLE_PER_GATEWAY, turn));
+            ids.extend(group(&roster.unchecked, UNCHECKED_PER_GATEWAY, session.0));
             if !ids.is_empty() {
                 let all = roster.vendors.all.iter().map(|view| &view.row);
                 let listening = all.filter(|row| {
@@ -78,6 +81,15 @@ pub(super) fn select(
         is_partial: true,
         revoked,
     })
+}
+
+/// Splits `vendors` into groups of `size`, and returns the one that `turn` selects.
+fn group(vendors: &[VendorId], size: usize, turn: u64) -> &[VendorId] {
+    let mut groups = vendors.chunks(size);
+    let index = turn % groups.len().max(1) as u64;
+    groups
+        .nth(usize::try_from(index).unwrap_or(0))
+        .unwrap_or_default()
 }
 
 /// Below format level 7, the next leader may not support lookups. For a class with a latency constraint, a

@@ -3,20 +3,19 @@
 
 use super::unavailable;
 use crate::leader::leadership::Leadership;
+use crate::leader::roster::has_reporting_gateways;
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::prices;
 use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
-use ullage_model::fat::rows::{SessionState, VendorRow, VendorState};
+use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::rejection::Rejection;
-use ullage_model::store::StoreError;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::outbound::OUTBOUND_ONLY_LEVEL;
-use ullage_protocol::reachability::{REACHABILITY_LEVEL, ReachabilityReport};
+use ullage_protocol::reachability::ReachabilityReport;
 
 /// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a
 /// check.
@@ -56,8 +55,14 @@ impl Metad {
             return Ok(false);
         }
         let now = self.clock().now();
-        let awaits_reports = now.saturating_sub(leadership.since) < FIRST_REPORTS_TIMEOUT
-            && self.has_reporting_gateways().map_err(unavailable)?;
+        let awaits_reports = match leadership.roster() {
+            // The gateways of a large cluster check a vendor only when its turn comes.
+            Some(roster) => roster.has_reporting_gateways,
+            None => {
+                now.saturating_sub(leadership.since) < FIRST_REPORTS_TIMEOUT
+                    && has_reporting_gateways(&self.stale().snapshot()).map_err(unavailable)?
+            }
+        };
         let reachability = &leadership.soft.reachability;
         Ok(reachability.blocks_return(row, now, awaits_reports))
     }
@@ -123,16 +128,6 @@ impl Metad {
             vendors.retain(|(row, _)| leadership.soft.reachability.verdict(row).is_none());
         }
         vendors
-    }
-
-    fn has_reporting_gateways(&self) -> Result<bool, StoreError> {
-        let state = self.stale();
-        let level = query::cluster(&**state)?.map_or(0, |row| row.format_level);
-        let mut sessions = query::sessions(&**state)?.into_iter();
-        // Instance 0 is a gateway in this process, whose vendors need no network.
-        let is_remote = |instance| instance != 0 && instance != MOVER_INSTANCE;
-        Ok(level >= REACHABILITY_LEVEL
-            && sessions.any(|row| row.state == SessionState::Live && is_remote(row.instance)))
     }
 }
 

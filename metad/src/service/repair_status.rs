@@ -82,7 +82,7 @@ impl Metad {
             // A separate statement, so that the lock is released before the health checks take it.
             let waiting = leadership.moves.lock().waiting.clone();
             // A large cluster is too expensive to evaluate for each request.
-            let health = match leadership.roster().and(leadership.health.last_report()) {
+            let health = match leadership.roster().and(leadership.health.current_report(counts)) {
                 Some(report) => Arc::unwrap_or_clone(report),
                 None => self.evaluate_health(leadership, &rows)?,
             };

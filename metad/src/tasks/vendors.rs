@@ -3,14 +3,12 @@
 use super::vendor_pages::VendorPages;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
+use crate::leader::pacing::RECONNECT_STRETCHES;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{lost_after, query};
 use ullage_protocol::link::ALLOWANCE_MAX;
-
-/// After an election, thousands of vendors may have to reconnect. They get this multiple of the heartbeat stretch.
-const RECONNECT_STRETCHES: u32 = 3;
 
 /// Updates the state of vendors from which this leader has received no heartbeat for long enough in its own
 /// term. A dead vendor is declared lost, and its chunks are re-replicated, once the configured timeout has

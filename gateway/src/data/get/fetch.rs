@@ -31,12 +31,13 @@ use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow};
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::{LocateSource, SpanLocation};
@@ -46,6 +47,8 @@ use ullage_protocol::frames::BlobKey;
 
 /// How often a segment checks its requests and its position in the queue.
 pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
+/// How long a segment waits for the lookup of vendors that it can be read without.
+const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A range of frames of one chunk that is fetched as a unit.
 #[derive(Clone, Debug)]
@@ -84,9 +87,43 @@ pub(super) fn run_index(frame: u64) -> u64 {
     frame * FRAME_BYTES / SEGMENT_BYTES.1
 }
 
-async fn use_holders(session: &Session, chunk: &ChunkRow) -> Result<bool, Error> {
+/// Looks up the vendors of `chunk` that a partial view lacks. If the known ones suffice, the lookup may fail, so
+/// that the read continues during an outage of the metadata service.
+async fn use_holders(session: &Session, chunk: &ChunkRow) -> Result<(), Error> {
+    let view = session.view();
+    if !view.is_partial {
+        return Ok(());
+    }
+    let known: Vec<&CopyKind> = chunk
+        .copies
+        .iter()
+        .filter(|copy| copy.state.is_readable() && view.state(copy.vendor) == VendorState::Healthy)
+        .map(|copy| &copy.kind)
+        .collect();
     let vendors: Vec<VendorId> = chunk.copies.iter().map(|copy| copy.vendor).collect();
-    session.use_vendors(&vendors).await
+    if !is_readable_from(&known, chunk.shape().map(|shape| shape.data_shards)) {
+        return session.use_vendors(&vendors).await.map(drop);
+    }
+    let result = tokio::time::timeout(OPTIONAL_LOOKUP_TIMEOUT, session.use_vendors(&vendors)).await;
+    if !matches!(result, Ok(Ok(_))) {
+        tracing::debug!(
+            ?result,
+            "cannot look up a chunk's vendors; reading from the known ones"
+        );
+    }
+    Ok(())
+}
+
+/// `data_shards` is `None` for a replicated chunk.
+fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
+    let Some(needed) = data_shards else {
+        return copies.contains(&&CopyKind::Whole);
+    };
+    let shards = copies.iter().filter_map(|kind| match kind {
+        CopyKind::Shard(shard) => Some(*shard),
+        CopyKind::Whole | CopyKind::Superseded(_) => None,
+    });
+    shards.collect::<BTreeSet<_>>().len() >= usize::from(needed)
 }
 
 /// Fetches a segment, and looks up its location again if no copy can be read. `stripe_memory` is given
@@ -484,5 +521,19 @@ impl<'a> FetchAttempt<'a> {
         // `None` sorts first, followed by the reason that needs the budget, so the minimum is the weakest
         // reason.
         self.transfers.iter().map(reason).min().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CopyKind::{Shard, Whole};
+    use super::is_readable_from;
+
+    #[test]
+    fn lookup_is_optional_with_one_copy_or_enough_distinct_shards() {
+        assert!(is_readable_from(&[&Whole], None));
+        assert!(!is_readable_from(&[], None));
+        assert!(is_readable_from(&[&Shard(0), &Shard(2)], Some(2)));
+        assert!(!is_readable_from(&[&Shard(0), &Shard(0)], Some(2)));
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use ullage_model::fat::offline::Offline;
+use ullage_model::fat::rows::ChunkCounts;
 use ullage_model::health::{Finding, HealthReport, Unreadable};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
@@ -25,6 +26,8 @@ pub(crate) struct HealthState {
     pub(crate) started: Instant,
     /// The last periodic evaluation; `None` during the warm-up.
     report: watch::Sender<Option<Arc<HealthReport>>>,
+    /// When that evaluation expires for status requests, and the chunk counts that it saw.
+    validity: Mutex<Option<(Instant, ChunkCounts)>>,
     /// The findings of that evaluation, for heartbeat responses.
     by_vendor: Mutex<BTreeMap<VendorId, Vec<Finding>>>,
     pub(crate) unreadable: Mutex<UnreadableScan>,
@@ -42,6 +45,7 @@ impl Default for HealthState {
         Self {
             started: Instant::now(),
             report: watch::Sender::new(None),
+            validity: Mutex::default(),
             by_vendor: Mutex::default(),
             unreadable: Mutex::default(),
             classes: Mutex::default(),
@@ -72,7 +76,7 @@ impl HealthState {
         }
     }
 
-    pub(crate) fn publish(&self, report: HealthReport) {
+    pub(crate) fn publish(&self, report: HealthReport, counts: ChunkCounts, ttl: Duration) {
         let mut by_vendor: BTreeMap<VendorId, Vec<Finding>> = BTreeMap::new();
         for finding in &report.findings {
             if let Some(vendor) = finding.subject.vendor() {
@@ -81,6 +85,15 @@ impl HealthState {
         }
         *lock(&self.by_vendor) = by_vendor;
         self.report.send_replace(Some(Arc::new(report)));
+        *lock(&self.validity) = Some((Instant::now() + ttl, counts));
+    }
+
+    /// Returns the last report, unless it has expired or a count of unhealthy chunks has since left or reached zero.
+    pub(crate) fn current_report(&self, counts: ChunkCounts) -> Option<Arc<HealthReport>> {
+        let (expires, evaluated) = (*lock(&self.validity))?;
+        let problems = |it: ChunkCounts| [it.misplaced, it.degraded, it.last, it.lost].map(|count| count > 0);
+        self.last_report()
+            .filter(|_| Instant::now() < expires && problems(evaluated) == problems(counts))
     }
 
     pub(crate) fn last_report(&self) -> Option<Arc<HealthReport>> {
@@ -119,5 +132,20 @@ impl HealthState {
             (search.evidence(class), search.is_undecided())
         };
         evidence.map_or(Ok(is_undecided), |evidence| evidence.uses(rows, class))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{ChunkCounts, Duration, HealthReport, HealthState};
+
+    #[test]
+    fn report_is_not_reused_once_expired_or_contradicted_by_chunk_counts() {
+        let (state, counts) = (HealthState::default(), ChunkCounts::default());
+        state.publish(HealthReport::default(), counts, Duration::from_secs(1000));
+        assert!(state.current_report(ChunkCounts { full: 1, ..counts }).is_some());
+        assert!(state.current_report(ChunkCounts { last: 1, ..counts }).is_none());
+        state.publish(HealthReport::default(), counts, Duration::ZERO);
+        assert!(state.current_report(counts).is_none());
     }
 }

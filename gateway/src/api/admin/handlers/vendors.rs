@@ -6,8 +6,8 @@ use futures::StreamExt as _;
 use ullage_admin_api::vendors::{
     Invitation, InviteVendor, ListVendors, RevokeVendor, RevokedVendor, Vendor, VendorReports,
 };
-use ullage_model::fat::rows::Terms;
-use ullage_model::limits::{INVITE_MS_MAX, SMALL_CLUSTER_VENDORS};
+use ullage_model::fat::rows::{Terms, VendorState};
+use ullage_model::limits::{INVITE_MS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
 use ullage_protocol::enrol::INVITE_MS_DEFAULT;
 
 /// Maximum number of vendors that are queried concurrently for their device paths.
@@ -20,17 +20,22 @@ pub(super) const HANDLERS: &[Handler] = &[
 ];
 
 async fn list(call: &Call, request: ListVendors) -> Result<Vec<Vendor>> {
-    let rows = call.store.vendors().await?.into_iter();
+    let rows = call.store.vendors().await?;
     let reports = &VendorReports {
         repair: call.store.repair_status().await.ok(),
         now: call.store.status().await?.cluster_time,
         increases: call.store.prices().await?.increases,
         trust: call.store.vendors_trust().await?,
     };
+    let admitted = rows
+        .iter()
+        .filter(|(row, _)| row.state != VendorState::Revoked)
+        .count();
+    // Earlier releases returned the paths at every size that they supported.
     let with_paths = request
         .device_paths
-        .unwrap_or(rows.len() <= SMALL_CLUSTER_VENDORS);
-    let vendors = rows.map(|(row, spaces)| async move {
+        .unwrap_or(admitted as u64 <= VENDORS_MAX_BEFORE_LEVEL_7);
+    let vendors = rows.into_iter().map(|(row, spaces)| async move {
         let paths = match with_paths {
             true => call.local_fats.device_paths(row.vendor).await,
             false => Vec::new(),
