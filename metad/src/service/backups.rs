@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use std::io;
 use tokio::sync::mpsc;
-use ullage_model::fat::query;
+use ullage_model::fat::{cluster_ca, query};
 use ullage_protocol::metad::MetadError;
 
 /// Number of blocks that are produced ahead of the consumer.
@@ -101,6 +101,9 @@ fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, Me
     let cluster = query::cluster(rows).map_err(unavailable)?;
     let cluster = cluster.ok_or_else(|| unavailable("the cluster has not been created yet"))?;
     let founded_ms = query::incarnation(rows).map_err(unavailable)?.founded;
+    // This node's own CA follows a rotation a moment after the stored one.
+    let stored = cluster_ca::get(rows).map_err(unavailable)?;
+    let ca = ca.map(|own| stored.map_or(own, |row| row.current.0));
     Ok(Header::new(
         &cluster,
         founded_ms,
