@@ -87,6 +87,14 @@ export interface AuditCounts {
   wrong: number;
 }
 
+/** The progress of a continuous backup. */
+export interface BackupProgress {
+  /** Whether the last attempt to take a full backup, or to delete expired files, failed. */
+  failing: boolean;
+  /** The backup can restore the writes up to this time, in milliseconds since 1970. */
+  time_ms: number;
+}
+
 /** A bucket with its usage. */
 export interface Bucket {
   /** The plaintext bytes of all versions. */
@@ -1965,6 +1973,22 @@ export interface Routes {
   /** Records that a backup is complete, so that its age can be monitored */
   "POST /v1/backup": {
     body: CompletedBackup;
+    response: RecordedBackup;
+  };
+  /** Returns one segment of the committed log, or an empty body if the log does not have the requested entries */
+  "GET /v1/backup/log": {
+    query: {
+      after?: number;
+    };
+    response: unknown;
+  };
+  /** Stops monitoring the continuous backup until it reports progress again */
+  "DELETE /v1/backup/progress": {
+    response: RecordedBackup;
+  };
+  /** Records the progress of the continuous backup, so that its lag can be monitored */
+  "PUT /v1/backup/progress": {
+    body: BackupProgress;
     response: RecordedBackup;
   };
   /** Lists all buckets with their usage */

@@ -16,7 +16,10 @@ def problems(chart: Chart, everything: Path, readme: Path) -> Iterator[str]:
     """Yields all problems. `everything` is the values file that enables the most features."""
     objects = chart.objects(everything)
     yield from changes_rename_immutable_objects(chart)
-    yield from policies_contain_configured_rules(objects, yaml.safe_load(everything.read_text())["networkPolicy"])
+    policy = yaml.safe_load(everything.read_text())["networkPolicy"]
+    for restores in (False, True):
+        rendered = chart.objects(everything, values={"restore": {"enabled": restores}})
+        yield from policies_contain_configured_rules(rendered, policy, restores)
     yield from ingress_publishes_only_console(objects)
     yield from pods_use_service_account(objects)
     yield from replicas_prefer_distinct_hosts(chart)
@@ -47,11 +50,12 @@ def changes_rename_immutable_objects(chart: Chart) -> Iterator[str]:
     yield from (f"{name_of(job)}: the name is too long" for job in of_kind(longest, "Job") if len(job["metadata"]["name"]) > 63)
 
 
-def policies_contain_configured_rules(objects: list[Object], values: Object) -> Iterator[str]:
-    for suffix in ("metad", "vendor", "gateway", "jobs"):
+def policies_contain_configured_rules(objects: list[Object], values: Object, restores: bool) -> Iterator[str]:
+    expected = {"metad": "jobs" if restores else None, "vendor": None, "gateway": "gateway", "jobs": "jobs", "backup": "jobs"}
+    for suffix, rules in expected.items():
         egress = named(objects, "NetworkPolicy", suffix)["spec"]["egress"]
         for value in ("gateway", "jobs"):
-            if (values[f"{value}Egress"][0] in egress) != (suffix == value) or {} in egress:
+            if (values[f"{value}Egress"][0] in egress) != (rules == value) or {} in egress:
                 yield f"the {suffix} policy has the wrong egress rules: {egress}"
     ingress = named(objects, "NetworkPolicy", "gateway")["spec"]["ingress"]
     if [rule["ports"] for rule in ingress if values["consoleFrom"][0] in rule.get("from", [])] != [[{"port": 9001}]]:

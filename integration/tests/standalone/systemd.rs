@@ -40,7 +40,7 @@ fn units_use_no_specifier_except_unit_name() -> anyhow::Result<()> {
             units.push(path.to_owned())
         });
     }
-    assert_eq!(units.len(), 6);
+    assert_eq!(units.len(), 7);
     for unit in units {
         let text = std::fs::read_to_string(&unit)?;
         for line in text.lines().filter(|line| !line.starts_with('#')) {

@@ -96,8 +96,8 @@ fn full_backup(inputs: &Inputs<'_, impl Read>) -> Result<Option<Finding>, StoreE
         }
         Some(_) => return Ok(None),
     };
-    let next_step = "Run `ullage admin backup DIRECTORY --follow` as a service, with a directory that does not fail \
-        together with the metadata nodes.";
+    let next_step = "Run `ullage admin backup DIRECTORY --keep 14` every night, with a directory that does not fail \
+        together with the metadata nodes. To back up continuously, add --follow and run it as a service.";
     Ok(Some(Finding::new(code, Subject::Cluster, cause, next_step)))
 }
 
