@@ -1477,6 +1477,26 @@ export interface ScrubbedDevice {
   total_bytes: number;
 }
 
+/** The cluster's CAs, and the services that use them. */
+export interface SecretRotation {
+  /** The SHA-256 fingerprint of the current CA. */
+  ca: string;
+  /** The new CA, from the start of a rotation until the current one is retired. */
+  next_ca: string | null;
+  /** The retired CAs, oldest first. */
+  retired_cas: string[];
+  /** All metadata nodes and gateways, and the vendors that have not completed the last step of a rotation. */
+  services: ServiceCa[];
+  /** The number of vendors that have not been removed. */
+  vendors: number;
+}
+
+/** The options of a step of the rotation. */
+export interface SecretRotationOptions {
+  /** Proceeds although gateways or vendors have not reported the new CA. */
+  force?: boolean;
+}
+
 /** One selection of vendors, for a write or a move. */
 export interface SelectionExplanation {
   /** The name of the move's destination, or null for the write. */
@@ -1485,6 +1505,18 @@ export interface SelectionExplanation {
   others: Record<string, number>;
   /** The candidate vendors whose evaluation was recorded. */
   weighed: CandidateExplanation[];
+}
+
+/** The CAs that one service uses. */
+export interface ServiceCa {
+  /** `metad`, `gateway` or `vendor`. */
+  kind: string;
+  /** Its name or address. */
+  name: string;
+  /** Whether it has reported to the leader recently. */
+  online: boolean;
+  /** `old`, `both`, `latest`, `retired_in_file` if it was started with a secret that it no longer accepts, or `unknown`. */
+  uses: string;
 }
 
 /** A vendor's usage of one device class on one day, or in the part of a day with one price and one owner. */
@@ -2303,6 +2335,20 @@ export interface Routes {
   "PUT /v1/reservations/{reservation}": {
     body: Extension;
     response: Reservation;
+  };
+  /** Returns the cluster's CA and the progress of a rotation of the cluster secret */
+  "GET /v1/secret": {
+    response: SecretRotation;
+  };
+  /** Stops accepting the old cluster secret */
+  "POST /v1/secret/retire": {
+    body?: SecretRotationOptions;
+    response: SecretRotation;
+  };
+  /** Starts issuing certificates under the new cluster secret to the vendors */
+  "POST /v1/secret/rotate": {
+    body?: SecretRotationOptions;
+    response: SecretRotation;
   };
   /** Lists the vendors' daily ledger entries */
   "GET /v1/settlement": {
