@@ -63,11 +63,12 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         admin_listen: format!("0.0.0.0:{}", PORT + 1),
         peers: addresses,
         // Unused, because the CA is passed in directly.
-        restore_after_rotation: false,
         cluster_secret_file: PathBuf::new(),
         join_key_file: None,
         restore_from: None,
+        restore_after_rotation: false,
         lifecycle_day_ms: None,
+        metadata_memory: None,
         raft: RaftSection {
             snapshot_after_bytes: Some(host.plan.log_bytes.0),
             keep_log_bytes: Some(host.plan.log_bytes.1),

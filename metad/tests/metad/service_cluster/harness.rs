@@ -86,11 +86,12 @@ impl Cluster {
             advertise: None,
             admin_listen: self.addresses[at].replace(":9310", ":9311"),
             peers: self.addresses.clone(),
-            restore_after_rotation: false,
             cluster_secret_file: "unused".into(),
             join_key_file: self.join_key.clone(),
             restore_from: None,
+            restore_after_rotation: false,
             lifecycle_day_ms: None,
+            metadata_memory: None,
             // Tests rely on the leader not changing, even if a sync takes seconds.
             raft: RaftSection {
                 election_min_ms: Some(2_000),
