@@ -241,16 +241,13 @@ fn missing(
     let mut wanted = Vec::new();
     for (at, file) in files.iter().enumerate() {
         let at = u32::try_from(at).map_err(|_| receive_error("the snapshot has too many files"))?;
+        let is_intact = || Ok::<_, Error>(checksums.of(incoming.path(), &file.name)? == file.blake3);
         match existing.get(&file.name).copied() {
             // An empty file must be created here, because no data will arrive for it.
             None if file.bytes == 0 => incoming.write(&file.name, 0, &[])?,
             None => wanted.push((at, 0)),
             Some(length) if length < file.bytes => wanted.push((at, length)),
-            Some(length)
-                if length == file.bytes && checksums.of(incoming.path(), &file.name)? == file.blake3 =>
-            {
-                ()
-            }
+            Some(length) if length == file.bytes && is_intact()? => (),
             Some(_) => {
                 incoming.remove(&file.name)?;
                 wanted.push((at, 0));

@@ -86,13 +86,14 @@ impl Cluster {
             advertise: None,
             admin_listen: self.addresses[at].replace(":9310", ":9311"),
             peers: self.addresses.clone(),
-            restore_after_rotation: false,
             cluster_secret_file: "unused".into(),
             join_key_file: self.join_key.clone(),
             restore_from: None,
             restore_until: None,
             restore_key_file: None,
+            restore_after_rotation: false,
             lifecycle_day_ms: None,
+            metadata_memory: None,
             // Tests rely on the leader not changing, even if a sync takes seconds.
             raft: RaftSection {
                 election_min_ms: Some(2_000),
@@ -100,6 +101,7 @@ impl Cluster {
                 ..RaftSection::default()
             },
             vendors: VendorsSection {
+                metrics_limit: None,
                 heartbeat_ms: Some(200),
                 stale_ms: Some(60_000),
                 dead_ms: Some(120_000),
