@@ -91,7 +91,7 @@ export interface AuditCounts {
 export interface BackupProgress {
   /** Whether the last attempt to take a full backup, or to delete expired files, failed. */
   failing: boolean;
-  /** The backup can restore the writes up to this time, in milliseconds since 1970. */
+  /** The backup can restore the writes up to this time, in milliseconds since 1970. It is 0 if no full backup has succeeded. */
   time_ms: number;
 }
 
