@@ -272,7 +272,7 @@ impl Catalog {
         let singles = self.singles.iter().map(|(time_ms, _)| time_ms + 1000);
         match self.fulls.iter().map(|full| full.time_ms).chain(singles).min() {
             Some(oldest_ms) => format!(
-                "no full backup precedes the requested time or the stored log; the oldest restores {}",
+                "no full backup precedes the requested time or the stored log; the earliest time that can be restored is {}",
                 date(oldest_ms)
             ),
             None => "it contains log segments, but no complete full backup".to_owned(),

@@ -116,6 +116,15 @@ impl Encryptor {
     }
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("the backup is encrypted; set restore_key_file (for `ullage admin backup`, --key-file)")]
+struct MissingKey;
+
+/// Whether [`decrypt`] failed because it was given no key.
+pub fn is_missing_key(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|cause| cause.is::<MissingKey>())
+}
+
 /// Returns the plaintext of `input`. Damage and a wrong key are reported as [`ErrorKind::InvalidData`].
 ///
 /// With a key, an unencrypted file is rejected, because forging one takes only write access to the place.
@@ -124,11 +133,7 @@ pub fn decrypt(mut input: Box<dyn Read>, key: Option<&BackupKey>) -> io::Result<
     let (rest, key) = match (start.strip_prefix(FIRST_LINE), key) {
         (Some(rest), Some(key)) => (rest, key),
         (None, None) => return Ok(Box::new(Cursor::new(start).chain(input))),
-        (Some(_), None) => {
-            return Err(invalid(
-                "the backup is encrypted; set restore_key_file (for `ullage admin backup`, --key-file)",
-            ));
-        }
+        (Some(_), None) => return Err(io::Error::new(ErrorKind::InvalidData, MissingKey)),
         (None, Some(_)) => {
             return Err(invalid(
                 "a key was given, but this file is not encrypted, or its start is damaged",
@@ -139,7 +144,9 @@ pub fn decrypt(mut input: Box<dyn Read>, key: Option<&BackupKey>) -> io::Result<
         .split_at_checked(KEY_ID_BYTES)
         .ok_or_else(|| invalid("the backup is truncated"))?;
     if id != key.id() {
-        return Err(invalid("the backup was encrypted with another key"));
+        return Err(invalid(
+            "the backup was encrypted with another key; use the key that was configured when it was taken",
+        ));
     }
     Ok(Box::new(Decryptor {
         input,

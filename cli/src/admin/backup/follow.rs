@@ -13,7 +13,7 @@ use super::full::IncomingBackup;
 use crate::admin::client::Client;
 use crate::admin::interrupt::Interrupts;
 use crate::backups::catalog::{ChainFile, Timeline};
-use crate::backups::encryption::{BackupKey, Encryptor};
+use crate::backups::encryption::{BackupKey, Encryptor, is_missing_key};
 use crate::backups::place::{IDLE_TIMEOUT, Place};
 use crate::backups::source::Files;
 use crate::{BadConfiguration, format_error_chain};
@@ -81,7 +81,7 @@ struct Follower<'a> {
     stop: CancellationToken,
 }
 
-/// Runs until it receives a signal, or finds that the place belongs to another cluster.
+/// Runs until it receives a signal, or finds that the place belongs to another cluster or needs a key.
 pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()> {
     let follower = Follower {
         client,
@@ -291,6 +291,10 @@ impl Follower<'_> {
             };
             match tokio::task::spawn_blocking(check).await? {
                 Ok(()) => {}
+                Err(BackupError::Io(error)) if is_missing_key(&error) => bail!(BadConfiguration(format!(
+                    "the backups in {} are encrypted. Add --key-file, or use another place for unencrypted backups",
+                    self.place
+                ))),
                 Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
                     bail!("cannot read {file}: {error}")
                 }

@@ -47,7 +47,11 @@ pub(super) fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
     });
     runtime.shutdown_background();
     let facts = facts.with_context(|| options.place.display().to_string())?;
-    out.report(&facts, "", &Table::facts(&facts), "\nThe backup is intact.\n")
+    let conclusion = match scratch {
+        Some(_) => "\nThe files that restore this time are intact. Use --until to check an earlier time.\n",
+        None => "\nThe backup is intact.\n",
+    };
+    out.report(&facts, "", &Table::facts(&facts), conclusion)
 }
 
 fn create_scratch(options: &Options) -> anyhow::Result<TempDir> {

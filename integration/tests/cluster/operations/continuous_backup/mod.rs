@@ -89,7 +89,7 @@ async fn restore_until_returns_to_an_earlier_state_and_abandons_the_rest() -> an
     let _follower = follow(&store, &place, &[])?;
     backed_up(&store).await?;
     let (abandoned, before_restore) = (place.verify(&[])?, now()?.iso8601());
-    place.expect_rejection(&["--until", "yesterday"], "the oldest restores")?;
+    place.expect_rejection(&["--until", "yesterday"], "the earliest time")?;
     place.expect_rejection(&["--until", "2999-01-01 12:00"], "in the future")?;
 
     let setting = format!("\nrestore_until = {until}\npeers = ");
@@ -149,6 +149,13 @@ async fn torn_damaged_and_missing_segments_are_named() -> anyhow::Result<()> {
         fs::write(victim, bytes)?;
         ensure!(place.verify(&[])?["segments"].as_u64() >= Some(2));
     }
+    // A forgotten key must not switch the backup to plaintext.
+    let key_file = place.key_file.take();
+    let mut keyless = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    assert_eq!(keyless.wait_exit(TIMEOUT).await?.code(), Some(2));
+    wait_for_log(&keyless, "Add --key-file").await?;
+    place.key_file = key_file;
+
     let last = place.segments()?.pop().context("no segment")?;
     fs::write(&last, &fs::read(&last)?[..100])?;
     let failure = restore_standalone(&mut store, &place)
