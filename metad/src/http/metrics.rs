@@ -6,6 +6,7 @@ use prometheus::{
     Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
 };
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_protocol::metad::MetadError;
 
@@ -19,7 +20,7 @@ pub struct CallMetrics {
     calls: IntCounterVec,
     /// One histogram per route, resolved in advance so that no call contends for the lock of the whole
     /// vector.
-    seconds: BTreeMap<&'static str, Histogram>,
+    seconds: Arc<BTreeMap<&'static str, Histogram>>,
     pub(super) in_flight: IntGauge,
     pub(super) in_flight_bytes: IntGauge,
     pub(super) not_admitted: IntCounter,
@@ -42,10 +43,12 @@ impl CallMetrics {
                 &["route"],
             )?;
             let metrics = Self {
-                seconds: ROUTES
-                    .iter()
-                    .map(|route| (route.path, seconds.with_label_values(&[route.path])))
-                    .collect(),
+                seconds: Arc::new(
+                    ROUTES
+                        .iter()
+                        .map(|route| (route.path, seconds.with_label_values(&[route.path])))
+                        .collect(),
+                ),
                 calls: IntCounterVec::new(
                     Opts::new(
                         "ullage_metad_calls_total",
