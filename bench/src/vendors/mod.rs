@@ -183,17 +183,28 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<()
     fleet.is_failing_over.store(true, Relaxed);
     let killed = Instant::now();
     cluster.metads[leader].kill()?;
-    goals.and(measure_failover(&fleet, enrolled as u64, killed).await)
+    goals.and(measure_failover(&cluster, &fleet, enrolled as u64, killed).await)
 }
 
-/// Prints how long after the leader was `killed` all `vendors` had a successful heartbeat again.
-async fn measure_failover(fleet: &Fleet, vendors: u64, killed: Instant) -> anyhow::Result<()> {
+/// Prints how long after the leader was `killed` all `vendors` had a successful heartbeat again. Fails if
+/// any was marked offline meanwhile.
+async fn measure_failover(
+    cluster: &Cluster,
+    fleet: &Fleet,
+    vendors: u64,
+    killed: Instant,
+) -> anyhow::Result<()> {
     while fleet.failed_over.load(Relaxed) < vendors && killed.elapsed() < FAILOVER_TIMEOUT {
         tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
     }
     let (back, elapsed) = (fleet.failed_over.load(Relaxed), killed.elapsed());
     println!("leader killed: {back} of {vendors} vendors had a successful heartbeat within {elapsed:.1?}");
     ensure!(back == vendors, "some vendors did not reach the new leader");
+    let mut offline = 0;
+    for node in &cluster.metads {
+        offline += node.daemon.log()?.matches("vendor is unresponsive").count();
+    }
+    ensure!(offline == 0, "vendors were marked offline {offline} times");
     Ok(())
 }
 
@@ -219,6 +230,10 @@ async fn measure(
         anyhow::Ok([
             ("leader cores", processor_time(leader.pid()?)?.as_secs_f64()),
             ("gateway cores", processor_time(gateway.pid()?)?.as_secs_f64()),
+            (
+                "benchmark cores",
+                processor_time(std::process::id())?.as_secs_f64(),
+            ),
             ("gateway probes/s", probes.unwrap_or(0.0)),
             ("CA reports/s", fleet.ca_reports.load(Relaxed) as f64),
             ("heartbeats/s", fleet.heartbeats.load(Relaxed) as f64),

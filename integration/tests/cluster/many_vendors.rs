@@ -2,7 +2,7 @@
 //! numbers.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
@@ -239,7 +239,7 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
         ..Heartbeat::new(unreachable, Vec::new())
     };
     let reply: HeartbeatReply = vendor.call(routes::HEARTBEAT, &heartbeat).await?;
-    assert!((40..=84).contains(&reply.interval_ms), "{reply:?}");
+    assert!((56..=112).contains(&reply.interval_ms), "{reply:?}");
     assert_eq!(reply.directory.context("no directory")?.vendors, []);
     let released: HeartbeatReply = vendor
         .call(routes::HEARTBEAT, &Heartbeat5::from(&heartbeat))
@@ -332,4 +332,41 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
     let reply: RenewSessionReply = gateway.call(routes::SESSION_RENEW, &renewal).await?;
     assert_eq!((reply.is_partial, reply.vendors.len()), (false, IDLE_VENDORS));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_leader_marks_no_vendor_stale_while_vendors_keep_arriving() -> anyhow::Result<()> {
+    let settings = "vendors.heartbeat_ms = 10\nvendors.stale_ms = 500000\nvendors.dead_ms = 550000";
+    let mut cluster = Cluster::start(plan(Vec::new(), settings)).await?;
+    let ids = make_large(&mut cluster, "").await?;
+    cluster.metads[0].kill()?;
+    cluster.metads[0].wrapper = ["env", "ULLAGE_VENDORS_STALE_MS=5000"]
+        .map(str::to_owned)
+        .to_vec();
+    cluster.metads[0].restart().await?;
+    let marked_stale = || {
+        anyhow::Ok(
+            cluster.metads[0]
+                .daemon
+                .log()?
+                .matches("vendor is unresponsive")
+                .count(),
+        )
+    };
+
+    // The arrivals take longer than the timeout.
+    let mut arrivals = tokio::time::interval(Duration::from_millis(200));
+    for &id in &ids[..40] {
+        arrivals.tick().await;
+        Caller::new(&cluster, Some(Identity::Vendor(id)))?
+            .call::<HeartbeatReply>(routes::HEARTBEAT, &Heartbeat::new(id, Vec::new()))
+            .await?;
+    }
+    assert_eq!(marked_stale()?, 0);
+    settle::until(settle::deadline(), async || {
+        let stale = marked_stale()?;
+        ensure!(stale >= IDLE_VENDORS, "only {stale} silent vendors are stale");
+        Ok(())
+    })
+    .await
 }

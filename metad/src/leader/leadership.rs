@@ -7,6 +7,7 @@ use super::ca_reports::CaReports;
 use super::health::{HealthState, lock};
 use super::heartbeat_state::HeartbeatState;
 use super::moves::Moves;
+use super::pacing;
 use super::roster::Roster;
 use super::soft_state::SoftState;
 use std::collections::BTreeSet;
@@ -52,6 +53,15 @@ impl Leadership {
     /// Returns the number of vendors in the roster, or 0 in a small cluster.
     pub(crate) fn roster_size(&self) -> usize {
         self.roster().map_or(0, |roster| roster.vendors.all.len())
+    }
+
+    /// See [`pacing::reconnect_deadline`].
+    pub(crate) fn reconnect_deadline(&self) -> Duration {
+        pacing::reconnect_deadline(
+            self.since,
+            self.soft.last_arrival(),
+            self.soft.heartbeat_stretch(),
+        )
     }
 
     /// Orders a scrub if the proof was wrong, and returns the command that records the outcome.

@@ -3,12 +3,12 @@
 use std::time::Duration;
 use ullage_protocol::agent::{COMPARE_INTERVAL_MS, Heartbeat};
 
-/// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 2,000 heartbeats a second.
-const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(600);
+/// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 1,600 heartbeats a second.
+const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(800);
 /// An agent's cluster time stops 10 s after its last heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(8);
-/// After an election, thousands of vendors may have to reconnect. They get this multiple of the heartbeat stretch.
-pub(crate) const RECONNECT_STRETCHES: u32 = 3;
+/// How long after an election the arrival of a vendor still extends the wait for the others.
+const RECONNECT_MAX: Duration = Duration::from_secs(60);
 /// The time between two passes over all vendors, per vendor.
 const PASS_PER_VENDOR: Duration = Duration::from_micros(300);
 const PASS_MIN: Duration = Duration::from_millis(500);
@@ -23,6 +23,18 @@ pub(crate) fn heartbeat_stretch(vendors: usize, configured: Duration) -> Duratio
     scaled(HEARTBEAT_PER_VENDOR, vendors)
         .min(HEARTBEAT_MAX)
         .saturating_sub(configured)
+}
+
+/// Returns the time before which a new leader does not count any vendor's silence.
+///
+/// Thousands of vendors that reconnect at once delay each other. Marking them stale would add to the load, because
+/// each change is a Raft entry and stale vendors send heartbeats faster. The leader therefore waits while vendors
+/// keep arriving.
+pub(crate) fn reconnect_deadline(elected: Duration, last_arrival: Duration, stretch: Duration) -> Duration {
+    if stretch.is_zero() {
+        return elected;
+    }
+    last_arrival.clamp(elected, elected + RECONNECT_MAX) + stretch
 }
 
 /// Whether the vendor's next heartbeat may be delayed. A vendor that has finished moves or requests an offload is
@@ -65,12 +77,26 @@ fn scaled(per_vendor: Duration, vendors: usize) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use super::{COMPARE_INTERVAL_MS, Duration, compare_delay, heartbeat_stretch, jittered_ms};
+    use super::{
+        COMPARE_INTERVAL_MS, Duration, compare_delay, heartbeat_stretch, jittered_ms, reconnect_deadline,
+    };
 
     #[test]
     fn heartbeats_slow_down_only_with_thousands_of_vendors() {
         let stretch = |vendors| heartbeat_stretch(vendors, Duration::from_secs(1)).as_millis();
-        assert_eq!([10, 1600, 10_000, 32_768].map(stretch), [0, 0, 5000, 7000]);
+        assert_eq!([10, 1250, 5000, 32_768].map(stretch), [0, 0, 3000, 7000]);
+    }
+
+    #[test]
+    fn wait_for_reconnecting_vendors_is_bounded_and_absent_in_small_clusters() {
+        let seconds = Duration::from_secs;
+        let deadline = |(arrival, stretch)| {
+            reconnect_deadline(seconds(100), seconds(arrival), seconds(stretch)).as_secs()
+        };
+        assert_eq!(
+            [(0, 7), (120, 7), (900, 7), (120, 0)].map(deadline),
+            [107, 127, 167, 100]
+        );
     }
 
     #[test]

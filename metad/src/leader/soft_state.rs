@@ -80,6 +80,8 @@ pub struct SoftState {
     vendors: Mutex<BTreeMap<VendorId, LastVendorReport>>,
     /// See [`SoftState::heartbeat_stretch`].
     heartbeat_stretch: Mutex<Duration>,
+    /// See [`SoftState::last_arrival`].
+    last_arrival: Mutex<Duration>,
     /// An index of the reports, because the move planner needs these in every step.
     offload_requests: Mutex<BTreeMap<VendorId, OffloadRequest>>,
     observed: Mutex<BTreeMap<SessionId, u64>>,
@@ -132,6 +134,11 @@ impl SoftState {
         *lock(&self.heartbeat_stretch) = stretch;
     }
 
+    /// Returns the latest time at which a heartbeat was a vendor's first contact with this leader.
+    pub(crate) fn last_arrival(&self) -> Duration {
+        *lock(&self.last_arrival)
+    }
+
     /// Returns [`LastVendorReport::at`] and [`LastVendorReport::allowance`] without copying the report.
     pub(crate) fn last_contact(&self, vendor: VendorId) -> Option<(Duration, Duration)> {
         lock(&self.vendors)
@@ -175,6 +182,9 @@ impl SoftState {
             None => lock(&self.offload_requests).remove(&heartbeat.vendor),
         };
         let before = lock(&self.vendors).insert(heartbeat.vendor, report);
+        if before.is_none() {
+            *lock(&self.last_arrival) = at;
+        }
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
         before.is_some_and(|before| at.saturating_sub(before.at) < steady + heartbeat.line.allowance())
     }

@@ -11,7 +11,6 @@
 use super::unavailable;
 use crate::access_tokens::TokenScope;
 use crate::leader::leadership::Leadership;
-use crate::leader::pacing::RECONNECT_STRETCHES;
 use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
@@ -190,9 +189,8 @@ impl Metad {
     /// Whether this node became the leader so recently that some vendors have not reported their free space.
     /// If so, there may be more space than it knows of.
     fn awaits_vendor_reports(&self, leadership: &Leadership) -> Result<bool, StoreError> {
-        let reconnect = leadership.soft.heartbeat_stretch() * RECONNECT_STRETCHES;
-        let timeout = Duration::from_millis(self.config().stale_ms) + reconnect;
-        if self.clock().now() >= leadership.since + timeout {
+        let timeout = Duration::from_millis(self.config().stale_ms);
+        if self.clock().now() >= leadership.reconnect_deadline() + timeout {
             return Ok(false);
         }
         let has_not_reported = |row: &VendorRow| {

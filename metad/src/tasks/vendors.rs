@@ -3,7 +3,6 @@
 use super::vendor_pages::VendorPages;
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use crate::leader::pacing::RECONNECT_STRETCHES;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::rows::VendorState;
@@ -31,7 +30,7 @@ impl Task for UnresponsiveVendors {
         let Some(page) = self.pages.current(context, &**state)? else {
             return Ok(TaskAction::Idle);
         };
-        let reconnect = context.leadership.soft.heartbeat_stretch() * RECONNECT_STRETCHES;
+        let reconnect_deadline = context.leadership.reconnect_deadline();
         for row in &page {
             ullage_transport::vendor_names::record(row.vendor, &row.name);
             // Check this before reading the last heartbeat, so that a registration that ends in between
@@ -42,10 +41,10 @@ impl Task for UnresponsiveVendors {
             let vendor = row.vendor;
             let since = context.leadership.since;
             let last_seen = match context.leadership.soft.last_contact(vendor) {
-                Some((at, allowance)) => at.max(since) + allowance,
+                Some((at, allowance)) => (at.max(since) + allowance).max(reconnect_deadline),
                 // The vendor's link has not been reported yet, and is probably slow.
-                None if row.characteristics.is_outbound_only() => since + reconnect + ALLOWANCE_MAX,
-                None => since + reconnect,
+                None if row.characteristics.is_outbound_only() => reconnect_deadline + ALLOWANCE_MAX,
+                None => reconnect_deadline,
             };
             // An unreachable vendor is as useless as an unresponsive one, so it goes through the same states.
             let unreachable = context.leadership.soft.reachability.evaluate(row, now);
