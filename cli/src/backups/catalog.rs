@@ -163,6 +163,10 @@ impl Catalog {
         catalog
     }
 
+    pub fn newest_full_of_any_timeline(&self) -> Option<ChainFile> {
+        self.fulls.last().copied()
+    }
+
     /// Selects the files that restore the state at `until_ms`. Fails rather than silently restore an older state.
     pub fn plan(&self, until_ms: u64) -> anyhow::Result<Plan> {
         ensure!(

@@ -249,6 +249,9 @@ impl Follower<'_> {
                 self.place, timeline.cluster
             )));
         }
+        if let Some(full) = catalog.newest_full_of_any_timeline() {
+            self.reject_missing_key(full).await?;
+        }
         let mut log = StoredLog {
             timeline,
             after: end.last(),
@@ -277,6 +280,25 @@ impl Follower<'_> {
         Ok(())
     }
 
+    /// Keeps a forgotten `--key-file` from switching the place to plaintext.
+    async fn reject_missing_key(&self, full: ChainFile) -> anyhow::Result<()> {
+        if self.files.key.is_some() {
+            return Ok(());
+        }
+        let files = self.files.clone();
+        match tokio::task::spawn_blocking(move || files.full(&full.to_string()).map(drop)).await? {
+            Err(BackupError::Io(error)) if is_missing_key(&error) => bail!(BadConfiguration(format!(
+                "the backups in {} are encrypted. Add --key-file, or use another place for unencrypted backups",
+                self.place
+            ))),
+            Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
+                bail!("cannot read {full}: {error}")
+            }
+            // A damaged backup must not prevent a new one.
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+
     /// Returns why the chain with these two ends cannot be continued: damage, another key, or a gap in the log.
     async fn obstacle(
         &self,
@@ -291,10 +313,6 @@ impl Follower<'_> {
             };
             match tokio::task::spawn_blocking(check).await? {
                 Ok(()) => {}
-                Err(BackupError::Io(error)) if is_missing_key(&error) => bail!(BadConfiguration(format!(
-                    "the backups in {} are encrypted. Add --key-file, or use another place for unencrypted backups",
-                    self.place
-                ))),
                 Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
                     bail!("cannot read {file}: {error}")
                 }

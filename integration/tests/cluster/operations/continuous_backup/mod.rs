@@ -149,13 +149,7 @@ async fn torn_damaged_and_missing_segments_are_named() -> anyhow::Result<()> {
         fs::write(victim, bytes)?;
         ensure!(place.verify(&[])?["segments"].as_u64() >= Some(2));
     }
-    // A forgotten key must not switch the backup to plaintext.
-    let key_file = place.key_file.take();
-    let mut keyless = place.follow(store.admin_address(), &store.credentials()?, &[])?;
-    assert_eq!(keyless.wait_exit(TIMEOUT).await?.code(), Some(2));
-    wait_for_log(&keyless, "Add --key-file").await?;
-    place.key_file = key_file;
-
+    expect_key_is_required(&store, &mut place).await?;
     let last = place.segments()?.pop().context("no segment")?;
     fs::write(&last, &fs::read(&last)?[..100])?;
     let failure = restore_standalone(&mut store, &place)
@@ -248,6 +242,7 @@ async fn backup_catches_up_after_an_outage_of_the_bucket() -> anyhow::Result<()>
 
     restore_standalone(&mut store, &place).await?;
     assert_eq!(store.s3()?.list_keys(BUCKET, "").await?.len(), OBJECTS);
+    expect_key_is_required(&store, &mut place).await?;
     store
         .s3()?
         .check(BUCKET, "outage-4199", inline("outage-4199"))
@@ -385,6 +380,15 @@ fn two_vendors(metad_settings: &str) -> Plan {
 
 fn follow(store: &Fixture, place: &Place, flags: &[&str]) -> anyhow::Result<Daemon> {
     place.follow(store.cluster.admin_address(0), store.cluster.credentials(), flags)
+}
+
+/// A forgotten key must not switch the backup to plaintext.
+async fn expect_key_is_required(store: &Standalone, place: &mut Place) -> anyhow::Result<()> {
+    let key_file = place.key_file.take();
+    let mut keyless = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    place.key_file = key_file;
+    assert_eq!(keyless.wait_exit(TIMEOUT).await?.code(), Some(2));
+    wait_for_log(&keyless, "Add --key-file").await
 }
 
 async fn backed_up(store: &Fixture) -> anyhow::Result<()> {
