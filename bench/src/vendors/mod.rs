@@ -33,6 +33,8 @@ const WARM_UP: Duration = Duration::from_secs(10);
 const SCRAPE_INTERVAL: Duration = Duration::from_secs(15);
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(180);
 const FAILOVER_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The longest time that the leader takes to mark a silent vendor stale.
+const STALE_TIMEOUT_MAX: Duration = Duration::from_secs(16);
 const LEADER_CORES_GOAL: f64 = 1.0;
 const P99_RATIO_GOAL: f64 = 2.0;
 const MIB: f64 = 1024.0 * 1024.0;
@@ -187,7 +189,7 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<()
 }
 
 /// Prints how long after the leader was `killed` all `vendors` had a successful heartbeat again. Fails if
-/// any was marked offline meanwhile.
+/// any has been marked offline.
 async fn measure_failover(
     cluster: &Cluster,
     fleet: &Fleet,
@@ -200,6 +202,7 @@ async fn measure_failover(
     let (back, elapsed) = (fleet.failed_over.load(Relaxed), killed.elapsed());
     println!("leader killed: {back} of {vendors} vendors had a successful heartbeat within {elapsed:.1?}");
     ensure!(back == vendors, "some vendors did not reach the new leader");
+    tokio::time::sleep(STALE_TIMEOUT_MAX).await;
     let mut offline = 0;
     for node in &cluster.metads {
         offline += node.daemon.log()?.matches("vendor is unresponsive").count();

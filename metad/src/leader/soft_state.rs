@@ -134,7 +134,7 @@ impl SoftState {
         *lock(&self.heartbeat_stretch) = stretch;
     }
 
-    /// Returns the latest time at which a heartbeat was a vendor's first contact with this leader.
+    /// Returns the latest time at which a vendor contacted this leader for the first time.
     pub(crate) fn last_arrival(&self) -> Duration {
         *lock(&self.last_arrival)
     }
@@ -221,6 +221,9 @@ impl SoftState {
 
     /// Records a registration, which counts as contact with the vendor.
     pub fn registered(&self, vendor: VendorId, at: Duration) {
+        if self.last_contact(vendor).is_none() {
+            *lock(&self.last_arrival) = at;
+        }
         lock(&self.vendors).entry(vendor).or_default().at = at;
     }
 
@@ -385,6 +388,24 @@ mod tests {
         );
         soft.registered(VendorId(1), second(60));
         assert!(soft.record_heartbeat(&heartbeat, second(61), second(5)));
+    }
+
+    #[test]
+    fn only_the_first_registration_or_heartbeat_is_an_arrival() {
+        let (soft, second) = (SoftState::default(), Duration::from_secs);
+        let heartbeat = |vendor, at| {
+            soft.record_heartbeat(
+                &Heartbeat::new(VendorId(vendor), Vec::new()),
+                second(at),
+                second(5),
+            )
+        };
+        soft.registered(VendorId(1), second(1));
+        heartbeat(1, 2);
+        assert_eq!(soft.last_arrival(), second(1));
+        heartbeat(2, 3);
+        soft.registered(VendorId(2), second(4));
+        assert_eq!(soft.last_arrival(), second(3));
     }
 
     #[test]

@@ -189,8 +189,10 @@ impl Metad {
     /// Whether this node became the leader so recently that some vendors have not reported their free space.
     /// If so, there may be more space than it knows of.
     fn awaits_vendor_reports(&self, leadership: &Leadership) -> Result<bool, StoreError> {
-        let timeout = Duration::from_millis(self.config().stale_ms);
-        if self.clock().now() >= leadership.reconnect_deadline() + timeout {
+        // No lease is recalled during this wait, so late vendors do not extend it. A vendor may need one interval to
+        // notice the election, and as long again to reconnect.
+        let timeout = Duration::from_millis(self.config().stale_ms) + leadership.soft.heartbeat_stretch() * 2;
+        if self.clock().now() >= leadership.since + timeout {
             return Ok(false);
         }
         let has_not_reported = |row: &VendorRow| {

@@ -46,7 +46,7 @@ impl Unbacked {
         let mut is_overdue = |vendor| {
             let since = before.get(&vendor).copied().unwrap_or(now);
             self.0.entry(row.reservation).or_default().insert(vendor, since);
-            now.saturating_sub(since) >= GRACE
+            now.saturating_sub(since) >= GRACE + context.leadership.soft.heartbeat_stretch()
         };
         let (mut less, mut useless) = (Vec::new(), Vec::new());
         for space in &row.spaces {
