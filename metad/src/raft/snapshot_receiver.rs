@@ -22,6 +22,8 @@ use ullage_transport::frame::framed;
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of files in a snapshot.
 const FILES_MAX: usize = 65_536;
+/// Files are synced in steps of this size. Writing back gigabytes at once would block all other syncs on the disk.
+const SYNC_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The file data that follows the offer.
 pub(super) type SnapshotByteStream = BoxStream<'static, Result<Bytes, PeerError>>;
@@ -202,12 +204,17 @@ async fn transfer(
                 _ = &mut *cancelled => return Err(receive_error("a newer transfer preempted this one")),
             };
             let (name, length) = (file.name.clone(), piece.len() as u64);
+            let end = offset + length;
+            let is_sync_due = end == file.bytes || end / SYNC_BYTES > offset / SYNC_BYTES;
             incoming = offload(blocks, move || {
                 incoming.write(&name, offset, &piece)?;
+                if is_sync_due {
+                    incoming.sync(&name)?;
+                }
                 Ok::<_, Error>(incoming)
             })
             .await??;
-            offset += length;
+            offset = end;
             core.metrics.snapshot_bytes_received.inc_by(length);
         }
         let checksums = Arc::clone(&core.receiving.checksums);

@@ -49,6 +49,14 @@ impl IncomingSnapshot {
         write().map_err(Error::io("write", &path))
     }
 
+    /// Syncs the data that has been written to a file.
+    pub fn sync(&self, name: &str) -> Result<(), Error> {
+        let path = self.path.join(name);
+        File::open(&path)
+            .and_then(|file| file.sync_data())
+            .map_err(Error::io("sync", &path))
+    }
+
     #[must_use]
     pub fn path(&self) -> &Path {
         &self.path

@@ -1,8 +1,11 @@
-//! Metadata nodes whose snapshot transfer outlasts the leader's usual log retention.
+//! Metadata nodes that catch up through a slow or large snapshot transfer.
 
+use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::clients::find;
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
@@ -29,16 +32,76 @@ async fn write(cluster: &Cluster, number: usize) -> anyhow::Result<()> {
     put(cluster, &key, Content::new(1, &key, OBJECT_BYTES)).await
 }
 
-/// Starts `node` so that the last step of every snapshot transfer takes twelve seconds.
-fn start_with_slow_transfers(node: &mut Node) -> anyhow::Result<()> {
+/// Starts `node` under strace. `path` is the value of the last option.
+fn start_traced(node: &mut Node, options: &str, path: &Path) -> anyhow::Result<()> {
     let strace = find("strace").context("strace is not installed")?;
-    let options =
-        "-D -f -qq --seccomp-bpf -o /dev/null -e trace=/^rename -e inject=/^rename:delay_enter=12s -P";
+    let options = format!("-D -f -qq --seccomp-bpf {options}");
     node.wrapper = vec![strace.display().to_string()];
     node.wrapper.extend(options.split(' ').map(str::to_owned));
-    node.wrapper
-        .push(node.data().join("state/incoming").display().to_string());
+    node.wrapper.push(path.display().to_string());
     node.spawn()
+}
+
+/// Starts `node` so that the last step of every snapshot transfer takes twelve seconds.
+fn start_with_slow_transfers(node: &mut Node) -> anyhow::Result<()> {
+    let options = "-o /dev/null -e trace=/^rename -e inject=/^rename:delay_enter=12s -P";
+    start_traced(node, options, &node.data().join("state/incoming"))
+}
+
+/// Writing back gigabytes at once would block the syncs of every other process on the disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_is_synced_while_it_arrives() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metad_settings: "raft.keep_log_bytes = 16000\nraft.snapshot_after_bytes = '8MiB'".to_owned(),
+        ..plan(1, 2)
+    })
+    .await?;
+    cluster.s3(0).create_bucket(BUCKET).await?;
+    let keys: Vec<String> = (0..2200).map(|number| number.to_string()).collect();
+    futures::stream::iter(&keys)
+        .map(Ok)
+        .try_for_each_concurrent(32, |key| put(&cluster, key, Content::new(1, key, OBJECT_BYTES)))
+        .await?;
+    settle::until(settle::deadline(), async || {
+        ensure!(
+            metric(&cluster.metads[0], "log_bytes").await? < 8e6,
+            "the log has not been purged"
+        );
+        Ok(())
+    })
+    .await?;
+
+    let learner = cluster.add_metad()?;
+    let learner = &mut cluster.metads[learner];
+    let trace = learner.directory.join("trace");
+    start_traced(learner, "-y -s 0 -e trace=pwrite64,fsync,fdatasync -o", &trace)?;
+    settle::until(settle::deadline(), async || {
+        ensure!(metric(learner, "snapshot_received_seconds_count").await? > 0.0);
+        Ok(())
+    })
+    .await?;
+
+    let trace = std::fs::read_to_string(trace)?;
+    let (mut total, mut unsynced) = (0, BTreeMap::<&str, u64>::new());
+    for (call, rest) in trace
+        .lines()
+        .filter_map(|line| line.split_once("/state/incoming/"))
+    {
+        let (file, arguments) = rest.split_once('>').context("no file name")?;
+        if call.contains("pwrite64") {
+            let bytes: u64 = arguments.split(", ").nth(2).context("no length")?.parse()?;
+            total += bytes;
+            *unsynced.entry(file).or_default() += bytes;
+            ensure!(
+                unsynced.values().sum::<u64>() < 5 << 20,
+                "too much unsynced data: {unsynced:?}"
+            );
+        } else {
+            unsynced.remove(file);
+        }
+    }
+    ensure!(total > 6 << 20, "only {total} bytes were traced");
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
