@@ -185,7 +185,13 @@ async fn measure_sizes(options: &Options, vendors: &Handle) -> anyhow::Result<()
     fleet.is_failing_over.store(true, Relaxed);
     let killed = Instant::now();
     cluster.metads[leader].kill()?;
-    goals.and(measure_failover(&cluster, &fleet, enrolled as u64, killed).await)
+    match (
+        goals,
+        measure_failover(&cluster, &fleet, enrolled as u64, killed).await,
+    ) {
+        (Err(goals), Err(failover)) => anyhow::bail!("{goals:#}; after the failover, {failover:#}"),
+        (goals, failover) => goals.and(failover),
+    }
 }
 
 /// Prints how long after the leader was `killed` all `vendors` had a successful heartbeat again. Fails if
