@@ -21,7 +21,7 @@ const QUEUE_FACTOR: u32 = 100;
 /// The upper limit of that allowance.
 const QUEUE_ALLOWANCE_MAX: Duration = Duration::from_secs(6);
 /// A busy machine delays responses by this much on any network.
-const SCHEDULING_DELAY: Duration = Duration::from_millis(50);
+pub(crate) const SCHEDULING_DELAY: Duration = Duration::from_millis(50);
 /// Round trips that TCP may need to deliver a packet that was lost twice.
 const RECOVERY_ROUND_TRIPS: u32 = 4;
 /// Bytes that a connection delivers per round trip even on a congested link.

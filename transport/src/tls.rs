@@ -230,7 +230,7 @@ impl PeerVerifier {
             roots.add(ca.clone())?;
             let parsed = ParsedCertificate::try_from(leaf)?;
             verify_server_cert_signed_by_trust_anchor(&parsed, &roots, &[], now, self.algorithms.all)?;
-            if subject_of(leaf)? != subject {
+            if leaf != end_entity && subject_of(leaf)? != subject {
                 return Err(CertificateError::ApplicationVerificationFailure.into());
             }
         }

@@ -3,6 +3,7 @@
 use super::Target;
 use super::pool::{ConnectionUsage, Pool};
 use crate::activity::Activity;
+use crate::link::SCHEDULING_DELAY;
 use bytes::Bytes;
 use futures::future::poll_fn;
 use h2::client::Connection;
@@ -10,11 +11,14 @@ use h2::{Ping, PingPong};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// An idle connection to a distant peer is kept this many times as long, because a new one costs three round
 /// trips.
 const DISTANT_IDLE_FACTOR: u32 = 10;
+/// A new connection stops its first series of pings after this long. If the round trips are slow because thousands
+/// of clients are connecting, more pings would only prolong the overload.
+const FIRST_PINGS_MAX: Duration = Duration::from_millis(500);
 
 /// Monitors a connection for idleness and for a dead peer.
 pub(super) struct ConnectionMonitor {
@@ -83,11 +87,12 @@ pub(super) async fn drive<T>(
 impl ConnectionMonitor {
     async fn close_reason(&mut self) -> CloseReason {
         // The first pings measure the link even if no call lasts long enough for one.
+        let opened = Instant::now();
         loop {
             if self.ping().await {
                 return CloseReason::Dead;
             }
-            if !self.activity.link.needs_more_pings() {
+            if !self.activity.link.needs_more_pings() || opened.elapsed() >= FIRST_PINGS_MAX {
                 break;
             }
         }
@@ -95,7 +100,7 @@ impl ConnectionMonitor {
             if self.usage.streams() == 0 {
                 let idle_at = self.idle_at();
                 tokio::select! {
-                    () = self.usage.wait_for_stream() => {}
+                    () = self.usage.wait_for_stream() => self.let_short_call_finish().await,
                     () = sleep_until(idle_at) => {
                         if self.usage.streams() == 0 && self.idle_at() <= Instant::now() {
                             return CloseReason::Idle;
@@ -105,6 +110,14 @@ impl ConnectionMonitor {
             } else if self.ping_round().await {
                 return CloseReason::Dead;
             }
+        }
+    }
+
+    /// Delays the ping for a call on an idle local connection. A prompt response shows all that the ping would, which
+    /// would otherwise double the packets of every periodic call.
+    async fn let_short_call_finish(&self) {
+        if self.activity.link.allowance().is_zero() {
+            sleep(SCHEDULING_DELAY).await;
         }
     }
 

@@ -253,3 +253,33 @@ async fn busy_channel_does_not_add_connections_to_another_channel() {
     sleep(Duration::from_secs(1)).await;
     assert_eq!(setup.link.connects.load(SeqCst), 8 + 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn periodic_calls_on_a_local_network_cause_no_pings() {
+    let setup = Setup::new(LOCAL);
+    // The minimum leaves out the handshake, and responses with a new `Date` header.
+    let fewest_bytes = async |interval_ms| {
+        let mut fewest = usize::MAX;
+        for _ in 0..5 {
+            let before = setup.link.delivered.load(SeqCst);
+            setup.call(0, "hello").await.unwrap();
+            sleep(Duration::from_millis(interval_ms)).await;
+            fewest = fewest.min(setup.link.delivered.load(SeqCst) - before);
+        }
+        fewest
+    };
+    // No ping is due between the frequent calls.
+    let frequent = fewest_bytes(100).await;
+    sleep(Duration::from_secs(8)).await;
+    assert_eq!(fewest_bytes(8000).await, frequent);
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_connection_soon_stops_pinging_a_peer_that_responds_slowly() {
+    let setup = Setup::new(SLOW);
+    setup.call(0, "hello").await.unwrap();
+    sleep(Duration::from_secs(1)).await;
+    let before = setup.link.delivered.load(SeqCst);
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(setup.link.delivered.load(SeqCst), before);
+}
