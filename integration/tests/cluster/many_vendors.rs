@@ -2,7 +2,7 @@
 //! numbers.
 
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
@@ -22,7 +22,7 @@ use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::{Heartbeat, Heartbeat5, HeartbeatReply};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
 use ullage_protocol::metad::{
-    EmptyMessage, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
+    EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
     RenewSessionRequest1, VendorSelection,
 };
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
@@ -30,9 +30,9 @@ use ullage_protocol::rebuild::RebuildReport;
 use ullage_protocol::repair::{OffloadRequest, VendorPressure};
 use ullage_protocol::routes;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
-use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::client::{Client, ClientLimits, Target};
 use ullage_transport::credentials::{Credentials, TlsKey};
-use ullage_transport::identity::Identity;
+use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::metad_nodes::MetadNodes;
 use ullage_transport::network::TokioNetwork;
 
@@ -369,4 +369,43 @@ async fn new_leader_marks_no_vendor_stale_while_vendors_keep_arriving() -> anyho
         Ok(())
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn follower_holds_heartbeats_during_an_election() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metads: 3,
+        ..plan(Vec::new(), "vendors.stale_ms = 500000\nvendors.dead_ms = 550000")
+    })
+    .await?;
+    let id = make_large(&mut cluster, "").await?[0];
+    let leader = cluster.wait_for_leader(0).await?;
+    let follower = Target {
+        address: cluster.metads[(leader + 1) % 3].address.to_string(),
+        expect: Expect::AnyMetad,
+        channel: 0,
+    };
+    let vendor = Caller::new(&cluster, Some(Identity::Vendor(id)))?;
+    let (client, heartbeat) = (vendor.0.client(), Heartbeat::new(id, Vec::new()));
+    let send = || {
+        client.call::<_, HeartbeatReply, MetadError>(
+            &follower,
+            routes::HEARTBEAT,
+            &heartbeat,
+            settle::deadline(),
+        )
+    };
+    cluster.metads[leader].kill()?;
+
+    // Immediate rejections would let this loop run hundreds of times a second.
+    let (killed, mut failures) = (Instant::now(), 0);
+    while let Err(error) = send().await {
+        failures += 1;
+        let elapsed = killed.elapsed();
+        ensure!(
+            failures <= 3 + elapsed.as_secs() && elapsed < settle::deadline(),
+            "{failures} heartbeats failed in {elapsed:?}, the last with: {error}"
+        );
+    }
+    Ok(())
 }

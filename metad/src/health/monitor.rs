@@ -11,6 +11,7 @@ use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing;
 use crate::node::{DEFAULT_CLASS, Metad};
+use crate::store::Throttled;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -56,14 +57,18 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     };
     let next_round = Instant::now() + interval;
     let impaired = offload(metad, leadership, |metad, leadership| {
-        classes::impaired(leadership, &metad.stale().snapshot())
+        let state = metad.stale();
+        classes::impaired(
+            leadership,
+            &Throttled::new(state.snapshot(), metad.scan_pause_budget()),
+        )
     });
     let impaired = impaired.await?.into_iter().map(|(class, _)| class);
     let wanted: Arc<[String]> = impaired.filter(|class| class != DEFAULT_CLASS).collect();
     let mut is_scanning = step_scans(metad, leadership, &wanted).await?;
     let report = offload(metad, leadership, |metad, leadership| {
         let state = metad.stale();
-        let rows = state.snapshot();
+        let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         if !is_warm(metad, leadership, &rows)? {
             return Ok(None);
         }

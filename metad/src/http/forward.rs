@@ -6,6 +6,7 @@ use super::State;
 use super::caller::CallContext;
 use crate::member_routes::FORWARD_CHANNEL;
 use crate::node::Metad;
+use crate::raft::Leadership;
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::sync::Arc;
@@ -13,12 +14,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR};
+use ullage_protocol::routes::{DEADLINE_MS, FORWARDED_FOR, HEARTBEAT};
 use ullage_transport::client::{CallError, Client, Target};
 use ullage_transport::identity::{Expect, Identity};
 
 /// How long a replaced leader has to respond to a call that was forwarded to it earlier.
 const REPLACED_LEADER_GRACE: Duration = Duration::from_millis(500);
+/// How long a heartbeat waits for an election. After 3 s, the agent would try another node.
+const ELECTION_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The future that a handler returns.
 pub(super) type HandlerFuture<Resp> = BoxFuture<'static, Result<Resp, MetadError>>;
@@ -108,7 +111,8 @@ impl State {
             let result = match context {
                 Ok(context) => {
                     let finished =
-                        tokio::time::timeout(context.timeout, self.run_or_forward(path, context, call)).await;
+                        tokio::time::timeout(context.timeout, self.run_across_election(path, context, call))
+                            .await;
                     finished.unwrap_or_else(|_| Err(MetadError::Unknown("the request timed out".to_owned())))
                 }
                 Err(refused) => Err(refused),
@@ -116,6 +120,37 @@ impl State {
             self.metrics.record_result(path, &result);
             result
         })
+    }
+
+    /// In a large cluster, a heartbeat that finds no leader waits for the next one. If it failed at once, thousands
+    /// of vendors would connect to every node and keep retrying, which delays the election.
+    async fn run_across_election(
+        &self,
+        path: &'static str,
+        context: CallContext,
+        call: &mut dyn LeaderCall,
+    ) -> Result<(), MetadError> {
+        if path != HEARTBEAT || context.forwarded {
+            return self.run_or_forward(path, context, call).await;
+        }
+        let leader_term = |known: &Leadership| known.leader.as_ref().map(|_| known.term);
+        let mut elections = self.metad.group.watch_leadership();
+        let before = leader_term(&elections.borrow());
+        let result = self.run_or_forward(path, context, call).await;
+        let is_retryable = matches!(
+            result,
+            Err(MetadError::NotLeader { .. } | MetadError::Unavailable(_))
+        );
+        if !is_retryable || !self.metad.is_large_cluster()? {
+            return result;
+        }
+        // If only this node is cut off, the vendor must still have time to reach the leader.
+        let limit = ELECTION_WAIT_MAX.min(Duration::from_millis(self.metad.config().stale_ms) * 2 / 5);
+        let elected = elections.wait_for(|known| leader_term(known) > before);
+        if !matches!(tokio::time::timeout(limit, elected).await, Ok(Ok(_))) {
+            return result;
+        }
+        self.run_or_forward(path, context, call).await
     }
 
     async fn run_or_forward(

@@ -3,7 +3,7 @@
 use std::time::Duration;
 use ullage_protocol::agent::{COMPARE_INTERVAL_MS, Heartbeat};
 
-/// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 1,600 heartbeats a second.
+/// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 1,300 heartbeats a second.
 const HEARTBEAT_PER_VENDOR: Duration = Duration::from_micros(800);
 /// An agent's cluster time stops 10 s after its last heartbeat.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(8);
@@ -15,6 +15,9 @@ const PASS_MIN: Duration = Duration::from_millis(500);
 /// The same for evaluations of health, which read several rows per vendor.
 const HEALTH_PER_VENDOR: Duration = Duration::from_micros(1500);
 const HEALTH_MIN: Duration = Duration::from_secs(1);
+/// The total pauses of a throttled scan, per vendor. A metrics scrape makes three scans, and usually has 10 s.
+const SCAN_PAUSES_PER_VENDOR: Duration = Duration::from_micros(150);
+const SCAN_PAUSES_MAX: Duration = Duration::from_millis(1500);
 /// The mean rate at which all vendors together compare copies with the FAT.
 const COMPARED_COPIES_PER_MS: u64 = 20;
 
@@ -58,16 +61,20 @@ pub(crate) fn health_interval(vendors: usize) -> Duration {
     scaled(HEALTH_PER_VENDOR, vendors).max(HEALTH_MIN)
 }
 
-/// Returns the most that is added to the interval of comparisons. It allows for [`jittered_ms`].
-pub(crate) fn compare_delay(copies: u64) -> Duration {
-    Duration::from_millis((copies / COMPARED_COPIES_PER_MS).saturating_sub(COMPARE_INTERVAL_MS)) * 4 / 3
+pub(crate) fn scan_pause_budget(vendors: usize) -> Duration {
+    scaled(SCAN_PAUSES_PER_VENDOR, vendors).min(SCAN_PAUSES_MAX)
 }
 
-/// Returns between half and all of `longest`, so that vendors that started together drift apart.
+/// Returns the most that is added to the interval of comparisons. It allows for [`jittered_ms`].
+pub(crate) fn compare_delay(copies: u64) -> Duration {
+    Duration::from_millis((copies / COMPARED_COPIES_PER_MS).saturating_sub(COMPARE_INTERVAL_MS)) * 16 / 15
+}
+
+/// Returns between seven eighths and all of `longest`, so that vendors that started together drift apart.
 pub(crate) fn jittered_ms(longest: Duration, random: impl FnOnce() -> u64) -> u64 {
     match u64::try_from(longest.as_millis()).unwrap_or(u64::MAX) {
         0 => 0,
-        longest => longest - random() % (longest / 2 + 1),
+        longest => longest - random() % (longest / 8 + 1),
     }
 }
 
@@ -104,7 +111,7 @@ mod tests {
         assert_eq!(compare_delay(72_000_000), Duration::ZERO);
         let (copies, delay) = (3_000_000_000, compare_delay(3_000_000_000));
         let longest = jittered_ms(delay, || 0);
-        let mean = longest.midpoint(jittered_ms(delay, || longest / 2));
+        let mean = longest.midpoint(jittered_ms(delay, || longest / 8));
         assert_eq!(copies * 1000 / (COMPARE_INTERVAL_MS + mean), 20_000);
     }
 }

@@ -6,6 +6,7 @@ use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing;
 use crate::leader::roster::Roster;
+use crate::store::Throttled;
 use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::fat::query;
@@ -31,17 +32,33 @@ impl Metad {
         }
     }
 
+    /// Whether so many vendors have registered that the cluster is large. Followers know this too.
+    pub(crate) fn is_large_cluster(&self) -> Result<bool, Error> {
+        let small = SMALL_CLUSTER_VENDORS as u64;
+        Ok(query::count_vendors(&**self.stale(), small + 1)? > small)
+    }
+
+    /// Returns how long a [`Throttled`] scan of all vendors may pause in total. Only the leader of a large cluster
+    /// pauses, and only after its first evaluation of health.
+    pub(crate) fn scan_pause_budget(&self) -> Duration {
+        self.active_leadership()
+            .filter(|leadership| self.blocks && leadership.health.last_report().is_some())
+            .map_or(Duration::ZERO, |leadership| {
+                pacing::scan_pause_budget(leadership.roster_size())
+            })
+    }
+
     /// Replaces the roster, unless the cluster is small.
     pub(super) async fn refresh_roster(&self, leadership: &Arc<Leadership>) -> Result<(), Error> {
-        let (state, small) = (self.stale(), SMALL_CLUSTER_VENDORS as u64);
-        if query::count_vendors(&**state, small + 1)? <= small {
+        if !self.is_large_cluster()? {
             return Ok(());
         }
+        let (state, budget) = (self.stale(), self.scan_pause_budget());
         let (leadership, timeouts) = (Arc::clone(leadership), self.config.vendor_timeouts());
         let heartbeat = Duration::from_millis(self.config.heartbeat_ms);
         let now = self.clock().now();
         let refresh = move || {
-            let rows = state.snapshot();
+            let rows = Throttled::new(state.snapshot(), budget);
             let mut roster = Roster::read(&rows, &leadership.soft, timeouts)?;
             roster.plan_checks(&rows, &leadership.soft, now)?;
             leadership

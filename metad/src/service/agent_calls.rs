@@ -116,12 +116,13 @@ impl Metad {
         let vendor = heartbeat.vendor;
         // Check this first: a vendor that joined a later incarnation must not mistake this stale metadata for
         // the current one.
+        let ours = query::incarnation(&**self.stale()).map_err(unavailable)?;
         if let Some(theirs) = heartbeat.incarnation {
-            self.reject_if_superseded(vendor, theirs)?;
+            Self::reject_if_superseded(vendor, ours, theirs)?;
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
-        if let Some(theirs) = heartbeat.incarnation {
+        if let Some(theirs) = heartbeat.incarnation.filter(|theirs| *theirs != ours) {
             self.raise_epoch_for_vendor(&leadership, vendor, theirs).await?;
         }
         let has_missing_device = |device: &DeviceReport| device.state == DeviceState::Gone;
@@ -219,8 +220,11 @@ impl Metad {
     }
 
     /// Fails if `vendor` follows a later incarnation of the cluster, which means that this metadata is stale.
-    fn reject_if_superseded(&self, vendor: VendorId, theirs: ClusterIncarnation) -> Result<(), MetadError> {
-        let ours = query::incarnation(&**self.stale()).map_err(unavailable)?;
+    fn reject_if_superseded(
+        vendor: VendorId,
+        ours: ClusterIncarnation,
+        theirs: ClusterIncarnation,
+    ) -> Result<(), MetadError> {
         if theirs.founded <= ours.founded {
             return Ok(());
         }

@@ -5,6 +5,7 @@ use super::vendor_series::{OTHERS, VendorSeries};
 use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, usable_space};
 use crate::error::Error;
 use crate::node::Metad;
+use crate::store::Throttled;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
@@ -311,7 +312,7 @@ impl Gauges {
 
     fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let state = metad.stale();
-        let rows = state.snapshot();
+        let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         for gauge in [
             &self.capacity,
             &self.space,

@@ -2,6 +2,7 @@
 
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
+use crate::store::Throttled;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, Opts, Registry};
@@ -90,7 +91,7 @@ impl Gauges {
             gauge.reset();
         }
         let state = metad.stale();
-        let rows = state.snapshot();
+        let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         // The name of a removed vendor may have been reused by another.
         let removed: BTreeSet<VendorId> = query::revoked(&rows)?.into_iter().collect();
         let series = VendorSeries::read(metad, &rows)?;

@@ -3,6 +3,7 @@
 
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
+use crate::store::Throttled;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
@@ -45,7 +46,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> prometheus::R
 impl TrafficCollector {
     fn read(&self, metad: &Metad) -> Result<(), StoreError> {
         let state = metad.stale();
-        let rows = state.snapshot();
+        let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         let (timeouts, now) = (metad.config().vendor_timeouts(), query::cluster_time(&rows)?);
         let series = VendorSeries::read(metad, &rows)?;
         for row in query::vendor_rows(&rows)? {

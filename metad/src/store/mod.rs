@@ -19,6 +19,7 @@ mod stalls;
 mod state;
 mod states;
 mod steps;
+mod throttled;
 
 pub use checksums::Checksums;
 pub use directory::{DataDirectory, Identity, NO_CLUSTER};
@@ -33,3 +34,4 @@ pub use stalls::Stalls;
 pub use state::{StateDatabase, StateSnapshot, StateWrite};
 pub use states::{OpenState, SnapshotDirectory, States};
 pub use steps::{Step, Steps};
+pub(crate) use throttled::Throttled;
