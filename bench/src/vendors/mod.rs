@@ -18,6 +18,7 @@ use ullage_gateway::cluster::network::NetworkMetad;
 use ullage_integration::admin_json::DEFAULT_CLASS;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::http1::Body;
+use ullage_integration::latencies::Latencies;
 use ullage_integration::metrics;
 use ullage_integration::process::{anonymous_bytes, processor_time};
 use ullage_model::ids::VendorId;
@@ -202,11 +203,18 @@ async fn measure_failover(
     vendors: u64,
     killed: Instant,
 ) -> anyhow::Result<()> {
+    let (s3, mut puts, mut failed_puts) = (cluster.s3(0), Latencies::default(), 0);
     while fleet.failed_over.load(Relaxed) < vendors && killed.elapsed() < FAILOVER_TIMEOUT {
+        let started = Instant::now();
+        let response = s3.put(load::BUCKET, "failover", Body::Bytes(&[7; 100])).await?;
+        puts.record(started.elapsed());
+        failed_puts += usize::from(response.expect(200).is_err());
         tokio::time::sleep(FAILOVER_POLL_INTERVAL).await;
     }
     let (back, elapsed) = (fleet.failed_over.load(Relaxed), killed.elapsed());
     println!("leader killed: {back} of {vendors} vendors had a successful heartbeat within {elapsed:.1?}");
+    let (median, longest) = (puts.quantile(0.5), puts.quantile(1.0));
+    println!("one client's PUTs meanwhile: p50 {median:.1?}, longest {longest:.1?}, {failed_puts} failed");
     ensure!(back == vendors, "some vendors did not reach the new leader");
     tokio::time::sleep(STALE_TIMEOUT_MAX).await;
     let mut offline = 0;
