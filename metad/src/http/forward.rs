@@ -135,19 +135,20 @@ impl State {
         }
         let leader_term = |known: &Leadership| known.leader.as_ref().map(|_| known.term);
         let mut elections = self.metad.group.watch_leadership();
-        let before = leader_term(&elections.borrow());
+        let (before, started) = (leader_term(&elections.borrow()), Instant::now());
         let result = self.run_or_forward(path, context, call).await;
-        let is_retryable = matches!(
-            result,
-            Err(MetadError::NotLeader { .. } | MetadError::Unavailable(_))
-        );
-        if !is_retryable || !self.metad.is_large_cluster()? {
+        let needs_leader = match result {
+            Err(MetadError::NotLeader { .. }) => true,
+            Err(MetadError::Unavailable(_)) => before.is_none() || leader_term(&elections.borrow()) != before,
+            _ => false,
+        };
+        if !needs_leader || !self.metad.is_large_cluster()? {
             return result;
         }
         // If only this node is cut off, the vendor must still have time to reach the leader.
         let limit = ELECTION_WAIT_MAX.min(Duration::from_millis(self.metad.config().stale_ms) * 2 / 5);
         let elected = elections.wait_for(|known| leader_term(known) > before);
-        if !matches!(tokio::time::timeout(limit, elected).await, Ok(Ok(_))) {
+        if !matches!(tokio::time::timeout_at(started + limit, elected).await, Ok(Ok(_))) {
             return result;
         }
         self.run_or_forward(path, context, call).await

@@ -67,15 +67,21 @@ pub(crate) fn scan_pause_budget(vendors: usize) -> Duration {
 
 /// Returns the most that is added to the interval of comparisons. It allows for [`jittered_ms`].
 pub(crate) fn compare_delay(copies: u64) -> Duration {
-    Duration::from_millis((copies / COMPARED_COPIES_PER_MS).saturating_sub(COMPARE_INTERVAL_MS)) * 16 / 15
+    Duration::from_millis((copies / COMPARED_COPIES_PER_MS).saturating_sub(COMPARE_INTERVAL_MS)) * 4 / 3
 }
 
-/// Returns between seven eighths and all of `longest`, so that vendors that started together drift apart.
+/// Returns between half and all of `longest`, so that vendors that started together drift apart.
 pub(crate) fn jittered_ms(longest: Duration, random: impl FnOnce() -> u64) -> u64 {
     match u64::try_from(longest.as_millis()).unwrap_or(u64::MAX) {
         0 => 0,
-        longest => longest - random() % (longest / 8 + 1),
+        longest => longest - random() % (longest / 2 + 1),
     }
+}
+
+/// Returns between seven eighths and all of `stretch`. More jitter would mean more heartbeats.
+pub(crate) fn heartbeat_delay_ms(stretch: Duration, random: impl FnOnce() -> u64) -> u64 {
+    let fixed = u64::try_from((stretch * 3 / 4).as_millis()).unwrap_or(u64::MAX);
+    fixed.saturating_add(jittered_ms(stretch / 4, random))
 }
 
 fn scaled(per_vendor: Duration, vendors: usize) -> Duration {
@@ -111,7 +117,7 @@ mod tests {
         assert_eq!(compare_delay(72_000_000), Duration::ZERO);
         let (copies, delay) = (3_000_000_000, compare_delay(3_000_000_000));
         let longest = jittered_ms(delay, || 0);
-        let mean = longest.midpoint(jittered_ms(delay, || longest / 8));
+        let mean = longest.midpoint(jittered_ms(delay, || longest / 2));
         assert_eq!(copies * 1000 / (COMPARE_INTERVAL_MS + mean), 20_000);
     }
 }

@@ -214,7 +214,8 @@ impl Metad {
         } else if busy && all_accepted {
             reply.interval_ms = BUSY_MS.min(reply.interval_ms);
         } else if may_wait && reply.send.is_empty() && reply.rebuild.is_empty() {
-            reply.interval_ms += jittered_ms(leadership.soft.heartbeat_stretch(), || self.random());
+            reply.interval_ms +=
+                pacing::heartbeat_delay_ms(leadership.soft.heartbeat_stretch(), || self.random());
         }
         Ok(reply)
     }

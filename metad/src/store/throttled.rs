@@ -11,7 +11,7 @@ use ullage_model::store::{Column, Direction, KeyRange, Read, StoreError, Visit};
 const SLICE: Duration = Duration::from_micros(250);
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Rows whose reads put the thread to sleep now and then. The caller must be on a blocking thread, and must not
+/// A reader that sleeps periodically. The caller must be on a blocking thread, and must not
 /// hold a lock that requests need.
 #[derive(Debug)]
 pub(crate) struct Throttled<R> {
