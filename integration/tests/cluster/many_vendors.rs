@@ -239,7 +239,7 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
         ..Heartbeat::new(unreachable, Vec::new())
     };
     let reply: HeartbeatReply = vendor.call(routes::HEARTBEAT, &heartbeat).await?;
-    assert!((56..=112).contains(&reply.interval_ms), "{reply:?}");
+    assert!((90..=112).contains(&reply.interval_ms), "{reply:?}");
     assert_eq!(reply.directory.context("no directory")?.vendors, []);
     let released: HeartbeatReply = vendor
         .call(routes::HEARTBEAT, &Heartbeat5::from(&heartbeat))
