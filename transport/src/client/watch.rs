@@ -113,8 +113,8 @@ impl ConnectionMonitor {
         }
     }
 
-    /// Delays the ping for a call on an idle local connection. A prompt response shows all that the ping would, which
-    /// would otherwise double the packets of every periodic call.
+    /// Delays the ping for a call on an idle local connection. A prompt response proves that the peer is alive,
+    /// and a ping would double the packets of every periodic call.
     async fn let_short_call_finish(&self) {
         if self.activity.link.allowance().is_zero() {
             sleep(SCHEDULING_DELAY).await;
