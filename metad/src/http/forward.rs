@@ -151,7 +151,9 @@ impl State {
         if !matches!(tokio::time::timeout_at(started + limit, elected).await, Ok(Ok(_))) {
             return result;
         }
-        self.run_or_forward(path, context, call).await
+        let mut retry = context;
+        retry.timeout = context.timeout.saturating_sub(started.elapsed());
+        self.run_or_forward(path, retry, call).await
     }
 
     async fn run_or_forward(
