@@ -2,11 +2,13 @@
 //! calls share. The calls themselves are in [`crate::service`], which also starts the node.
 
 mod comparisons;
+mod first_level;
 mod lifecycle;
 mod roster;
 mod take_over;
 mod task_states;
 
+pub(crate) use first_level::FirstLevel;
 pub use lifecycle::MetadParts;
 
 use crate::access_tokens::AccessTokenSigner;

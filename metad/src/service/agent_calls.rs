@@ -74,6 +74,7 @@ impl Metad {
         command: &Command,
     ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
+        self.wait_for_first_level(&leadership).await?;
         self.check_outbound_only(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;

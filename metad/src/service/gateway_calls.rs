@@ -57,7 +57,8 @@ impl Metad {
         request: OpenSessionRequest,
         instance: u64,
     ) -> Result<OpenSessionReply, MetadError> {
-        self.leading().await?;
+        let leadership = self.leading().await?;
+        self.wait_for_first_level(&leadership).await?;
         let OpenSessionRequest {
             gateway,
             kek,

@@ -3,7 +3,7 @@
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use crate::member_routes::{FORWARD_CHANNEL, PUBLISH};
-use crate::node::Metad;
+use crate::node::{FirstLevel, Metad};
 use std::time::Duration;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
@@ -15,9 +15,7 @@ use ullage_transport::identity::{Expect, Identity};
 /// How long a node waits for the leader to commit its member row.
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Keeps the member rows in sync with the Raft membership, and raises the format level of a cluster that is
-/// new or still unused. Such a cluster has no reason to roll back. In any other cluster the operator raises
-/// the level, because that rules out a rollback to the previous release.
+/// Keeps the member rows in sync with the Raft membership, and raises the format level when it is due.
 #[derive(Debug)]
 pub(super) struct Members;
 
@@ -31,7 +29,6 @@ impl Task for Members {
         let members = metad.group.status().members;
         let state = metad.stale();
         let rows = query::members(&**state)?;
-        let level = query::cluster(&**state)?.map_or(FORMAT_LEVEL, |row| row.format_level);
         let has_left = |row: &&ullage_model::fat::rows::MemberRow| {
             row.left.is_none() && !members.contains_key(&row.node)
         };
@@ -40,14 +37,7 @@ impl Task for Members {
             tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
             return Ok(TaskAction::Propose(Command::RemoveMember { node }));
         }
-        let supports_level = |node: &u64| {
-            rows.iter()
-                .any(|row| row.node == *node && row.format_level >= FORMAT_LEVEL)
-        };
-        let should_raise = level < FORMAT_LEVEL
-            && metad.config().raise_first_level
-            && members.keys().all(supports_level)
-            && (metad.bootstrapped_cluster() || query::is_unused(&**state)?);
+        let should_raise = matches!(metad.first_level()?, FirstLevel::Due);
         if should_raise {
             tracing::info!(
                 level = FORMAT_LEVEL,
@@ -61,12 +51,6 @@ impl Task for Members {
 }
 
 impl Metad {
-    /// Returns whether this process bootstrapped the cluster and the format level has not been raised yet.
-    pub fn awaits_first_level(&self) -> Result<bool, Error> {
-        let cluster = query::cluster(&**self.stale())?;
-        Ok(self.bootstrapped_cluster() && cluster.is_none_or(|row| row.format_level < FORMAT_LEVEL))
-    }
-
     /// Sends this node's member row to the leader if the stored row is missing or out of date.
     pub(super) async fn publish(&self) -> Result<(), Error> {
         let Some(client) = self.client() else {

@@ -30,7 +30,7 @@ use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Chain, Credentials, TlsKey};
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::join_key::{Binding, Proof};
-use ullage_transport::network::TokioNetwork;
+use ullage_transport::network::{Network, TokioNetwork};
 
 /// Timeout for a single call.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
@@ -52,6 +52,16 @@ pub struct Cluster {
 impl Cluster {
     /// Starts `count` nodes and waits until all of them are ready.
     pub async fn start(count: usize) -> Self {
+        let mut cluster = Self::plan(count);
+        for at in 0..count {
+            cluster.start_node(at).await;
+        }
+        cluster.wait_until_ready().await;
+        cluster
+    }
+
+    /// Prepares `count` nodes without starting them.
+    pub fn plan(count: usize) -> Self {
         let mut cluster = Self {
             root_dir: TempDir::new().unwrap(),
             addresses: addresses(count),
@@ -61,10 +71,6 @@ impl Cluster {
         };
         cluster.set_join_key(&"01".repeat(32));
         cluster.join_key = Some(cluster.join_key_file());
-        for at in 0..count {
-            cluster.start_node(at).await;
-        }
-        cluster.wait_until_ready().await;
         cluster
     }
 
@@ -80,6 +86,10 @@ impl Cluster {
 
     /// Starts or restarts node `at`.
     pub async fn start_node(&mut self, at: usize) {
+        self.start_node_on(at, Arc::new(TokioNetwork)).await;
+    }
+
+    pub async fn start_node_on(&mut self, at: usize, network: Arc<dyn Network>) {
         let file = MetadFile {
             data: self.path(at),
             listen: self.addresses[at].clone(),
@@ -112,7 +122,7 @@ impl Cluster {
         file.check().unwrap();
         self.registries[at] = Registry::new();
         let environment = Environment {
-            network: Arc::new(TokioNetwork),
+            network,
             clock: Arc::new(TestClock::default()),
             wall: Arc::new(SystemTime::now),
             random: Box::new(StdRng::from_os_rng()),

@@ -1,6 +1,7 @@
 //! Tests the service over the network, with sockets and certificates: which callers may use which routes,
 //! which node responds, and what survives a leader change.
 
+mod first_level;
 mod harness;
 mod join_key;
 mod leaders;
