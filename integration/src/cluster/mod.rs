@@ -130,9 +130,7 @@ impl Cluster {
         for gateway in &mut self.gateways {
             gateway.wait_ready(limit).await?;
         }
-        // A new cluster becomes ready shortly before its format level is raised, and rejects newer commands
-        // until then. It starts counting chunks at that point, so wait for the counts. Older releases may
-        // never report them.
+        // Wait until the new cluster reports its chunk counts. Older releases may never report them.
         let under_test = binary()?;
         if self.metads.iter().all(|node| node.binary == under_test) {
             self.admin(0).wait_until_replicated(limit).await?;

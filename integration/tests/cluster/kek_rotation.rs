@@ -80,12 +80,8 @@ async fn rotates_kek_on_two_gateways_under_load() -> anyhow::Result<()> {
     })
     .await?;
     let admin = cluster.admin(0);
-    // The call succeeds once a gateway knows that the new cluster has reached its format level.
-    let before = settle::until(ready_deadline(), async || {
-        admin.call(&GetKek {}).await?;
-        cluster.admin(1).call(&GetKek {}).await
-    })
-    .await?;
+    admin.call(&GetKek {}).await?;
+    let before = cluster.admin(1).call(&GetKek {}).await?;
     let keys = ["--access-key", ACCESS_KEY, "--secret-key", SECRET_KEY];
     admin.run(&[&["user", "create", "clerk", "--policy", "readonly"], &keys[..]].concat())?;
     cluster.s3(0).create_bucket(BUCKET).await?;

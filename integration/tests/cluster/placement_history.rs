@@ -117,7 +117,7 @@ async fn placement_history_shows_copies_before_drain_and_vendor_loss() -> anyhow
     let admin = cluster.admin(0);
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    // A new cluster starts recording its placement history within its first seconds.
+    // Let the history start before the first time that is queried.
     now_after_cluster_clock(&admin).await?;
     let before = now_after_cluster_clock(&admin).await?;
     s3.put(BUCKET, "wine", Body::Content(Content::new(seed, "one", BYTES)))

@@ -195,12 +195,8 @@ async fn reserved_space_survives_full_store_and_node_failures() -> anyhow::Resul
 
     // One reservation is requested through S3, and one by an operator.
     let query = [("ullage-reservation", ""), ("size", RESERVED), ("for", "1h")];
-    // A new cluster accepts reservations within its first seconds.
-    let created = settle::until(settle::deadline(), async || {
-        let request = Request::object("POST", "", "").query(&query);
-        first.send(&request, Body::Empty).await?.expect(200)
-    })
-    .await?;
+    let request = Request::object("POST", "", "").query(&query);
+    let created = first.send(&request, Body::Empty).await?.expect(200)?;
     let name = created
         .element("Id")
         .context("the response has no reservation id")?;

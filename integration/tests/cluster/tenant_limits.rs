@@ -89,19 +89,15 @@ async fn tenant_cannot_take_all_space() -> anyhow::Result<()> {
     };
     let (owner, ann) = (keys("acme"), keys("ann"));
     let secret = owner.secret_key.as_str();
-    // A new cluster reaches the newest format level in its first seconds.
-    settle::until(settle::deadline(), async || {
-        admin.run(&[
-            "account",
-            "create",
-            "acme",
-            "--access-key",
-            "acme",
-            "--secret-key",
-            secret,
-        ])
-    })
-    .await?;
+    admin.run(&[
+        "account",
+        "create",
+        "acme",
+        "--access-key",
+        "acme",
+        "--secret-key",
+        secret,
+    ])?;
     admin.run(&[
         "user",
         "create",
