@@ -9,7 +9,7 @@ use super::Metad;
 use crate::error::Error;
 use crate::leader::leadership::Leadership;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::query;
 use ullage_protocol::metad::MetadError;
@@ -17,8 +17,6 @@ use ullage_protocol::metad::MetadError;
 /// How long a leader waits for the members' rows. It then serves at the old level, because the operator needs a
 /// gateway to see the health findings and to remove a dead member.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long one call waits before its caller has to retry.
-const CALL_WAIT_MAX: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The progress of raising the level automatically.
@@ -51,27 +49,37 @@ impl Metad {
         Ok(progress)
     }
 
+    /// Returns whether the leader has stopped waiting for the members' rows.
+    pub(crate) fn is_first_level_overdue(&self, leadership: &Leadership) -> bool {
+        self.clock().now() >= leadership.since + MEMBERS_TIMEOUT
+    }
+
     /// Delays a new session or a vendor's registration until the background task has raised the level.
     ///
     /// # Errors
-    /// `Unavailable` if the caller must retry.
+    /// `Unavailable` while a member's row is missing. A standalone store, which does not retry, has no other member.
     pub(crate) async fn wait_for_first_level(&self, leadership: &Leadership) -> Result<(), MetadError> {
-        let deadline = Instant::now() + CALL_WAIT_MAX;
-        while self.clock().now() < leadership.since + MEMBERS_TIMEOUT {
+        if !query::is_unused(&**self.stale()).map_err(Error::from)? {
+            return Ok(());
+        }
+        while !self.is_first_level_overdue(leadership) {
             match self.first_level()? {
                 FirstLevel::NotDue => break,
                 FirstLevel::Due => self.wake(),
-                FirstLevel::AwaitsMember(address) if Instant::now() >= deadline => {
+                FirstLevel::AwaitsMember(address) => {
                     return Err(MetadError::Unavailable(format!(
                         "the cluster is still being created; waiting for the metadata node at {address}"
                     )));
                 }
-                FirstLevel::AwaitsMember(_) => {}
             }
             sleep(POLL_INTERVAL).await;
             if self.group.leader_term() != Some(leadership.term) {
                 return Err(self.not_leader().into());
             }
+        }
+        // The placement history needs the wall clock, which cannot be set at level 1.
+        if let Some(command) = self.clock_update()? {
+            self.propose(&command).await?;
         }
         Ok(())
     }

@@ -16,8 +16,10 @@ use ullage_transport::identity::{Expect, Identity};
 const PUBLISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Keeps the member rows in sync with the Raft membership, and raises the format level when it is due.
-#[derive(Debug)]
-pub(super) struct Members;
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    has_warned: bool,
+}
 
 impl Task for Members {
     fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
@@ -37,16 +39,26 @@ impl Task for Members {
             tracing::info!(node = format!("{node:016x}"), "metadata node left the cluster");
             return Ok(TaskAction::Propose(Command::RemoveMember { node }));
         }
-        let should_raise = matches!(metad.first_level()?, FirstLevel::Due);
-        if should_raise {
-            tracing::info!(
-                level = FORMAT_LEVEL,
-                "raising the format level of the new cluster"
-            );
+        match metad.first_level()? {
+            FirstLevel::Due => {
+                tracing::info!(
+                    level = FORMAT_LEVEL,
+                    "raising the format level of the new cluster"
+                );
+                return Ok(TaskAction::Propose(Command::RaiseFormat { to: FORMAT_LEVEL }));
+            }
+            FirstLevel::AwaitsMember(address)
+                if !self.has_warned && metad.is_first_level_overdue(context.leadership) =>
+            {
+                self.has_warned = true;
+                tracing::warn!(
+                    address,
+                    "serving at an old format level because a metadata node has not contacted the leader; restore or remove that node, then run `ullage admin upgrade finalize`"
+                );
+            }
+            FirstLevel::AwaitsMember(_) | FirstLevel::NotDue => {}
         }
-        Ok(TaskAction::maybe(
-            should_raise.then_some(Command::RaiseFormat { to: FORMAT_LEVEL }),
-        ))
+        Ok(TaskAction::Idle)
     }
 }
 

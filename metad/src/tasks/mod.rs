@@ -104,7 +104,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("checkouts", Box::new(checkouts::CheckoutExpiry)),
         ("past", Box::new(history_expiry::HistoryExpiry)),
         ("reservations", Box::<reservations::Reservations>::default()),
-        ("members", Box::new(members::Members)),
+        ("members", Box::<members::Members>::default()),
         ("survey", Box::new(scans::ChunkScans)),
         ("moves", Box::<moves::MovePlanner>::default()),
         ("lifecycle", Box::<lifecycle::Lifecycle>::default()),

@@ -107,12 +107,6 @@ async fn new_cluster_serves_at_the_first_level_while_a_node_stays_unreachable() 
     let (cluster, firewall) = start_with_late_node().await;
     assert_eq!(level_of_new_session(&cluster.addresses[0]).await, 1);
     firewall.is_open.store(true, Ordering::SeqCst);
-    fakes::eventually("the level is raised", async || {
-        cluster.running().all(|(_, node)| {
-            let row = query::cluster(&**node.metad().rows()).unwrap();
-            row.is_some_and(|row| row.format_level == FORMAT_LEVEL)
-        })
-    })
-    .await;
+    cluster.wait_for_newest_level().await;
     cluster.stop().await;
 }

@@ -15,7 +15,8 @@ use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
 use ullage_metad::config::{MetadFile, RaftSection, VendorsSection};
 use ullage_metad::server::{Environment, Node};
-use ullage_model::codec::Versioned;
+use ullage_model::codec::{FORMAT_LEVEL, Versioned};
+use ullage_model::fat::query;
 use ullage_model::fat::rows::Characteristics;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{SessionId, VendorId};
@@ -57,6 +58,7 @@ impl Cluster {
             cluster.start_node(at).await;
         }
         cluster.wait_until_ready().await;
+        cluster.wait_for_newest_level().await;
         cluster
     }
 
@@ -151,6 +153,16 @@ impl Cluster {
     pub async fn wait_until_ready(&self) {
         fakes::eventually("all nodes are ready", async || {
             self.running().all(|(_, node)| node.is_ready())
+        })
+        .await;
+    }
+
+    pub async fn wait_for_newest_level(&self) {
+        fakes::eventually("the format level is raised", async || {
+            self.running().all(|(_, node)| {
+                let row = query::cluster(&**node.metad().rows()).unwrap();
+                row.is_some_and(|row| row.format_level == FORMAT_LEVEL)
+            })
         })
         .await;
     }
