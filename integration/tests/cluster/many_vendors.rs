@@ -30,7 +30,7 @@ use ullage_protocol::rebuild::RebuildReport;
 use ullage_protocol::repair::{OffloadRequest, VendorPressure};
 use ullage_protocol::routes;
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret};
-use ullage_transport::client::{Client, ClientLimits, Target};
+use ullage_transport::client::{CallError, Client, ClientLimits, Target};
 use ullage_transport::credentials::{Credentials, TlsKey};
 use ullage_transport::identity::{Expect, Identity};
 use ullage_transport::metad_nodes::MetadNodes;
@@ -380,16 +380,16 @@ async fn follower_holds_heartbeats_during_an_election() -> anyhow::Result<()> {
     .await?;
     let id = make_large(&mut cluster, "").await?[0];
     let leader = cluster.wait_for_leader(0).await?;
-    let follower = Target {
-        address: cluster.metads[(leader + 1) % 3].address.to_string(),
+    let targets = [0, 1, 2].map(|node| Target {
+        address: cluster.metads[node].address.to_string(),
         expect: Expect::AnyMetad,
         channel: 0,
-    };
+    });
     let vendor = Caller::new(&cluster, Some(Identity::Vendor(id)))?;
     let (client, heartbeat) = (vendor.0.client(), Heartbeat::new(id, Vec::new()));
-    let send = || {
+    let send = |node: usize| {
         client.call::<_, HeartbeatReply, MetadError>(
-            &follower,
+            &targets[node],
             routes::HEARTBEAT,
             &heartbeat,
             settle::deadline(),
@@ -399,7 +399,7 @@ async fn follower_holds_heartbeats_during_an_election() -> anyhow::Result<()> {
 
     // Immediate rejections would let this loop run hundreds of times a second.
     let (killed, mut failures) = (Instant::now(), 0);
-    while let Err(error) = send().await {
+    while let Err(error) = send((leader + 1) % 3).await {
         failures += 1;
         let elapsed = killed.elapsed();
         ensure!(
@@ -407,5 +407,31 @@ async fn follower_holds_heartbeats_during_an_election() -> anyhow::Result<()> {
             "{failures} heartbeats failed in {elapsed:?}, the last with: {error}"
         );
     }
-    Ok(())
+
+    // Without a quorum, no election succeeds. The hold must end so that the vendor can try another node.
+    let successor = settle::until(settle::deadline(), async || {
+        let current = cluster.leader(0)?;
+        ensure!(
+            current != leader,
+            "the killed node is still reported as the leader"
+        );
+        Ok(current)
+    })
+    .await?;
+    cluster.metads[successor].kill()?;
+    let survivor = 3 - leader - successor;
+    settle::until(settle::deadline(), async || {
+        let sent = Instant::now();
+        let result = send(survivor).await;
+        let held = sent.elapsed();
+        let is_retryable = matches!(
+            result,
+            Err(CallError::Application(
+                MetadError::NotLeader { .. } | MetadError::Unavailable(_)
+            ))
+        );
+        ensure!(is_retryable && held.as_secs() == 2, "after {held:?}: {result:?}");
+        Ok(())
+    })
+    .await
 }
