@@ -10,7 +10,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use ullage_model::codec::FORMAT_LEVEL;
-use ullage_model::fat::query;
+use ullage_model::fat::{ledger, query};
+use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{MetadError, RenewSessionReply};
 use ullage_protocol::routes;
 use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, TokioNetwork};
@@ -108,5 +109,27 @@ async fn new_cluster_serves_at_the_first_level_while_a_node_stays_unreachable() 
     assert_eq!(level_of_new_session(&cluster.addresses[0]).await, 1);
     firewall.is_open.store(true, Ordering::SeqCst);
     cluster.wait_for_newest_level().await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn removing_the_unreachable_node_raises_the_level_and_sets_the_wall_clock() {
+    let (cluster, _firewall) = start_with_late_node().await;
+    let (address, node) = (
+        &cluster.addresses[0],
+        cluster.nodes[2].as_ref().unwrap().metad().node(),
+    );
+    let _: MembersReply = Gateway::new(1)
+        .caller
+        .call_with_retry(address, routes::MEMBERS, &MembersRequest::Remove { node })
+        .await;
+    assert_eq!(level_of_new_session(address).await, FORMAT_LEVEL);
+    let rows = cluster.leader_as_fake().await.metad.rows();
+    assert!(
+        ledger::now(&**rows, query::cluster_time(&**rows).unwrap())
+            .unwrap()
+            .is_some()
+    );
+    drop(rows);
     cluster.stop().await;
 }
