@@ -74,7 +74,20 @@ impl Metad {
         command: &Command,
     ) -> Result<RegisterReply, MetadError> {
         let leadership = self.leading().await?;
-        self.wait_for_first_level(&leadership).await?;
+        // The wait's error names a metadata node, which an anonymous caller must not learn. Without an invitation,
+        // the vendor is either rejected below or already registered, so it has nothing to wait for.
+        let is_invited = match command {
+            Command::EnrolVendor { invite: None, .. } => false,
+            Command::EnrolVendor {
+                invite: Some(digest), ..
+            } => query::invite(&**self.stale(), digest)
+                .map_err(unavailable)?
+                .is_some(),
+            _ => true,
+        };
+        if is_invited {
+            self.wait_for_first_level(&leadership).await?;
+        }
         self.check_outbound_only(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;

@@ -1,7 +1,7 @@
 //! The format level at which a new cluster starts to serve, when one of its nodes is late.
 
 use super::harness::{Cluster, Gateway, Vendor};
-use super::renewal;
+use super::{expect_rejection, renewal};
 use crate::fakes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, ready};
@@ -11,9 +11,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::{ledger, query};
+use ullage_model::rejection::Rejection;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{MetadError, RenewSessionReply};
 use ullage_protocol::routes;
+use ullage_transport::client::CallError;
 use ullage_transport::network::{BoxStream, Datagrams, Listener, Network, TokioNetwork};
 
 /// Refuses outgoing connections until it is opened.
@@ -131,5 +133,25 @@ async fn removing_the_unreachable_node_raises_the_level_and_sets_the_wall_clock(
             .is_some()
     );
     drop(rows);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_an_invited_vendor_learns_the_address_of_the_late_node() {
+    let (cluster, _firewall) = start_with_late_node().await;
+    for secret in [None, Some([1; 32])] {
+        let result = Vendor::new("stranger")
+            .try_enrol(&cluster.addresses[0], secret)
+            .await;
+        assert_eq!(expect_rejection(result), Rejection::NotInvited);
+    }
+    let token = Gateway::new(1).invite(&cluster.addresses[0], 600_000).await;
+    let result = Vendor::new("invited")
+        .try_enrol(&cluster.addresses[0], Some(token.secret))
+        .await;
+    assert!(
+        matches!(&result, Err(CallError::Application(MetadError::Unavailable(reason))) if reason.contains(&cluster.addresses[2])),
+        "{result:?}"
+    );
     cluster.stop().await;
 }
