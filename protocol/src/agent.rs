@@ -3,14 +3,17 @@
 
 mod level4;
 mod level5;
+mod level7;
 
 use crate::audit::{AuditOrder, AuditResponse};
+use crate::device_faults::DeviceFaultReport;
 use crate::disks::DiskReport;
 use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
 use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
-use crate::scrub::{ScrubOrders, ScrubReport};
+use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
+use crate::witness::{WitnessOrders, WitnessReport};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{extends, follows, versioned};
@@ -24,6 +27,7 @@ use ullage_model::traffic::TrafficReport;
 
 pub use level4::{Heartbeat4, HeartbeatReply4};
 pub use level5::{Heartbeat5, HeartbeatReply5};
+pub use level7::{Heartbeat7, HeartbeatReply7};
 
 /// The shortest interval between a vendor's routine comparisons of its copies with the FAT.
 pub const COMPARE_INTERVAL_MS: u64 = 3_600_000;
@@ -113,6 +117,12 @@ pub struct Heartbeat {
     pub compared: Option<Epoch>,
     /// The agent rejects reads and writes, for example because it is still starting. False before format level 7.
     pub is_unready: bool,
+    /// Why devices are unusable. Empty before format level 8.
+    pub faults: DeviceFaultReport,
+    /// When each device was last scrubbed. Empty before format level 8.
+    pub scrub_ages: ScrubAges,
+    /// What it has seen of the metadata's history. Empty before format level 8.
+    pub witness: WitnessReport,
 }
 
 impl Heartbeat {
@@ -142,6 +152,9 @@ impl Heartbeat {
             rebuilds: None,
             compared: None,
             is_unready: false,
+            faults: DeviceFaultReport::default(),
+            scrub_ages: ScrubAges::default(),
+            witness: WitnessReport::default(),
         }
     }
 }
@@ -266,6 +279,8 @@ pub struct HeartbeatReply {
     pub lost_chunks: u64,
     /// How much longer than [`COMPARE_INTERVAL_MS`] the vendor waits between comparisons with the FAT, in ms.
     pub compare_delay_ms: u64,
+    /// What the vendor must remember of the metadata's history. Empty before format level 8.
+    pub witness: WitnessOrders,
 }
 
 /// [`HeartbeatReply`] at format level 3.

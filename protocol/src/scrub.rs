@@ -75,3 +75,6 @@ pub enum ScrubResponse {
 }
 
 ullage_model::codec::versioned!(ScrubRequest, ScrubResponse);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrubAges {}

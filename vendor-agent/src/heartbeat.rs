@@ -241,6 +241,9 @@ impl Heartbeats {
                 rebuilds: Some(rebuilds),
                 compared: Some(compared),
                 is_unready: !self.membership.is_ready(),
+                faults: Default::default(),
+                scrub_ages: Default::default(),
+                witness: Default::default(),
             },
         )
     }

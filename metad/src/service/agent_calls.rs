@@ -493,6 +493,7 @@ impl Metad {
             send,
             rebuild,
             lost_chunks: 0,
+            witness: Default::default(),
             compare_delay_ms: jittered_ms(common.compare_delay, || self.random()),
             leave: None,
             quarantine_ends: common.quarantine_ends,

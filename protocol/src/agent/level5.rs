@@ -1,6 +1,6 @@
 //! The layouts of heartbeats and their replies at format levels 5 and 6.
 
-use super::{CommandOutcome, Directory, Heartbeat, HeartbeatReply};
+use super::{CommandOutcome, Directory, Heartbeat7, HeartbeatReply7};
 use crate::audit::{AuditOrder, AuditResponse};
 use crate::disks::DiskReport;
 use crate::link::LinkReport;
@@ -17,7 +17,7 @@ use ullage_model::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
 
-/// [`Heartbeat`] at format level 5.
+/// [`super::Heartbeat`] at format level 5.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat5 {
     pub vendor: VendorId,
@@ -37,7 +37,7 @@ pub struct Heartbeat5 {
     pub audits: Option<Vec<AuditResponse>>,
 }
 
-/// [`HeartbeatReply`] at format level 5.
+/// [`super::HeartbeatReply`] at format level 5.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HeartbeatReply5 {
     pub epoch: Epoch,
@@ -62,16 +62,16 @@ pub struct HeartbeatReply5 {
 extends!(Heartbeat5 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release,
     leaving, quarantined, incarnation, audits
-} by Heartbeat {
+} by Heartbeat7 {
     disks: DiskReport::default(), scrubs: ScrubReport::default(), traffic: TrafficReport::default(),
     line: LinkReport::default(), rebuilds: None, compared: None, is_unready: false
 });
-follows!(Heartbeat after Heartbeat5, level 7);
+follows!(Heartbeat7 after Heartbeat5, level 7);
 extends!(HeartbeatReply5 {
     epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader, send,
     leave, quarantine_ends, founded, audits, receipts
-} by HeartbeatReply {
+} by HeartbeatReply7 {
     findings: Vec::new(), scrubs: ScrubOrders::default(), gateways: GatewayPorts::default(),
     urgent: Vec::new(), rebuild: Vec::new(), lost_chunks: 0, compare_delay_ms: 0
 });
-follows!(HeartbeatReply after HeartbeatReply5, level 7);
+follows!(HeartbeatReply7 after HeartbeatReply5, level 7);

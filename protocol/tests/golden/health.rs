@@ -8,7 +8,7 @@ use ullage_model::fat::query::ClosedLeases;
 use ullage_model::health::{Code, Finding, HealthReport, Subject, Unreadable};
 use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
-use ullage_protocol::agent::{Heartbeat, Heartbeat5, HeartbeatReply, HeartbeatReply5};
+use ullage_protocol::agent::{Heartbeat7, Heartbeat5, HeartbeatReply7, HeartbeatReply5};
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
 use ullage_protocol::link::{LinkReport, SendProgress};
 use ullage_protocol::outbound::GatewayPorts;
@@ -93,7 +93,7 @@ fn heartbeat() {
         constrained: true,
         offloading: false,
     };
-    let new = Heartbeat {
+    let new = Heartbeat7 {
         disks: DiskReport { devices: vec![disk] },
         scrubs: scrubs(),
         traffic: TRAFFIC,
@@ -137,7 +137,7 @@ fn heartbeat_reply() {
         audits: Vec::new(),
         receipts: vec![CopyId::default()],
     };
-    let new = HeartbeatReply {
+    let new = HeartbeatReply7 {
         findings: findings(),
         scrubs: ScrubOrders {
             request: 7,

@@ -310,6 +310,7 @@ impl MetadClient for FakeMetad {
                 rebuild: state.rebuild.clone(),
                 lost_chunks: state.lost_chunks,
                 compare_delay_ms: 0,
+                witness: Default::default(),
             })
         });
         Box::pin(async move { reply })
