@@ -212,6 +212,48 @@ async fn write_waits_for_slow_copy_needed_for_quorum() {
     assert_no_vendor_is_penalized(&harness);
 }
 
+/// Starts a gateway whose class must survive the loss of a zone. Vendors alternate between two zones.
+async fn start_in_zones(links: &[NetworkLink], data_shards: Option<u32>) -> Harness {
+    let copies = u32::try_from(links.len()).unwrap();
+    let class = ClassRow {
+        name: CLASS.to_owned(),
+        copies,
+        write_quorum: copies - 1,
+        zones: 2,
+        chunk_bytes: CHUNK,
+        data_shards,
+        ..classes().remove(0)
+    };
+    let set_class = async |harness: &Harness| {
+        let command = AdminCommand::SetClass(Box::new(class));
+        harness.store.administer(command).await.unwrap();
+    };
+    start_with(links, (copies, copies), Setup::default(), set_class).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_waits_for_slow_copy_only_if_its_zone_is_needed() {
+    let fast = NetworkLink::LOCAL;
+    for (links, data_shards, stored) in [
+        (&[fast, SLOW, fast][..], None, 3),
+        (&[fast, fast, SLOW], None, 2),
+        (&[fast, fast, fast, SLOW], Some(2), 4),
+    ] {
+        let harness = start_in_zones(links, data_shards).await;
+        put(&harness, "key", 1, CHUNK).await;
+        let copies = (1..=links.len() as u64).map(|vendor| copies_at(&harness, VendorId(vendor)));
+        assert_eq!(copies.sum::<usize>(), stored, "{links:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_continues_when_a_whole_zone_freezes() {
+    let harness = start_in_zones(&[NetworkLink::LOCAL; 3], None).await;
+    harness.agents.set_stopped(VendorId(2), true);
+    put(&harness, "key", 1, CHUNK).await;
+    assert_eq!(harness.metrics.chunks_under_replicated.get(), 1);
+}
+
 #[tokio::test(start_paused = true)]
 async fn copy_on_probation_vendor_alone_does_not_satisfy_quorum() {
     let on_probation = async |harness: &Harness| put_on_probation(harness, VendorId(1)).await;

@@ -75,6 +75,31 @@ fn what_if(admin: &Admin, arguments: &[&str]) -> anyhow::Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stripes_written_without_one_vendor_survive_the_loss_of_another_zone() -> anyhow::Result<()> {
+    let content = Content::new(seed::announce("erasure_planning_zone_loss"), "object", MIB);
+    let mut cluster = start(&["a", "a", "b", "b", "c", "c"], ("4", "2")).await?;
+    let s3 = cluster.s3(0);
+    put(&cluster, "complete", content, 6).await?;
+
+    cluster.agents[5].kill()?;
+    // The first write discovers the failure while it sends, and the second knows of it beforehand.
+    s3.put(BUCKET, "first", Body::Content(content))
+        .await?
+        .expect(200)?;
+    wait_for_finding(&cluster.admin(0), "vendor_offline", "vendor-6").await?;
+    s3.put(BUCKET, "second", Body::Content(content))
+        .await?
+        .expect(200)?;
+
+    cluster.agents[0].kill()?;
+    cluster.agents[1].kill()?;
+    for key in ["first", "second"] {
+        s3.check(BUCKET, key, content).await.context(key)?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() -> anyhow::Result<()> {
     let content = Content::new(seed::announce("erasure_planning_offline"), "object", MIB);
     let mut cluster = start(&["a", "b", "c", "d", "e", "f"], ("4", "2")).await?;

@@ -16,6 +16,7 @@ use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
 use crate::data::put::load_weights::LoadWeights;
 use crate::data::put::plan::Plan;
+use crate::data::put::zones;
 use crate::error::Error;
 use crate::limits::SPACE_WAIT_TIMEOUT;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use ullage_model::fat::capacity::{self, VendorSpace};
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::site::Site;
+use ullage_model::fat::tolerance::Tolerance;
 use ullage_model::fat::trust::Limits;
 use ullage_model::ids::{ChunkId, VendorId};
 use ullage_model::units::max_disk_space;
@@ -274,6 +276,13 @@ fn try_place(
         ..needed
     };
     let chosen = choose(&plan.class, &view, &order, needed)?;
+    if chosen.len() < needed.copies && !zones::is_stripe(&plan.class) {
+        let vendors: Vec<VendorId> = chosen.iter().map(|(vendor, _)| *vendor).collect();
+        // The leases have no space left in a zone that is up, so the chunk waits for the next lease.
+        if !zones::is_safe(engine, plan, &[needed.holders, &vendors].concat(), needed.tried) {
+            return None;
+        }
+    }
     let mut placements = Vec::with_capacity(chosen.len());
     for (vendor, score) in chosen {
         let mut placement = plan.lease_pool.take(&plan.class, vendor, space, now)?;
@@ -405,8 +414,16 @@ fn choose_all(
         Some(((candidate.vendor, candidate.score), view.trust.site(row)))
     });
     let (vendors, sites): (Vec<(VendorId, u16)>, Vec<Site<'_>>) = allowed.unzip();
-    let zones = placement::required_zones_for(class, needed.holders.len() + needed.copies);
-    let chosen = Limits::of(class).select(&view.sites(needed.holders), &sites, needed.copies, zones)?;
+    let total = needed.holders.len() + needed.copies;
+    let required = placement::required_zones_for(class, total);
+    // A chunk that lacks copies may lack zones too, but only those that it cannot get.
+    let preferred = match Tolerance::of(class).zones {
+        losses if losses > 0 && total < class.copies as usize => required.max(losses + 1),
+        _ => required,
+    };
+    let held = view.sites(needed.holders);
+    let select = |zones| Limits::of(class).select(&held, &sites, needed.copies, zones);
+    let chosen = (required..=preferred).rev().find_map(select)?;
     Some(chosen.into_iter().map(|at| vendors[at]).collect())
 }
 
@@ -559,6 +576,7 @@ mod tests {
         check(&["a", "a", "a"], &class(2, 2), &[], 2, None);
         check(&["a", "a", "b"], &class(2, 2), &[1], 1, Some(&[3]));
         check(&["a", "a", "b"], &class(2, 1), &[3], 1, Some(&[1]));
+        check(&["a", "a", "b"], &class(3, 2), &[], 2, Some(&[1, 3]));
         check(&["a"], &class(2, 0), &[], 2, None);
         check(&["", "a", "", "b"], &class(2, 2), &[], 2, Some(&[2, 4]));
         check(&["", "a", "", "b"], &class(3, 2), &[], 3, Some(&[1, 2, 4]));

@@ -122,24 +122,27 @@ pub(super) fn parity_bytes(shape: Option<StripeShape>) -> u64 {
     })
 }
 
-/// Returns the layout in which a chunk of `plaintext_bytes` can be written now.
+/// Returns the layout in which a chunk of `plaintext_bytes` can be written now, on at most `vendors_max` vendors.
 pub(super) async fn available_shape(
     engine: &Engine,
     plan: &Plan,
     plaintext_bytes: u64,
+    vendors_max: u32,
 ) -> Result<Option<StripeShape>, Error> {
     let class = &plan.class;
     let Some(wanted) = class.stripe_shape(plaintext_bytes) else {
         return Ok(None);
     };
     let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
-    if online >= rule.copies || (online >= rule.write_quorum && can_be_completed(engine, plan, &rule)) {
+    let is_writable =
+        online >= rule.copies || (online >= rule.write_quorum && can_be_completed(engine, plan, &rule));
+    if is_writable && vendors_max >= rule.copies {
         return Ok(Some(wanted));
     }
     let parity = class.parity_shards();
     Ok(StripeShape::new(
         plaintext_bytes,
-        online.saturating_sub(parity),
+        online.min(vendors_max).saturating_sub(parity),
         parity,
     ))
 }

@@ -22,6 +22,7 @@ mod selection_record;
 pub mod send;
 mod transfer;
 pub mod validate;
+mod zones;
 
 use crate::data::chunker::{Chunker, SealedChunk};
 use crate::data::engine::Engine;

@@ -11,6 +11,9 @@
 //! placed is skipped only if no online vendor rejected it and at least one copy is at a vendor that is not on
 //! probation. Repair adds the missing copies later.
 //!
+//! The stored copies must also survive the zone losses that the class promises (`zones.rs`). Until they do, slow
+//! copies are waited for. A stripe that cannot get there is sent again with fewer data shards.
+//!
 //! Each shard of an erasure-coded chunk counts as a copy (`layout.rs`).
 
 pub mod complete;
@@ -29,6 +32,7 @@ use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
 use crate::data::put::transfer::{Event, Events, WriteTransfer};
 use crate::data::put::validate::{ReceiptFault, SentCopy, ValidatedChunk, ValidatedCopy, validate};
+use crate::data::put::zones;
 use crate::error::Error;
 use crate::limits::{CHUNK_RESTART_DELAY, CHUNK_RESTARTS, RESENDS_PER_CHUNK};
 use futures::StreamExt as _;
@@ -63,8 +67,9 @@ pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<V
 
 async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
     let mut restarts = 0;
+    let mut vendors_max = u32::MAX;
     loop {
-        let shape = layout::available_shape(engine, plan, chunk.plaintext_bytes).await?;
+        let shape = layout::available_shape(engine, plan, chunk.plaintext_bytes, vendors_max).await?;
         let encoded = EncodedChunk::new(engine, plan, chunk, shape)?;
         let adapted = match plan.class.rule_for(encoded.shape()) {
             Cow::Borrowed(_) => None,
@@ -75,13 +80,17 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
         let placed = place_chunk(engine, plan, encoded.copy_plaintext_bytes(), shards).await?;
         // Shards differ from each other, so they cannot be sent along a chain.
         let direct = restarts > 0 || shards > 0;
-        let error = match ChunkSender::new(engine, plan, &encoded, placed.chunk)
-            .run(placed, direct)
-            .await
-        {
+        let mut sender = ChunkSender::new(engine, plan, &encoded, placed.chunk);
+        let error = match sender.run(placed, direct).await {
             Ok(validated) => return Ok(validated),
             Err(error) => error,
         };
+        // This is bounded without counting as a restart, because the stripe gets narrower each time.
+        if let Some(vendors) = sender.narrow_to {
+            vendors_max = vendors;
+            continue;
+        }
+        drop(sender);
         // Restart under a new chunk ID, so that copies that vendors may still write under the old ID cannot
         // interfere.
         restarts += 1;
@@ -119,6 +128,8 @@ struct ChunkSender<'a> {
     /// The candidate vendors, as ranked for the initial placement.
     ranking: Ranking,
     last_fault: String,
+    /// The number of vendors that took a shard, if they make a write quorum that would not survive a zone loss.
+    narrow_to: Option<u32>,
 }
 
 /// A copy that has no receipt yet.
@@ -153,12 +164,14 @@ impl<'a> ChunkSender<'a> {
             copies: plan.class.copies as usize,
             ranking: Ranking::default(),
             last_fault: String::new(),
+            narrow_to: None,
         }
     }
 
     async fn run(&mut self, probed: PlacedChunk, direct: bool) -> Result<ValidatedChunk, Error> {
         self.copies = probed.placements.len();
         self.ranking = probed.ranking;
+        self.check_zones(probed.placements.iter().map(|it| it.vendor))?;
         let routes = if direct {
             chain::direct(probed.placements)
         } else {
@@ -195,6 +208,43 @@ impl<'a> ChunkSender<'a> {
             .ok_or_else(|| Error::NotStored("too few copies were stored".to_owned()))
     }
 
+    /// Fails unless the chunk may be acknowledged once `holders` have stored it.
+    fn check_zones(&mut self, holders: impl IntoIterator<Item = VendorId>) -> Result<(), Error> {
+        if self.copies >= self.plan.class.copies as usize {
+            return Ok(());
+        }
+        let holders: Vec<VendorId> = holders.into_iter().collect();
+        if zones::is_safe(self.engine, self.plan, &holders, &self.failed_vendors()) {
+            return Ok(());
+        }
+        if zones::is_stripe(&self.plan.class) {
+            self.narrow_to = u32::try_from(holders.len()).ok();
+        }
+        Err(Error::NotStored(format!(
+            "the vendors that accepted a chunk are in too few zones for class {}; see `ullage admin status`",
+            self.plan.class.name
+        )))
+    }
+
+    /// Returns the vendors that have stored a copy or are being sent one.
+    fn holders(&self) -> Vec<VendorId> {
+        let pending = self.pending.iter().map(|it| it.placement.vendor);
+        self.validated
+            .iter()
+            .map(ValidatedCopy::vendor)
+            .chain(pending)
+            .collect()
+    }
+
+    fn failed_vendors(&self) -> Vec<VendorId> {
+        let holders = self.holders();
+        self.tried
+            .iter()
+            .copied()
+            .filter(|vendor| !holders.contains(vendor))
+            .collect()
+    }
+
     /// Returns the time until the next transfer is overdue or a grace period ends.
     fn next_timeout(&self) -> Option<Duration> {
         let now = self.now();
@@ -219,7 +269,9 @@ impl<'a> ChunkSender<'a> {
         }
         let now = self.now();
         let stored: Vec<VendorId> = self.validated.iter().map(ValidatedCopy::vendor).collect();
-        if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored) {
+        if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored)
+            || !zones::is_safe(self.engine, self.plan, &stored, &self.failed_vendors())
+        {
             return;
         }
         let grace = *self.grace.get_or_insert_with(|| Grace::new(began, now));
@@ -441,18 +493,18 @@ impl<'a> ChunkSender<'a> {
                 // The write quorum is met. Repair adds the other copies when vendors are available for them.
                 tracing::debug!(chunk = %self.row.chunk, copies = stored_or_pending, fault = self.last_fault, "storing an under-replicated chunk");
                 self.copies = stored_or_pending;
-                Ok(())
             }
-            sent => sent,
+            sent => sent?,
         }
+        self.check_zones(self.holders())
     }
 
     /// Returns whether a copy is stored at, or being sent to, a vendor that is not on probation.
     fn has_proven_vendor(&self) -> bool {
         let view = self.plan.session.view();
-        let pending = self.pending.iter().map(|it| it.placement.vendor);
-        let mut vendors = self.validated.iter().map(ValidatedCopy::vendor).chain(pending);
-        vendors.any(|vendor| !view.trust.on_probation.contains(&vendor))
+        self.holders()
+            .iter()
+            .any(|vendor| !view.trust.on_probation.contains(vendor))
     }
 
     /// Returns whether every vendor that rejected the chunk is now offline. Only then may a copy be skipped.
@@ -474,12 +526,7 @@ impl<'a> ChunkSender<'a> {
         if self.resends > RESENDS_PER_CHUNK || !(view.is_partial || view.vendors.keys().any(untried)) {
             return Err(Error::NotStored(self.last_fault.clone()));
         }
-        let kept: Vec<VendorId> = self
-            .validated
-            .iter()
-            .map(ValidatedCopy::vendor)
-            .chain(self.pending.iter().map(|it| it.placement.vendor))
-            .collect();
+        let kept = self.holders();
         let wanted = CopiesNeeded {
             copies: missing,
             write_quorum: missing,
