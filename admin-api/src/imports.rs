@@ -36,6 +36,8 @@ routes! {
     FinishImport = POST "/v1/imports/{}/finish", Root, path(name: String), query(
         /// Finishes despite the problems that the last copy or final pass has reported. A new problem still prevents it.
         accept_problems: bool = strict_flag,
+        /// Deletes the versions that the source no longer has, even after a restore or if they are most of a bucket.
+        allow_deletions: bool = strict_flag,
     ) -> Import;
 
     /// Ends an import without a final pass, and keeps what it has copied.
@@ -114,6 +116,8 @@ pub struct Import {
     pub state: String,
     /// Whether its buckets reject writes, as they do until it is finished or cancelled.
     pub read_only: bool,
+    /// Whether this store's metadata was restored after the import started. The source may have been emptied since.
+    pub restored: bool,
     /// The rate limit, or null for no limit.
     pub limit_bytes_per_second: Option<u64>,
     /// The gateway that is working on it.
@@ -202,13 +206,14 @@ impl From<ReportEntry> for ImportProblem {
     }
 }
 
-impl From<StoredImport> for Import {
-    fn from(StoredImport { row, job, gateway }: StoredImport) -> Self {
+impl Import {
+    #[must_use]
+    pub fn new(StoredImport { row, job, gateway }: StoredImport, restored: bool) -> Self {
         let state = match (job.due_pass().map(|pass| pass.kind), job.state) {
             (Some(PassKind::Copy), _) if job.last_copy.is_none() => "copying",
             (Some(PassKind::Copy), _) => "following",
             (Some(PassKind::Verify), _) => "verifying",
-            (Some(PassKind::Final { .. }), _) => "finishing",
+            (Some(PassKind::Final { .. } | PassKind::FinalWithDeletions { .. }), _) => "finishing",
             (Some(PassKind::Cancel), _) => "cancelling",
             (None, JobState::Active) => "paused",
             (None, JobState::Finished) => "finished",
@@ -226,6 +231,7 @@ impl From<StoredImport> for Import {
             buckets: row.buckets,
             state: state.to_owned(),
             read_only: job.state == JobState::Active,
+            restored,
             limit_bytes_per_second: row.limit_bytes_per_second,
             gateway,
             error: job.error,
@@ -242,7 +248,7 @@ impl From<Pass> for ImportPass {
         let kind = match pass.kind {
             PassKind::Copy => "copy",
             PassKind::Verify => "verify",
-            PassKind::Final { .. } => "final",
+            PassKind::Final { .. } | PassKind::FinalWithDeletions { .. } => "final",
             PassKind::Cancel => "cancel",
         };
         let progress = pass.progress;

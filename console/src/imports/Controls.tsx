@@ -80,12 +80,13 @@ export function Controls({ job, reload }: Props) {
 
 function FinishDialog({ job: { name }, reload, onClose }: Props & { onClose: () => void }) {
   const [accept, setAccept] = useState(false);
+  const [deletions, setDeletions] = useState(false);
   const finish = () =>
     admin("POST", `imports/${encodeURIComponent(name)}/finish`, {
-      query: { accept_problems: accept || undefined },
+      query: { accept_problems: accept || undefined, allow_deletions: deletions || undefined },
     }).finally(reload);
   return (
-    <Confirm title={`Finish ${name}?`} action="Finish" danger={accept} onSubmit={finish} onClose={onClose}>
+    <Confirm title={`Finish ${name}?`} action="Finish" danger={accept || deletions} onSubmit={finish} onClose={onClose}>
       <Notice tone="warn">Stop all writes to the source first. Later changes there are not imported.</Notice>
       <p>
         A final pass copies the remaining changes. The buckets then accept writes, and their lifecycle rules
@@ -96,6 +97,12 @@ function FinishDialog({ job: { name }, reload, onClose }: Props & { onClose: () 
         hint="Finishes despite the problems that have already been reported, but not despite new ones."
         value={accept}
         onChange={setAccept}
+      />
+      <Checkbox
+        label="Allow deletions"
+        hint="Deletes the versions that the source no longer has, even after a restore or if they are most of a bucket."
+        value={deletions}
+        onChange={setDeletions}
       />
     </Confirm>
   );

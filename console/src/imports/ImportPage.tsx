@@ -52,6 +52,12 @@ function Details({ job }: { job: Import }) {
           The import cannot proceed and will retry: <Name value={job.error} />
         </Notice>
       )}
+      {job.restored && job.read_only && (
+        <Notice tone="warn">
+          This store was restored during the import. Unless the source is still intact, cancel the import,
+          which keeps what was copied.
+        </Notice>
+      )}
       {isFinal && ["following", "paused"].includes(job.state) && (
         <Notice tone="warn">
           The import did not finish, because the final pass found problems. Fix them at the source or accept

@@ -85,15 +85,10 @@ async fn another_node_continues_the_import_of_a_killed_node() -> anyhow::Result<
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn restore_pauses_an_import_whose_source_has_been_emptied() -> anyhow::Result<()> {
-    let source = Standalone::start(Options::single()).await?;
-    let (original, credentials) = (source.s3()?, source.credentials()?);
-    original.create_bucket(BUCKET).await?;
-    original
-        .put(BUCKET, "moved", Body::Bytes(b"the only copy"))
-        .await?;
-    let mut store = Standalone::start(Options::single()).await?;
+/// Returns a new store that has completed the first pass of the import `old`.
+async fn import_from(source: &Standalone) -> anyhow::Result<Standalone> {
+    let credentials = source.credentials()?;
+    let store = Standalone::start(Options::single()).await?;
     let admin = Admin::for_standalone(&store)?;
     let start = StartImport {
         name: "old".to_owned(),
@@ -106,6 +101,66 @@ async fn restore_pauses_an_import_whose_source_has_been_emptied() -> anyhow::Res
     };
     settle::until(settle::deadline(), async || admin.call(&start).await).await?;
     admin.run(&["import", "status", "old", "--wait"])?;
+    Ok(store)
+}
+
+fn expect_withheld_deletions(admin: &Admin, cause: &str) -> anyhow::Result<()> {
+    let output = admin.output(&["import", "finish", "old"])?;
+    let text = String::from_utf8_lossy(&output.stdout);
+    ensure!(
+        !output.status.success() && text.contains(cause) && text.contains("--allow-deletions"),
+        "{output:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn import_keeps_buckets_that_the_source_has_mostly_lost() -> anyhow::Result<()> {
+    // The name, the number of objects, how many the source loses, and the status of a lost one here.
+    let buckets = [
+        ("emptied", 1, 1, 200),
+        ("halved", 100, 51, 200),
+        ("in-use", 3, 2, 404),
+    ];
+    let source = Standalone::start(Options::single()).await?;
+    let original = source.s3()?;
+    for (bucket, objects, ..) in buckets {
+        original.create_bucket(bucket).await?;
+        for key in 0..objects {
+            original
+                .put(bucket, &key.to_string(), Body::Bytes(b"data"))
+                .await?
+                .expect(200)?;
+        }
+    }
+    let store = import_from(&source).await?;
+    let admin = Admin::for_standalone(&store)?;
+    admin.run(&["import", "pause", "old"])?;
+    for (bucket, _, lost, _) in buckets {
+        for key in 0..lost {
+            original.delete(bucket, &key.to_string()).await?;
+        }
+    }
+    expect_withheld_deletions(&admin, "lost most of this bucket")?;
+    admin.run(&["import", "finish", "old", "--accept-problems"])?;
+    for (bucket, _, lost, status) in buckets {
+        for key in 0..lost {
+            store.s3()?.get(bucket, &key.to_string()).await?.expect(status)?;
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() -> anyhow::Result<()> {
+    let source = Standalone::start(Options::single()).await?;
+    let original = source.s3()?;
+    original.create_bucket(BUCKET).await?;
+    for key in ["moved", "remaining"] {
+        original.put(BUCKET, key, Body::Bytes(b"the only copy")).await?;
+    }
+    let mut store = import_from(&source).await?;
+    let admin = Admin::for_standalone(&store)?;
     let directory = tempfile::tempdir()?;
     let backup = directory.path().join("backup").display().to_string();
     admin.run(&["backup", &backup])?;
@@ -116,16 +171,39 @@ async fn restore_pauses_an_import_whose_source_has_been_emptied() -> anyhow::Res
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)]);
     store.restart().await?;
     let (admin, copy) = (Admin::for_standalone(&store)?, store.s3()?);
-    let import = admin.call(&GetImport { name: start.name }).await?;
+    let import = admin
+        .call(&GetImport {
+            name: "old".to_owned(),
+        })
+        .await?;
     ensure!(import.state == "paused", "{import:?}");
-    copy.get(BUCKET, "moved").await?.expect(200)?;
-    // The operator can still decide to follow the source.
+    let finding = settle::until(settle::deadline(), async || {
+        let mut findings = admin.findings()?.into_iter();
+        findings
+            .find(|it| it.code == "import_active")
+            .context("the import has no finding")
+    })
+    .await?;
+    for advice in [finding.next_step, admin.run(&["import", "status", "old"])?] {
+        ensure!(
+            advice.contains("import cancel old") && !advice.contains("import finish"),
+            "{advice}"
+        );
+    }
+
     admin.run(&["import", "resume", "old"])?;
     settle::until(settle::deadline(), async || {
-        copy.get(BUCKET, "moved").await?.expect(404)
+        let problems = admin.run(&["import", "problems", "old"])?;
+        ensure!(problems.contains("moved"), "{problems}");
+        Ok(())
     })
-    .await
-    .map(drop)
+    .await?;
+    expect_withheld_deletions(&admin, "restored during the import")?;
+    copy.get(BUCKET, "moved").await?.expect(200)?;
+    admin.run(&["import", "finish", "old", "--allow-deletions"])?;
+    copy.get(BUCKET, "moved").await?.expect(404)?;
+    copy.get(BUCKET, "remaining").await?.expect(200)?;
+    Ok(())
 }
 
 async fn fill(s3: &S3) -> anyhow::Result<()> {

@@ -1,5 +1,6 @@
 //! Findings about imports from other stores.
 
+use ullage_model::fat::query;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::namespace::import::{self, Import, JobState};
 use ullage_model::store::{Read, StoreError};
@@ -40,10 +41,21 @@ pub(super) fn check(rows: &impl Read, findings: &mut Vec<Finding>) -> Result<(),
             );
         }
         let state = if job.paused { "paused" } else { "not finished" };
+        let is_restored =
+            query::cluster(rows)?.is_some_and(|it| import::is_restored(job.run.import, it.epoch));
+        let next_step = if is_restored {
+            format!(
+                "The metadata was restored, so the import may have ended before, and its source may have been emptied or \
+                 reused. Run `ullage admin import cancel {name}` to keep what was copied and accept writes. Continue the \
+                 import only if the source is intact; `ullage admin import verify {name}` lists the differences."
+            )
+        } else {
+            format!("When writes to the source have stopped, run `ullage admin import finish {name}`.")
+        };
         add(
             Code::ImportActive,
             format!("import {name} is {state}, so its buckets are read-only"),
-            format!("When writes to the source have stopped, run `ullage admin import finish {name}`."),
+            next_step,
         );
     }
     Ok(())

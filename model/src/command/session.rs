@@ -16,7 +16,7 @@ use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
 use crate::namespace::identity::{IdentityCommand, KeyUseRow};
-use crate::namespace::import::{IMPORT_LEVEL, ImportCommand};
+use crate::namespace::import::ImportCommand;
 use crate::namespace::lifecycle::LifecycleCommand;
 use crate::namespace::lock::LockCommand;
 use crate::namespace::outbox::OutboxCommand;
@@ -273,7 +273,7 @@ impl SessionCommand {
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
             Self::Limits(_) | Self::RecordKeyUses(_) => LIMITS_LEVEL,
-            Self::Import(_) => IMPORT_LEVEL,
+            Self::Import(command) => command.level(),
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),
             Self::FinalizeObject(finalize) => checksum_level(&finalize.checksum)

@@ -128,6 +128,15 @@ fn commands_and_queries() {
             "cancel",
             ImportCommand::Control(import, Control::StartPass(PassKind::Cancel)),
         ),
+        (
+            "finish-with-deletions",
+            ImportCommand::Control(
+                import,
+                Control::StartPass(PassKind::FinalWithDeletions {
+                    accept_problems: true,
+                }),
+            ),
+        ),
         ("remove", ImportCommand::Remove(import)),
         ("claim", ImportCommand::Claim(run)),
         (

@@ -67,6 +67,9 @@ pub(super) enum ImportCommand {
         /// Finish despite the problems that have already been reported. A new problem still prevents it.
         #[arg(long)]
         accept_problems: bool,
+        /// Delete the versions that the source no longer has, even after a restore or if they are most of a bucket.
+        #[arg(long)]
+        allow_deletions: bool,
     },
     /// End an import for good, without a final pass. Its buckets keep what was copied, and accept writes.
     Cancel(Named),
@@ -117,7 +120,12 @@ pub(super) async fn run(client: &Client, command: &ImportCommand, out: Printer) 
             let import = client.call_raw(&arguments.request()?).await?;
             if arguments.wait {
                 wait::first_pass(client, import).await?;
-                return finish(client, &arguments.name, false, out).await;
+                let request = FinishImport {
+                    name: arguments.name.clone(),
+                    accept_problems: false,
+                    allow_deletions: false,
+                };
+                return finish(client, &request, out).await;
             }
             import
         }
@@ -159,7 +167,15 @@ pub(super) async fn run(client: &Client, command: &ImportCommand, out: Printer) 
         ImportCommand::Finish {
             name,
             accept_problems,
-        } => return finish(client, name, *accept_problems, out).await,
+            allow_deletions,
+        } => {
+            let request = FinishImport {
+                name: name.clone(),
+                accept_problems: *accept_problems,
+                allow_deletions: *allow_deletions,
+            };
+            return finish(client, &request, out).await;
+        }
         ImportCommand::Cancel(Named { name }) => {
             let import = client.call_raw(&CancelImport { name: name.clone() }).await?;
             wait::until(client, import, "Cancelling", |import| !import.read_only).await?
@@ -187,7 +203,8 @@ async fn verify(client: &Client, name: &str, out: Printer) -> anyhow::Result<()>
     Ok(())
 }
 
-async fn finish(client: &Client, name: &str, accept_problems: bool, out: Printer) -> anyhow::Result<()> {
+async fn finish(client: &Client, request: &FinishImport, out: Printer) -> anyhow::Result<()> {
+    let name = &request.name;
     let current = client
         .call_raw(&GetImport {
             name: name.to_owned(),
@@ -197,16 +214,11 @@ async fn finish(client: &Client, name: &str, accept_problems: bool, out: Printer
         eprintln!("The import was already finished, so no pass was made.");
         return show::one(client, &current, out).await;
     }
-    let started = client
-        .call_raw(&FinishImport {
-            name: name.to_owned(),
-            accept_problems,
-        })
-        .await?;
+    let started = client.call_raw(request).await?;
     let (import, problems) = checked(client, started, "final", "Final pass").await?;
     show::one(client, &import, out).await?;
     ensure!(
-        !(import.typed.read_only && accept_problems),
+        !(import.typed.read_only && request.accept_problems),
         "the import is not finished, because its final pass found a problem that no earlier pass had reported. Review the list, and repeat the command to accept it"
     );
     ensure!(

@@ -41,6 +41,10 @@ pub(super) async fn one(client: &Client, raw: &Raw<Import>, out: Printer) -> any
         ));
     }
     above.push(match import.read_only {
+        true if import.restored => format!(
+            "Its buckets are read-only, and this store was restored during the import. Unless the source is still intact, \
+             run `ullage admin import cancel {name}`, which keeps what was copied."
+        ),
         true => format!("Its buckets are read-only until `ullage admin import finish {name}`."),
         false => "Its buckets accept writes.".to_owned(),
     });
@@ -148,7 +152,9 @@ pub(super) fn progress(import: &Import) -> String {
     };
     match pass.remaining_s {
         Some(seconds) => format!("{done}, about {} left", Unit::Seconds.format(seconds.max(1))),
-        None if import.state == "paused" => format!("{done}, waiting for `ullage admin import resume`"),
+        None if import.state == "paused" && !import.restored => {
+            format!("{done}, waiting for `ullage admin import resume`")
+        }
         None => done,
     }
 }

@@ -6,6 +6,7 @@ use ullage_model::command::SessionCommand;
 use ullage_model::ids::ImportId;
 use ullage_model::namespace::import::{
     Import, ImportCommand, ImportQuery, ImportResponse, ImportRow, ImportedBucket, ReportEntry, ReportList,
+    is_restored,
 };
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::query::{Query, QueryResponse};
@@ -31,6 +32,10 @@ impl Store {
     pub(crate) async fn imports(&self) -> Result<Vec<Import>, Error> {
         let response = self.query(Query::Import(ImportQuery::All)).await?;
         expect_response!(response, QueryResponse::Import(ImportResponse::All(all)) => all, "list imports")
+    }
+
+    pub(crate) fn is_restored_import(&self, import: ImportId) -> bool {
+        is_restored(import, self.engine.keeper.session().epoch)
     }
 
     pub(crate) async fn imported_buckets(&self, import: ImportId) -> Result<Vec<ImportedBucket>, Error> {

@@ -12,7 +12,7 @@ use crate::cluster::session::importing;
 use crate::data::settings::Bucket;
 use http::Method;
 use std::sync::Arc;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::import::{Amount, Cursor, Progress};
@@ -38,6 +38,8 @@ pub(super) struct BucketImport {
     pub(super) is_versioned: bool,
     /// The creation date of the source's bucket, if it is later than that of its copy.
     pub(super) recreated: Option<WallTime>,
+    /// Whether the source has lost most of the bucket. It is determined before the first deletion.
+    pub(super) is_emptied: OnceCell<bool>,
     /// Whether the source's objects can have tags, ACLs and locks.
     pub(super) has_tags: bool,
     pub(super) has_acls: bool,
@@ -77,6 +79,7 @@ impl BucketImport {
             has_acls: may_have_acls && supports(job, name, "acl").await?,
             has_lock,
             recreated: created.filter(|created| *created > local.created),
+            is_emptied: OnceCell::new(),
             may_be_minio,
         })
     }

@@ -5,6 +5,7 @@
 
 use super::bucket::BucketImport;
 use super::copy;
+use super::deletions;
 use super::failure::{Failure, Result};
 use super::listing::{History, VERSIONS_PER_KEY_MAX, Version, is_still_listed};
 use super::metadata::{SourceObject, TagsAndLock, difference};
@@ -165,6 +166,7 @@ async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
             "the source's bucket was created again without it, perhaps after a loss of data. Its copy is kept; delete it after finishing if it is not needed",
         );
     }
+    Box::pin(deletions::check_allowed(object.bucket)).await?;
     let has_replaced_id = object.version.id.starts_with(REPLACED_ID_PREFIX);
     let remove = || async {
         match job

@@ -10,6 +10,7 @@ mod activity;
 mod body;
 mod bucket;
 mod copy;
+mod deletions;
 mod failure;
 mod job;
 mod key;

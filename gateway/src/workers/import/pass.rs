@@ -72,9 +72,7 @@ async fn all_buckets(job: &Arc<Job>) -> Result<()> {
     }
     match job.kind {
         PassKind::Cancel => return disable_lifecycle_rules(job).await,
-        PassKind::Final {
-            accept_problems: true,
-        } => job.tracker.accept_problems_of(&job.reported_passes).await?,
+        kind if kind.accepts_problems() => job.tracker.accept_problems_of(&job.reported_passes).await?,
         _ => {}
     }
     let listed = job.source.buckets(&job.row.buckets).await?;
@@ -116,7 +114,7 @@ async fn all_buckets(job: &Arc<Job>) -> Result<()> {
             result => activities.push(result?),
         }
     }
-    if matches!(job.kind, PassKind::Final { .. }) {
+    if job.kind.is_final() {
         report_writers(job, &activities).await?;
         report_new_buckets(job, &listed).await?;
     }

@@ -12,7 +12,7 @@ use super::{buckets, keys};
 use crate::cluster_time::WallTime;
 use crate::codec::{Versioned, encode};
 use crate::fat;
-use crate::ids::{ImportId, SessionId};
+use crate::ids::{Epoch, ImportId, SessionId};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::rejection::ImportProblem;
 use crate::reply::Reply;
@@ -106,7 +106,7 @@ pub(super) fn control(
         }
         Control::Pause if has_ended && current == Some(PassKind::Verify) => job.pass = None,
         _ if has_ended => return Err(ImportProblem::Ended.into()),
-        Control::StartPass(PassKind::Verify) if matches!(current, Some(PassKind::Final { .. })) => {
+        Control::StartPass(PassKind::Verify) if current.is_some_and(PassKind::is_final) => {
             return Err(ImportProblem::Finishing.into());
         }
         Control::StartPass(kind) => begin_pass(&mut job, *kind),
@@ -125,6 +125,12 @@ pub(super) fn control(
     }
     job.error = None;
     next_run(step, job, None)
+}
+
+/// Whether the metadata, which is now in `epoch`, was restored or recovered after `import` had started.
+#[must_use]
+pub fn is_restored(import: ImportId, epoch: Epoch) -> bool {
+    Epoch::of(import.0) < epoch
 }
 
 /// Returns the changes that pause every active import in `rows`, which were restored at log `index`.
@@ -237,7 +243,9 @@ pub(super) fn end_pass(
     match pass.kind {
         PassKind::Copy => job.last_copy = Some(pass),
         PassKind::Verify => job.last_check = Some(pass),
-        PassKind::Final { .. } => (job.last_copy, job.last_check) = (Some(pass.clone()), Some(pass)),
+        PassKind::Final { .. } | PassKind::FinalWithDeletions { .. } => {
+            (job.last_copy, job.last_check) = (Some(pass.clone()), Some(pass));
+        }
         PassKind::Cancel => job.state = JobState::Cancelled,
     }
     if job.state == JobState::Active {

@@ -21,7 +21,7 @@ mod write;
 
 pub use buckets::ImportedBucket;
 pub(crate) use buckets::forget_bucket;
-pub use job::{Control, Import, all, pause_all};
+pub use job::{Control, Import, all, is_restored, pause_all};
 pub use report::{ENTRIES_PER_PAGE, ReportEntry, ReportList};
 pub use rows::{Amount, Cursor, ImportRow, JobRow, JobState, Pass, PassKind, Progress, Run};
 pub use write::ImportWrite;
@@ -37,6 +37,8 @@ use serde::{Deserialize, Serialize};
 
 /// The format level that introduced imports.
 pub const IMPORT_LEVEL: u32 = 7;
+/// The format level that introduced [`PassKind::FinalWithDeletions`].
+const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
 
 /// The commands of the operator and of the gateway that runs an import. They return `Reply::Done` unless noted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +99,19 @@ pub enum ImportCommand {
         key: String,
         version: VersionName,
     },
+}
+
+impl ImportCommand {
+    /// Returns the format level from which the command may be proposed.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::Control(_, Control::StartPass(PassKind::FinalWithDeletions { .. })) => {
+                CONFIRMED_DELETIONS_LEVEL
+            }
+            _ => IMPORT_LEVEL,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

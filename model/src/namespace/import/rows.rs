@@ -94,14 +94,10 @@ impl Pass {
     /// Returns whether the import is finished if this pass ends now.
     #[must_use]
     pub fn finishes_import(&self) -> bool {
-        match self.kind {
-            PassKind::Final {
-                accept_problems: true,
-            } => !self.progress.has_new_problems,
-            PassKind::Final {
-                accept_problems: false,
-            } => self.problems == 0,
-            _ => false,
+        if self.kind.accepts_problems() {
+            !self.progress.has_new_problems
+        } else {
+            self.kind.is_final() && self.problems == 0
         }
     }
 }
@@ -116,6 +112,23 @@ pub enum PassKind {
     Final { accept_problems: bool },
     /// Aborts the import's incomplete uploads.
     Cancel,
+    /// Like `Final`, but also makes the deletions that need the operator's confirmation. From format level 8 on.
+    FinalWithDeletions { accept_problems: bool },
+}
+
+impl PassKind {
+    #[must_use]
+    pub fn is_final(self) -> bool {
+        matches!(self, Self::Final { .. } | Self::FinalWithDeletions { .. })
+    }
+
+    #[must_use]
+    pub fn accepts_problems(self) -> bool {
+        match self {
+            Self::Final { accept_problems } | Self::FinalWithDeletions { accept_problems } => accept_problems,
+            Self::Copy | Self::Verify | Self::Cancel => false,
+        }
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

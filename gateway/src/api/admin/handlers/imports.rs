@@ -40,12 +40,17 @@ async fn list(call: &Call, _: ListImports) -> Result<Vec<ImportView>> {
         .imports()
         .await?
         .into_iter()
-        .map(ImportView::from)
+        .map(|import| view(call, import))
         .collect())
 }
 
 async fn get(call: &Call, GetImport { name }: GetImport) -> Result<ImportView> {
-    Ok(find(call, &name).await?.into())
+    Ok(view(call, find(call, &name).await?))
+}
+
+fn view(call: &Call, import: Import) -> ImportView {
+    let is_restored = call.store.is_restored_import(import.job.run.import);
+    ImportView::new(import, is_restored)
 }
 
 async fn start(call: &Call, StartImport { name, body: new }: StartImport) -> Result<ImportView> {
@@ -146,19 +151,14 @@ async fn verify(call: &Call, VerifyImport { name }: VerifyImport) -> Result<Impo
     control(call, name, Control::StartPass(PassKind::Verify)).await
 }
 
-async fn finish(
-    call: &Call,
-    FinishImport {
-        name,
-        accept_problems,
-    }: FinishImport,
-) -> Result<ImportView> {
-    control(
-        call,
-        name,
-        Control::StartPass(PassKind::Final { accept_problems }),
-    )
-    .await
+async fn finish(call: &Call, request: FinishImport) -> Result<ImportView> {
+    let accept_problems = request.accept_problems;
+    let kind = if request.allow_deletions {
+        PassKind::FinalWithDeletions { accept_problems }
+    } else {
+        PassKind::Final { accept_problems }
+    };
+    control(call, request.name, Control::StartPass(kind)).await
 }
 
 async fn cancel(call: &Call, CancelImport { name }: CancelImport) -> Result<ImportView> {
@@ -177,7 +177,7 @@ async fn remove(call: &Call, RemoveImport { name }: RemoveImport) -> Result<Impo
     let import = find(call, &name).await?;
     let command = ImportCommand::Remove(import.job.run.import);
     while let Reply::Progress { more: true } = call.store.change_import(command.clone()).await? {}
-    Ok(import.into())
+    Ok(view(call, import))
 }
 
 /// The cursor names the pass as well as the position, so that all pages belong to one pass.
