@@ -176,7 +176,7 @@ pub struct VendorPlanStatus {
     /// The kind of pressure for which the vendor requests offloading: `full`, `device` or `queue`. Null if
     /// there is none.
     pub strain: Option<String>,
-    /// Seconds since its last complete scrub, or null if none has completed since its agent started.
+    /// Seconds since the oldest of its devices' last complete scrubs, or null if a device has had none.
     pub scrubbed_ago_s: Option<u64>,
     /// Copies from earlier epochs that it stores and that are not in the metadata.
     pub quarantined_copies: u64,

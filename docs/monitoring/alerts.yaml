@@ -66,7 +66,7 @@ groups:
         expr: |
           max by (cluster, namespace, code) (ullage_health_finding{
             severity="warning",
-            code!~"vendor_lost|vendor_distrusted|device_failed|device_damaged|space_low|metadata_node_offline|backup_old|delivery_failing"
+            code!~"vendor_lost|vendor_distrusted|device_failed|device_damaged|scrub_overdue|space_low|metadata_node_offline|backup_old|delivery_failing"
           }) > 0
           unless
           (
@@ -164,10 +164,12 @@ groups:
       - alert: UllageScrubOld
         expr: |
           max by (cluster, namespace, vendor) (ullage_metad_scrub_age_seconds) > 30 * 86400
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="scrub_overdue"}) > 0
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.vendor }} last completed a scrub {{ $value | humanizeDuration }} ago"
+          summary: "A device{{ with $labels.vendor }} of {{ . }}{{ end }} has not been scrubbed for more than 30 days"
           description: "Without regular scrubs, bit rot is detected late."
           runbook_url: https://docs.example.org/ullage/runbooks/ScrubOld.md
       - alert: UllageBackupOld

@@ -144,6 +144,8 @@ codes! {
     DeviceFailed = "device_failed", Warning, unhealthy: true;
     /// Damaged copies were found on a device, and its urgent scrub has not ended.
     DeviceDamaged = "device_damaged", Warning, unhealthy: true;
+    /// A device has stored data for 30 days without a complete scrub.
+    ScrubOverdue = "scrub_overdue", Warning, unhealthy: false;
     /// The file system of a device has less free space than `keep_free`, so copies are moved away.
     DeviceBelowKeepFree = "device_below_keep_free", Warning, unhealthy: false;
 

@@ -84,10 +84,9 @@ pub struct QuarantineUsage {
 /// The progress of a vendor's scrubber.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScrubState {
-    /// The seconds since the last complete pass ended, in which every copy was verified or found damaged.
-    /// `None` if no pass has completed since the agent started.
+    /// The seconds since the oldest of its devices' last complete scrubs. `None` if a device has had none.
     pub finished_ago_s: Option<u64>,
-    /// The copies checked since then.
+    /// The copies that the running scrubs have checked.
     pub copies: u64,
 }
 

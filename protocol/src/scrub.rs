@@ -1,4 +1,4 @@
-//! Urgent scrubs, which are started when damage is found or when the operator requests one.
+//! The age of each device's last scrub, and urgent scrubs, which damage or the operator starts.
 //!
 //! The vendor stores the state of its scrubs, so they survive its restarts and leader changes. The leader
 //! only repeats each order until the vendor's report confirms it.
@@ -76,5 +76,24 @@ pub enum ScrubResponse {
 
 ullage_model::codec::versioned!(ScrubRequest, ScrubResponse);
 
+/// How long the devices of a vendor have gone without a complete scrub of any kind.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ScrubAges {}
+pub struct ScrubAges {
+    /// Omits devices without data, and those whose scrub waits for their return.
+    pub devices: Vec<ScrubAge>,
+}
+
+impl ScrubAges {
+    #[must_use]
+    pub fn oldest_s(&self) -> Option<u64> {
+        self.devices.iter().map(|age| age.age_s).max()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrubAge {
+    pub device: DeviceId,
+    /// The time since its last complete scrub or, if there was none, since it was first seen with data.
+    pub age_s: u64,
+    pub was_scrubbed: bool,
+}

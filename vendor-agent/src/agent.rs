@@ -176,7 +176,6 @@ impl Agent {
                     () = tasks.deleter.run() => {}
                     () = tasks.lease_closer.run() => {}
                     () = tasks.scrubber.run() => {}
-                    () = tasks.urgent_scrubber.run() => {}
                     () = tasks.lost_devices.run() => {}
                     () = self.devices.watch_forever(on_return) => {}
                     () = tasks.sender.run() => {}
@@ -263,14 +262,6 @@ impl Agent {
     /// If the local FAT cannot be listed, or the metadata service does not respond.
     pub fn compare_once(&self) -> BoxFuture<'_, Result<Option<ComparisonSummary>, AgentError>> {
         Box::pin(self.maintenance.comparer.compare_once())
-    }
-
-    /// Verifies every copy at no more than `rate` bytes per second. Returns how many are damaged or lost.
-    ///
-    /// # Errors
-    /// If the local FAT cannot be listed.
-    pub fn scrub_once(&self, rate: u64) -> BoxFuture<'_, Result<u64, AgentError>> {
-        Box::pin(self.maintenance.scrubber.scrub_once(rate))
     }
 
     #[must_use]

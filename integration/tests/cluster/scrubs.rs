@@ -1,5 +1,5 @@
-//! Urgent scrubs start when damage is detected or when `vendor scrub` requests one. Both kinds read from the
-//! medium, not from the page cache.
+//! Scrubs start periodically, when damage is detected, or when `vendor scrub` requests one. All kinds survive
+//! restarts, and read from the medium, not from the page cache.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -14,7 +14,7 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::process::read_sparse;
-use ullage_integration::{layout, retry, seed, settle};
+use ullage_integration::{layout, metrics, retry, seed, settle};
 use ullage_model::health::Code;
 
 const BUCKET: &str = "scrubbed";
@@ -95,6 +95,20 @@ async fn expect_damage_finding(admin: &Admin) -> anyhow::Result<()> {
             finding.cause.contains("has read 0") && !status.healthy,
             "{status:?}"
         );
+        Ok(())
+    })
+    .await
+}
+
+fn saved_scrubs(agent: &Node) -> anyhow::Result<Value> {
+    Ok(serde_json::from_slice(&std::fs::read(
+        agent.data().join("scrubs"),
+    )?)?)
+}
+
+async fn wait_for_log(agent: &Node, text: &str) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        ensure!(agent.daemon.log()?.contains(text), "the log lacks {text:?}");
         Ok(())
     })
     .await
@@ -205,7 +219,7 @@ async fn scrubs_survive_restarts_and_leader_changes() -> anyhow::Result<()> {
         move || scrub_and_wait(&admin)
     });
     settle::until(settle::deadline(), async || {
-        let saved: Value = serde_json::from_slice(&std::fs::read(cluster.agents[0].data().join("scrubs"))?)?;
+        let saved = saved_scrubs(&cluster.agents[0])?;
         ensure!(saved["request"].as_u64() > Some(0), "{saved}");
         Ok(())
     })
@@ -259,4 +273,99 @@ async fn damaged_records_found_at_startup_are_repaired_before_store_is_healthy()
         settle::until(settle::deadline(), async || s3.check(BUCKET, &key, content).await).await?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn periodic_scrub_continues_from_its_position_after_a_crash() -> anyhow::Result<()> {
+    // A copy takes 4 s, so the position is first saved after three copies.
+    const CRAWLING: &str = "scrub_rate = 15000\nscrub_pause_s = 1\n";
+    let mut cluster = Cluster::start(plan(1, FAST)).await?;
+    store(&cluster, seed::announce("periodic_scrub_continues")).await?;
+    let agent = &mut cluster.agents[0];
+    restart_with(agent, FAST, CRAWLING).await?;
+    let pieces_read = async |agent: &Node| {
+        let page = agent.daemon.metrics().await?;
+        metrics::sum(&page, "ullage_agent_scrubbed_pieces_total", "").context("the metric is missing")
+    };
+    let saved_copies = |agent: &Node| {
+        let copies = saved_scrubs(agent)?["running"][0]["progress"]["copies"].as_f64();
+        copies
+            .filter(|copies| *copies > 0.0)
+            .context("no position is saved")
+    };
+    settle::until(settle::deadline(), async || saved_copies(agent)).await?;
+    agent.kill()?;
+    let before = saved_copies(agent)?;
+
+    // With the default pause, a new scrub would start only after a day.
+    agent.edit_settings(CRAWLING, "")?;
+    agent.restart().await?;
+    wait_for_log(agent, "scrub completed").await?;
+    let after = pieces_read(agent).await?;
+    let (copies, _) = scrub_and_wait(&cluster.admin(0))?;
+    assert_eq!((before + after).to_string(), copies.to_string());
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn device_that_was_never_scrubbed_is_reported_when_overdue() -> anyhow::Result<()> {
+    const DISABLED: &str = "scrub_rate = 0\nscrub_pause_s = 1\n";
+    const AGE_S: u32 = 31 * 86_400;
+    let mut cluster = Cluster::start(plan(1, DISABLED)).await?;
+    store(&cluster, seed::announce("device_that_was_never_scrubbed")).await?;
+    let admin = cluster.admin(0);
+    let scrub_age = async || {
+        let page = cluster.metads[0].daemon.metrics().await?;
+        metrics::sum(&page, "ullage_metad_scrub_age_seconds", r#"vendor="vendor-1""#)
+            .context("the vendor has no scrub age")
+    };
+    settle::until(settle::deadline(), &scrub_age).await?;
+
+    let agent = &mut cluster.agents[0];
+    agent.stop().await?;
+    let mut saved = saved_scrubs(agent)?;
+    let since = &mut saved["schedule"][0]["since_s"];
+    *since = (since.as_u64().context("no date is saved")? - u64::from(AGE_S)).into();
+    std::fs::write(agent.data().join("scrubs"), saved.to_string())?;
+    agent.restart().await?;
+    settle::until(settle::deadline(), async || {
+        let mut findings = admin.findings()?;
+        findings.retain(|it| it.code == Code::ScrubOverdue.name());
+        let cause = "vendor-1 has stored data for 31 days and was never scrubbed";
+        ensure!(
+            findings.len() == 1 && findings[0].cause.contains(cause),
+            "{findings:?}"
+        );
+        ensure!(scrub_age().await? >= f64::from(AGE_S), "the alert would not fire");
+        Ok(())
+    })
+    .await?;
+
+    // The default pause of a day has passed, although the agent has only just started.
+    restart_with(agent, DISABLED, "").await?;
+    wait_for_log(agent, "scrub completed").await?;
+    settle::until(settle::deadline(), async || {
+        let status = admin.status()?;
+        ensure!(status.finding(Code::ScrubOverdue.name()).is_none(), "{status:?}");
+        ensure!(scrub_age().await? < 3600.0, "the alert would not clear");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_schedule_starts_a_periodic_scrub_which_finds_damage() -> anyhow::Result<()> {
+    let seed = seed::announce("unreadable_schedule");
+    let mut cluster = Cluster::start(plan(1, "")).await?;
+    store(&cluster, seed).await?;
+    let segments = layout::segment_files(&cluster.devices(0)[0]);
+    let agent = &mut cluster.agents[0];
+    agent.stop().await?;
+    for segment in segments {
+        corrupt_all_frames(&segment, &mut seed::generator(seed, 1))?;
+    }
+    std::fs::write(agent.data().join("scrubs"), "{")?;
+    agent.restart().await?;
+    wait_for_log(agent, "found a damaged copy; starting an urgent scrub").await?;
+    wait_for_log(agent, "urgent scrub ended").await
 }

@@ -1,11 +1,16 @@
-//! Findings about devices on which damage was found. They last until the urgent scrub ends.
+//! Findings about devices whose scrub is overdue, or whose urgent scrub after damage has not ended.
 
 use super::Inputs;
 use std::time::Duration;
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
 use ullage_model::units::format_bytes;
+use ullage_protocol::scrub::ScrubAges;
+
+const DAY_S: u64 = 86_400;
+/// The alert `UllageScrubOld` has the same threshold.
+const OVERDUE_S: u64 = 30 * DAY_S;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
     let now = inputs.metad.clock().now();
@@ -15,8 +20,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         // The last report stays valid during a restart of the agent.
         let report =
             report.filter(|report| row.state != VendorState::Revoked && now.saturating_sub(report.at) < dead);
-        let running = report.into_iter().flat_map(|report| report.scrubs.running);
-        for scrub in running.filter(|scrub| scrub.damage_found) {
+        let Some(report) = report else { continue };
+        check_ages(row, &report.scrub_ages, findings);
+        for scrub in report.scrubs.running.iter().filter(|scrub| scrub.damage_found) {
             let (name, device) = (&row.name, scrub.device);
             let cause = format!(
                 "device {} of vendor {name} has damaged copies; its urgent scrub has read {} of {} and found {} so far{}",
@@ -38,5 +44,30 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             let subject = Subject::Device(row.vendor, name.clone(), device);
             findings.push(Finding::new(Code::DeviceDamaged, subject, cause, next_step));
         }
+    }
+}
+
+fn check_ages(row: &VendorRow, ages: &ScrubAges, findings: &mut Vec<Finding>) {
+    let name = &row.name;
+    for device in row.devices.iter().filter(|it| it.state != DeviceState::Gone) {
+        let age = ages.devices.iter().find(|age| age.device == device.device);
+        let Some(age) = age.filter(|age| age.age_s > OVERDUE_S) else {
+            continue;
+        };
+        let days = age.age_s / DAY_S;
+        let history = if age.was_scrubbed {
+            format!("was last scrubbed {days} days ago")
+        } else {
+            format!("has stored data for {days} days and was never scrubbed")
+        };
+        findings.push(Finding::new(
+            Code::ScrubOverdue,
+            Subject::Device(row.vendor, name.clone(), age.device),
+            format!("device {} of vendor {name} {history}, so bit rot may be undetected", age.device.0),
+            format!(
+                "Run `ullage admin vendor scrub {name}`. Then check that the vendor's `scrub_rate` and `scrub_pause_s` \
+                 allow a complete scrub every two weeks in the hours that it is running."
+            ),
+        ));
     }
 }

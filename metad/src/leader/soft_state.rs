@@ -17,7 +17,7 @@ use ullage_model::traffic::{TrafficReport, TrafficState};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::disks::DiskReport;
 use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
-use ullage_protocol::scrub::ScrubReport;
+use ullage_protocol::scrub::{ScrubAges, ScrubReport};
 
 /// The maximum number of sent deletion orders that are cached per vendor. Other orders are looked up in the
 /// FAT when they are acknowledged.
@@ -48,6 +48,8 @@ pub struct LastVendorReport {
     pub disks: DiskReport,
     /// The vendor's urgent scrubs.
     pub scrubs: ScrubReport,
+    /// Empty if the vendor runs an earlier release.
+    pub scrub_ages: ScrubAges,
     /// The vendor's traffic limits and usage.
     pub traffic: TrafficReport,
 }
@@ -175,6 +177,7 @@ impl SoftState {
             is_unready: heartbeat.is_unready,
             disks: heartbeat.disks.clone(),
             scrubs: heartbeat.scrubs.clone(),
+            scrub_ages: heartbeat.scrub_ages.clone(),
             traffic: heartbeat.traffic,
         };
         match &heartbeat.offload {

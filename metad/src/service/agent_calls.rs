@@ -575,6 +575,11 @@ fn check_report(heartbeat: &Heartbeat) -> Result<(), MetadError> {
         ("damaged copies", heartbeat.damaged.len(), COPIES_PER_REPORT),
         ("running scrubs", scrubs.running.len(), DEVICES_PER_VENDOR),
         ("completed scrubs", scrubs.completed.len(), DEVICES_PER_VENDOR),
+        (
+            "scrub ages",
+            heartbeat.scrub_ages.devices.len(),
+            DEVICES_PER_VENDOR,
+        ),
         ("scrub orders", scrubs.acknowledged.len(), DAMAGED_PER_ORDER),
         ("found copies", heartbeat.found.len(), COPIES_PER_REPORT),
         ("moves", heartbeat.line.sending.len(), SENDS_PER_REPLY),

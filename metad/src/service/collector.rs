@@ -184,7 +184,7 @@ impl Gauges {
             )?,
             scrubbed: gauge_vec(
                 "scrub_age_seconds",
-                "Seconds since a vendor last completed a scrub of all its copies, as reported to this leader.",
+                "The longest time that a device of a vendor has stored data without a complete scrub, in seconds.",
                 &["vendor"],
             )?,
             audits: gauge_vec(
@@ -529,7 +529,7 @@ impl Gauges {
                     .with_label_values(&[&row.name])
                     .set(to_i64(seen_at.as_secs()));
             }
-            if let Some(age) = seen.scrub.finished_ago_s {
+            if let Some(age) = seen.scrub_ages.oldest_s().or(seen.scrub.finished_ago_s) {
                 let oldest = self
                     .scrubbed
                     .with_label_values(&[if has_series { &row.name } else { OTHERS }]);

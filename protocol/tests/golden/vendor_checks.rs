@@ -1,9 +1,10 @@
 //! Scrub requests and reachability reports.
 
 use crate::check;
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{DeviceId, VendorId};
+use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
-use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
 
 #[test]
 fn scrub_requests() {
@@ -28,4 +29,18 @@ fn reachability_reports() {
         vendor_port: Some("g1:9330".to_owned()),
     };
     check("sample", &report);
+}
+
+#[test]
+fn heartbeat_with_scrub_ages() {
+    let age = ScrubAge {
+        device: DeviceId(3),
+        age_s: 2_678_400,
+        was_scrubbed: true,
+    };
+    let heartbeat = Heartbeat {
+        scrub_ages: ScrubAges { devices: vec![age] },
+        ..Heartbeat::new(VendorId(7), Vec::new())
+    };
+    check("scrub-ages", &heartbeat);
 }

@@ -15,7 +15,6 @@ mod quarantine;
 mod rebuilding;
 mod scrub;
 mod sending;
-mod urgent_scrub;
 
 use crate::config::Config;
 use crate::data_path::DataPath;
@@ -34,13 +33,12 @@ use offload::Offload;
 use orders::Orders;
 use quarantine::Quarantine;
 use rebuilding::Rebuilder;
-use scrub::Scrubber;
+use scrub::{ScrubTiming, Scrubber};
 use sending::{SendQueue, Sender};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64};
 use std::time::Duration;
 use tokio::sync::Notify;
-use urgent_scrub::UrgentScrubber;
 
 /// The background tasks, and the state that several of them share.
 pub(crate) struct Maintenance {
@@ -49,7 +47,6 @@ pub(crate) struct Maintenance {
     pub(crate) deleter: Deleter,
     pub(crate) lease_closer: LeaseCloser,
     pub(crate) scrubber: Scrubber,
-    pub(crate) urgent_scrubber: UrgentScrubber,
     pub(crate) lost_devices: LostDevices,
     pub(crate) sender: Sender,
     pub(crate) rebuilder: Rebuilder,
@@ -115,15 +112,13 @@ impl Maintenance {
                 quarantine: Arc::clone(&quarantine),
                 report: Arc::clone(report),
             },
-            scrubber: Scrubber {
-                progress: Shared::default(),
-                storage: Arc::clone(storage),
-                reader: Arc::clone(reader),
-                rate: config.scrub_rate,
-                pause: Duration::from_secs(config.scrub_pause_s),
-            },
-            urgent_scrubber: UrgentScrubber::load(
-                config.urgent_scrub_rate,
+            scrubber: Scrubber::load(
+                ScrubTiming {
+                    periodic_rate: config.scrub_rate,
+                    urgent_rate: config.urgent_scrub_rate,
+                    pause: Duration::from_secs(config.scrub_pause_s),
+                    wall: Arc::clone(&environment.wall),
+                },
                 storage,
                 membership,
                 reader,

@@ -1,99 +1,310 @@
-//! The scrubber: rereads every copy at a configured rate, and records damaged ones for the next heartbeat.
+//! The scrubber, which rereads and verifies the copies of each device.
+//!
+//! A device has at most one scrub at a time. A *periodic* scrub starts when the device's [`schedule`] says so.
+//! An *urgent* scrub replaces it and reads faster. Damage is seldom isolated, so one damaged copy starts an
+//! urgent scrub of its device, and the other damaged copies are repaired before a second failure makes them the
+//! last ones. The operator can request an urgent scrub of all devices.
+//!
+//! One task owns the [`State`]. It takes damage and orders from an inbox, saves the state in the data
+//! directory before a heartbeat reports it, and runs one short step at a time for each device. A step ends
+//! only when the leader has acknowledged the damage that it found, so the saved position never skips
+//! unreported damage after a restart.
 
+mod schedule;
+mod state;
+mod step;
+
+use super::compare::Comparer;
 use crate::data_path::read::Reader;
 use crate::error::AgentError;
+use crate::membership::Membership;
+use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
 use crate::sync::{Shared, lock};
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use state::{KnownDamage, Pass, State, Step, StepEnd};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
-use tokio::time::Instant;
+use std::time::{Duration, UNIX_EPOCH};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::repair::ScrubState;
+use ullage_protocol::scrub::{ScrubAges, ScrubReport};
+use ullage_transport::credentials::WallClock;
 
-/// The number of copies per listing.
-const PAGE: usize = 64;
+/// How often the schedule is checked, unless the pause between scrubs is shorter.
+const SCHEDULE_INTERVAL: Duration = Duration::from_secs(60);
+/// How often the position is saved. A restart repeats at most this much work.
+const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// How often a step checks whether the leader has acknowledged its damaged copies.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A scrub covers this many leases beyond the last heartbeat's, which may be out of date. It skips later
+/// ones, because it would never end while clients write faster than it reads.
+const LEASE_MARGIN: u64 = 1024;
 
-/// The scrubber's progress.
-#[derive(Debug, Default)]
-pub(crate) struct ScrubberProgress {
-    finished: Option<Instant>,
-    copies: u64,
+pub(super) struct ScrubTiming {
+    /// Bytes per second for all periodic scrubs together; 0 disables them.
+    pub(super) periodic_rate: u64,
+    /// Bytes per second for all urgent scrubs together; 0 disables them.
+    pub(super) urgent_rate: u64,
+    /// The time between the end of a device's scrub and the start of its next periodic one.
+    pub(super) pause: Duration,
+    pub(super) wall: WallClock,
 }
 
-/// Verifies all copies periodically.
+impl ScrubTiming {
+    fn rate_for(&self, pass: &Pass) -> u64 {
+        if pass.is_urgent() {
+            self.urgent_rate
+        } else {
+            self.periodic_rate
+        }
+    }
+
+    fn now_s(&self) -> u64 {
+        (self.wall)()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs()
+    }
+}
+
 pub(crate) struct Scrubber {
-    pub(super) progress: Shared<ScrubberProgress>,
-    pub(super) storage: Arc<Storage>,
-    pub(super) reader: Arc<Reader>,
-    /// Bytes per second; 0 disables the periodic scrub.
-    pub(super) rate: u64,
-    /// The time between two scrubs.
-    pub(super) pause: Duration,
+    /// The state that heartbeats report.
+    published: Shared<State>,
+    timing: ScrubTiming,
+    storage: Arc<Storage>,
+    membership: Arc<Membership>,
+    reader: Arc<Reader>,
+    comparer: Arc<Comparer>,
+    metrics: Arc<Metrics>,
+    report: Arc<Notify>,
 }
 
 impl Scrubber {
-    /// The progress for the next heartbeat.
-    pub(crate) fn state(&self) -> ScrubState {
-        let progress = lock(&self.progress);
+    /// Resumes the scrubs that are saved in the data directory.
+    pub(super) fn load(
+        timing: ScrubTiming,
+        storage: &Arc<Storage>,
+        membership: &Arc<Membership>,
+        reader: &Arc<Reader>,
+        comparer: &Arc<Comparer>,
+        metrics: &Arc<Metrics>,
+        report: &Arc<Notify>,
+    ) -> Self {
+        let saved = lock(&storage.data_dir).scrubs().unwrap_or_else(|error| {
+            tracing::error!(%error, "cannot resume scrubs; periodic scrubs start again from the beginning");
+            Some(State::after_loss())
+        });
+        let mut state: State = saved.unwrap_or_default();
+        state.running.retain(|pass| timing.rate_for(pass) > 0);
+        Self {
+            published: Shared::new(state),
+            timing,
+            storage: Arc::clone(storage),
+            membership: Arc::clone(membership),
+            reader: Arc::clone(reader),
+            comparer: Arc::clone(comparer),
+            metrics: Arc::clone(metrics),
+            report: Arc::clone(report),
+        }
+    }
+
+    /// The urgent scrubs, for the next heartbeat.
+    pub(crate) fn urgent_scrubs(&self) -> ScrubReport {
+        let report = match self.timing.urgent_rate {
+            0 => ScrubReport::default(),
+            _ => lock(&self.published).report(),
+        };
+        ScrubReport {
+            rate: Some(self.timing.urgent_rate),
+            ..report
+        }
+    }
+
+    pub(crate) fn ages(&self) -> ScrubAges {
+        lock(&self.published).ages(self.timing.now_s())
+    }
+
+    /// The progress of the vendor as a whole.
+    pub(crate) fn summary(&self) -> ScrubState {
+        let ages = self.ages();
+        let is_complete = ages.devices.iter().all(|age| age.was_scrubbed);
+        let state = lock(&self.published);
         ScrubState {
-            finished_ago_s: progress.finished.map(|finished| finished.elapsed().as_secs()),
-            copies: progress.copies,
+            finished_ago_s: ages.oldest_s().filter(|_| is_complete),
+            copies: state.running.iter().map(|pass| pass.progress.copies).sum(),
         }
     }
 
-    /// Scrubs periodically, until it is dropped.
+    /// Runs scrubs until it is dropped.
     pub(crate) async fn run(&self) {
-        if self.rate == 0 {
-            return std::future::pending().await;
+        while !self.membership.is_ready() {
+            sleep(POLL_INTERVAL).await;
         }
+        let mut state = lock(&self.published).clone();
+        let mut known = KnownDamage::default();
+        let mut steps = FuturesUnordered::new();
+        // For each device with a step in `steps`, whether that step is urgent.
+        let mut stepping = BTreeMap::new();
+        let mut saved = Instant::now();
+        let mut next_schedule_check = Instant::now();
         loop {
-            tokio::time::sleep(self.pause).await;
-            match self.scrub_once(self.rate).await {
-                Ok(damaged) => tracing::info!(damaged, "scrub completed"),
-                Err(error) => tracing::warn!(%error, "scrub failed; retrying after the next pause"),
+            let mut has_restarted = false;
+            if self.timing.urgent_rate > 0 {
+                has_restarted = self.accept_scrub_request(&mut state);
+                self.accept_damage(&mut state, &mut known).await;
+            }
+            if Instant::now() >= next_schedule_check {
+                self.start_due_scrubs(&mut state);
+                next_schedule_check = Instant::now() + SCHEDULE_INTERVAL.min(self.timing.pause);
+            }
+            // A step of a replaced scrub would move its successor past copies that it has not read.
+            has_restarted |= state
+                .running
+                .iter()
+                .any(|pass| stepping.get(&pass.progress.device) == Some(&!pass.is_urgent()));
+            if has_restarted {
+                steps.clear();
+                stepping.clear();
+            }
+            self.publish(&state, &mut saved).await;
+            for pass in &state.running {
+                if stepping.insert(pass.progress.device, pass.is_urgent()).is_none() {
+                    let rate = self.timing.rate_for(pass) / state.sharing_rate_with(pass);
+                    steps.push(self.scrub_step(*pass, rate.max(1)));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some(step) = steps.next(), if !steps.is_empty() => {
+                    stepping.remove(&step.device);
+                    self.complete_step(&mut state, &mut known, &step);
+                }
+                // Every heartbeat response notifies this, so the schedule needs no timer.
+                () = self.storage.damage.scrubs.work.notified() => {}
             }
         }
     }
 
-    /// Rereads every copy once, at no more than `rate` bytes per second. Returns how many are damaged or
-    /// lost.
-    ///
-    /// # Errors
-    /// If the local FAT cannot be listed.
-    pub(crate) async fn scrub_once(&self, rate: u64) -> Result<u64, AgentError> {
-        let mut after = None;
-        let mut damaged = 0;
-        loop {
-            let page = self.storage.list(after, PAGE).await?;
-            let Some(last) = page.last() else {
-                let finished = Some(Instant::now());
-                *lock(&self.progress) = ScrubberProgress { finished, copies: 0 };
-                return Ok(damaged);
+    fn start_due_scrubs(&self, state: &mut State) {
+        let devices = self.storage.fat.devices();
+        let now_s = self.timing.now_s();
+        state.schedule.track(&devices, now_s);
+        if self.timing.periodic_rate == 0 {
+            return;
+        }
+        let due = if std::mem::take(&mut state.was_lost) {
+            devices
+        } else {
+            state.schedule.due(now_s, self.timing.pause.as_secs())
+        };
+        for device in due {
+            state.start_periodic(device, |device| self.new_pass(device));
+        }
+    }
+
+    async fn publish(&self, state: &State, saved: &mut Instant) {
+        let (has_changed, has_new_dates) = {
+            let published = lock(&self.published);
+            (
+                state.differs_beyond_progress(&published),
+                state.schedule != published.schedule,
+            )
+        };
+        let is_advancing = state.running.iter().any(|pass| !pass.progress.offline);
+        if has_changed || has_new_dates || (is_advancing && saved.elapsed() >= SAVE_INTERVAL) {
+            self.save_scrubs(state.clone()).await;
+            *saved = Instant::now();
+        }
+        lock(&self.published).clone_from(state);
+        if has_changed {
+            self.report.notify_one();
+        }
+    }
+
+    fn complete_step(&self, state: &mut State, known: &mut KnownDamage, step: &Step) {
+        if state.urgent_pass(step.device).is_some() {
+            known.extend(&step.damaged);
+        } else {
+            for copy in &step.damaged {
+                tracing::warn!(device = %step.device, %copy, "copy is damaged");
+                self.storage.damage.scrubs.damage_found(*copy, Some(step.device));
+            }
+        }
+        if step.end == StepEnd::Finished {
+            state.schedule.record_completion(step.device, self.timing.now_s());
+        }
+        state.advance(step, |device| self.new_pass(device));
+    }
+
+    fn new_pass(&self, device: DeviceId) -> Pass {
+        let next_lease = self.storage.damage.scrubs.next_lease();
+        let end = LeaseId(next_lease.0.saturating_add(LEASE_MARGIN));
+        Pass::new(device, self.storage.fat.live_bytes(device), end)
+    }
+
+    /// Returns whether the operator's request has restarted all scrubs.
+    fn accept_scrub_request(&self, state: &mut State) -> bool {
+        let request = self.storage.damage.scrubs.request();
+        let is_new = request > state.request;
+        if is_new {
+            state.start_requested(request, self.storage.fat.devices(), |device| {
+                self.new_pass(device)
+            });
+        }
+        is_new
+    }
+
+    async fn accept_damage(&self, state: &mut State, known: &mut KnownDamage) {
+        let (mut damaged, ordered) = self.storage.damage.scrubs.take_damage();
+        if ordered != state.acknowledged {
+            damaged.extend(ordered.iter().map(|copy| (*copy, None)));
+            state.acknowledged = ordered;
+        }
+        for (copy, device) in damaged {
+            if !known.is_new(copy, Instant::now()) {
+                continue;
+            }
+            let devices = match device {
+                Some(device) => BTreeSet::from([device]),
+                None => self.devices_of(copy).await,
             };
-            after = Some(last.copy);
-            for entry in page.iter().filter(|entry| entry.tombstones.is_empty()) {
-                lock(&self.progress).copies += 1;
-                let (bytes, bad) = match self.reader.verify_copy(entry).await {
-                    Ok(bytes) => (bytes, None),
-                    Err(bad) => (0, Some(bad)),
-                };
-                if let Some((device, lost)) = bad
-                    && self.is_unchanged(entry).await?
-                {
-                    damaged += 1;
-                    self.storage.damage.record_read_failure(device, entry.copy, lost);
-                }
-                let pause = bytes as f64 / rate.max(1) as f64;
-                if pause > 0.001 {
-                    tokio::time::sleep(Duration::from_secs_f64(pause.min(10.0))).await;
-                }
+            for device in devices {
+                state.damage_found(device, copy, |device| self.new_pass(device));
+            }
+        }
+        for device in self.storage.fat.take_damaged_devices() {
+            state.records_damaged(device, |device| self.new_pass(device));
+        }
+    }
+
+    /// The devices that store `copy`: none if it was moved or deleted, and all if the index cannot be read.
+    async fn devices_of(&self, copy: CopyId) -> BTreeSet<DeviceId> {
+        match self.stored_copy(copy).await {
+            Ok(entry) => {
+                let pieces = entry.into_iter().flat_map(|entry| entry.pieces);
+                pieces.map(|(_, piece)| piece.device).collect()
+            }
+            Err(error) => {
+                tracing::warn!(%copy, %error, "cannot find the device of a damaged copy; scrubbing all devices");
+                self.storage.fat.devices()
             }
         }
     }
 
-    /// Whether `entry` has been neither moved by compaction nor deleted since it was listed.
-    async fn is_unchanged(&self, entry: &CopyEntry) -> Result<bool, AgentError> {
-        let found = self.storage.find(entry.copy).await?;
-        Ok(found.as_ref() == Some(entry))
+    async fn stored_copy(&self, copy: CopyId) -> Result<Option<CopyEntry>, AgentError> {
+        let entry = self.storage.find(copy).await?;
+        Ok(entry.filter(|entry| entry.tombstones.is_empty()))
+    }
+
+    async fn save_scrubs(&self, state: State) {
+        let saving = self.storage.save(move |data_dir| data_dir.save_scrubs(&state));
+        if let Err(error) = saving.await {
+            tracing::warn!(%error, "cannot save the state of scrubs; they continue, but may not survive a restart");
+        }
     }
 }

@@ -289,9 +289,14 @@ async fn corrupted_bytes_are_reported_and_never_served() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let peers = Arc::new(Peers::default());
-    let environment = support::environment(Arc::clone(&metad), Arc::clone(&peers));
+    let mut environment = support::environment(Arc::clone(&metad), Arc::clone(&peers));
+    // The wall clock stands still, so each advance causes exactly one periodic scrub.
+    let (clock, time) = tokio::sync::watch::channel(std::time::SystemTime::now());
+    environment.wall = Arc::new(move || *time.borrow());
     let registry = environment.registry.clone();
-    let config = support::config(dir.path(), 1);
+    let mut config = support::config(dir.path(), 1);
+    config.scrub_rate = u64::MAX;
+    config.scrub_pause_s = 0;
     let running = support::start_with(config, environment, Arc::clone(&metad), &peers).await;
     for counter in 0..10 {
         put_ok(&running.agent, copy(1, counter), 100_000, 1).await;
@@ -322,7 +327,17 @@ async fn corrupted_bytes_are_reported_and_never_served() {
             })
         })
         .await;
-    assert_eq!(running.agent.scrub_once(u64::MAX).await.unwrap(), 1);
+    metad
+        .until("the device has a scrub schedule", |state| {
+            (state.heartbeats.iter()).any(|beat| !beat.scrub_ages.devices.is_empty())
+        })
+        .await;
+    clock.send_modify(|time| *time += std::time::Duration::from_secs(1));
+    metad
+        .until("the scrub is complete", |state| {
+            (state.heartbeats.iter()).any(|beat| beat.scrub.finished_ago_s.is_some())
+        })
+        .await;
     let page = prometheus::TextEncoder::new();
     let page = page.encode_to_string(&registry.gather()).unwrap();
     for (kind, errors) in [("damaged", 2), ("read", 0), ("write", 0)] {

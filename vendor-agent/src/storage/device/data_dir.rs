@@ -10,7 +10,7 @@
 //! | `credentials` | JSON, mode 0600: the vendor's TLS credentials, see [`StoredCredentials`] |
 //! | `devices` | JSON: the last known path of each device, ordered by id |
 //! | `lost` | JSON: ids of the devices whose copies were reported lost and have not been reported found since |
-//! | `scrubs` | JSON: the unfinished urgent scrubs, and the result of the last one that the operator requested |
+//! | `scrubs` | JSON: each device's unfinished scrub and the date of its last one, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
 //! | `show` | socket, mode 0600, on which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent is running |
@@ -328,12 +328,12 @@ impl DataDir {
         Ok(())
     }
 
-    /// Returns the saved state of urgent scrubs, if any.
+    /// Returns the saved state of scrubs, if any.
     pub(crate) fn scrubs<T: serde::de::DeserializeOwned>(&self) -> Result<Option<T>, AgentError> {
         read_json(&self.path.join(SCRUBS))
     }
 
-    /// Durably saves the state of urgent scrubs.
+    /// Durably saves the state of scrubs.
     pub(crate) fn save_scrubs(&self, state: &impl Serialize) -> Result<(), AgentError> {
         write_json(&self.path.join(SCRUBS), state)
     }

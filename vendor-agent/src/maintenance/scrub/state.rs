@@ -1,16 +1,18 @@
-//! The running urgent scrubs and their progress. This module does no I/O.
+//! The running scrubs and their progress. This module does no I/O.
 //!
-//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of its position
+//! A scrub reads the copies of its device in the order of the local FAT. New damage ahead of an urgent scrub
 //! needs no action, because the scrub will reach it. New damage behind it shows that the device is
 //! deteriorating, so one more scrub follows. Damage that is already known starts nothing: a copy that cannot
 //! be repaired would otherwise trigger a scrub each time a client reads it.
 
+use super::schedule::Schedule;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
-use ullage_protocol::scrub::{DeviceScrub, ScrubReport};
+use ullage_model::limits::DEVICES_PER_VENDOR;
+use ullage_protocol::scrub::{DeviceScrub, ScrubAges, ScrubReport};
 
 /// The maximum number of damaged copies that are remembered.
 const KNOWN_MAX: usize = 65_536;
@@ -47,6 +49,10 @@ impl Pass {
             end,
             repeat: false,
         }
+    }
+
+    pub(super) fn is_urgent(&self) -> bool {
+        self.progress.requested || self.progress.damage_found
     }
 }
 
@@ -95,14 +101,59 @@ pub(super) struct State {
     completed: Vec<DeviceScrub>,
     #[serde(skip)]
     pub(super) acknowledged: Vec<CopyId>,
+    /// Earlier releases do not write this.
+    #[serde(default)]
+    pub(super) schedule: Schedule,
+    /// The file could not be read, so any device may be overdue.
+    #[serde(skip)]
+    pub(super) was_lost: bool,
 }
 
 impl State {
+    pub(super) fn after_loss() -> Self {
+        Self {
+            was_lost: true,
+            ..Self::default()
+        }
+    }
+
+    /// Omits the devices whose scrub waits for their return, because they are reported as failed.
+    pub(super) fn ages(&self, now_s: u64) -> ScrubAges {
+        let is_offline = |device| {
+            self.running
+                .iter()
+                .any(|pass| pass.progress.device == device && pass.progress.offline)
+        };
+        let online = self.schedule.ages(now_s).filter(|age| !is_offline(age.device));
+        ScrubAges {
+            devices: online.take(DEVICES_PER_VENDOR).collect(),
+        }
+    }
+
+    /// Returns how many scrubs share the rate of `pass`, which is at least 1.
+    pub(super) fn sharing_rate_with(&self, pass: &Pass) -> u64 {
+        let shares = |other: &&Pass| other.is_urgent() == pass.is_urgent() && !other.progress.offline;
+        self.running.iter().filter(shares).count().max(1) as u64
+    }
+
+    pub(super) fn urgent_pass(&mut self, device: DeviceId) -> Option<&mut Pass> {
+        let mut running = self.running.iter_mut();
+        running.find(|pass| pass.progress.device == device && pass.is_urgent())
+    }
+
+    /// Does nothing if `device` is already being scrubbed.
+    pub(super) fn start_periodic(&mut self, device: DeviceId, new_pass: impl Fn(DeviceId) -> Pass) {
+        if self.running.iter().all(|pass| pass.progress.device != device) {
+            self.running.push(new_pass(device));
+        }
+    }
+
     pub(super) fn report(&self) -> ScrubReport {
+        let urgent = self.running.iter().filter(|pass| pass.is_urgent());
         ScrubReport {
             rate: None,
             request: self.request,
-            running: self.running.iter().map(|pass| pass.progress).collect(),
+            running: urgent.map(|pass| pass.progress).collect(),
             completed: self.completed.clone(),
             acknowledged: self.acknowledged.clone(),
         }
@@ -145,8 +196,7 @@ impl State {
         copy: CopyId,
         new_pass: impl Fn(DeviceId) -> Pass,
     ) {
-        let mut running = self.running.iter_mut();
-        if let Some(pass) = running.find(|pass| pass.progress.device == device) {
+        if let Some(pass) = self.urgent_pass(device) {
             pass.progress.damage_found = true;
             pass.repeat |= pass
                 .after
@@ -159,8 +209,7 @@ impl State {
 
     /// The replay of `device` has skipped damaged records.
     pub(super) fn records_damaged(&mut self, device: DeviceId, new_pass: impl Fn(DeviceId) -> Pass) {
-        let mut running = self.running.iter_mut();
-        if let Some(pass) = running.find(|pass| pass.progress.device == device) {
+        if let Some(pass) = self.urgent_pass(device) {
             pass.progress.damage_found = true;
         } else {
             tracing::warn!(%device, "found damaged records; starting an urgent scrub of their device");
@@ -169,6 +218,9 @@ impl State {
     }
 
     fn start_after_damage(&mut self, mut pass: Pass) {
+        // A periodic scrub may have read its first copies weeks ago, so its position is not kept.
+        self.running
+            .retain(|old| old.progress.device != pass.progress.device);
         pass.progress.damage_found = true;
         self.running.push(pass);
     }
@@ -184,28 +236,31 @@ impl State {
         };
         let pass = &mut self.running[index];
         pass.after = step.after;
+        let is_urgent = pass.is_urgent();
         let scrub = &mut pass.progress;
         scrub.copies += step.copies;
         scrub.bytes += step.bytes;
         scrub.damaged += step.damaged.len() as u64;
-        scrub.damage_found |= !step.damaged.is_empty();
+        scrub.damage_found |= is_urgent && !step.damaged.is_empty();
         scrub.offline = matches!(step.end, StepEnd::Offline | StepEnd::Lost);
         if step.end == StepEnd::More {
             return;
         }
-        // The operator does not wait for an offline device, but the scrub of a damaged one does.
+        // The operator does not wait for an offline device, but all other scrubs do.
         if scrub.requested {
             self.completed.push(*scrub);
             scrub.requested = false;
         }
-        if step.end == StepEnd::Offline && scrub.damage_found {
+        if step.end == StepEnd::Offline && (scrub.damage_found || !is_urgent) {
             return;
         }
         let (copies, damaged, complete) = (scrub.copies, scrub.damaged, !scrub.offline);
         if scrub.damage_found {
             tracing::warn!(%device, copies, damaged, complete, "urgent scrub ended; check the disk of this device");
-        } else {
+        } else if is_urgent {
             tracing::info!(%device, copies, complete, "urgent scrub ended without finding damage");
+        } else {
+            tracing::info!(%device, copies, damaged, "scrub completed");
         }
         if self.running.remove(index).repeat && step.end == StepEnd::Finished {
             tracing::warn!(%device, "new damage appeared during the urgent scrub; scrubbing the device again");
@@ -292,6 +347,25 @@ mod tests {
         assert!(report.running[0].damage_found && !report.running[0].requested);
         advance(&mut state, 2, &[], StepEnd::Lost);
         assert_eq!((state.running.len(), state.completed.len()), (0, 1));
+    }
+
+    #[test]
+    fn periodic_scrub_waits_for_its_device_and_damage_replaces_it() {
+        let mut state = State::default();
+        state.start_periodic(DEVICE, new_pass);
+        advance(&mut state, 5, &[], StepEnd::Offline);
+        state.start_periodic(DEVICE, new_pass);
+        assert_eq!((state.running.len(), state.running[0].after), (1, Some(copy(5))));
+        assert!(state.report().running.is_empty());
+        state.damage_found(DEVICE, copy(7), new_pass);
+        assert_eq!((state.running.len(), state.running[0].after), (1, None));
+        assert!(state.report().running[0].damage_found);
+    }
+
+    #[test]
+    fn reads_the_file_of_a_release_without_a_schedule() {
+        let state: State = serde_json::from_str(r#"{"request":3,"running":[],"completed":[]}"#).unwrap();
+        assert_eq!(state.request, 3);
     }
 
     #[test]
