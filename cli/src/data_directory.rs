@@ -8,6 +8,9 @@ use std::fs::{self, File, TryLockError};
 use std::path::Path;
 use ullage_transport::fsync;
 
+/// The copy of the Raft log's high-water mark that is kept outside `metad/`.
+pub const HIGH_WATER_FILE: &str = "metad-high-water";
+
 /// Fails if the directory contains unrelated files, so that the store does not take it over.
 pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
     let entries = match fs::read_dir(root) {

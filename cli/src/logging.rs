@@ -3,6 +3,7 @@
 //! object. Vendor IDs in each line are annotated with the vendors' names.
 
 use prometheus::IntCounter;
+use prometheus::core::Collector as _;
 use serde_json::{Map, Value};
 use std::io::{self, IsTerminal, Write};
 use std::sync::OnceLock;
@@ -19,10 +20,16 @@ const DEFAULT_FILTER: &str =
 /// Counts logged errors. It is unset until the metrics registry exists.
 static ERRORS: OnceLock<IntCounter> = OnceLock::new();
 
-/// Counts every ERROR line in `errors` from now on. Only the first call in a process has an effect.
-pub fn count_errors(errors: IntCounter) {
-    // A node's services share one log, and its errors are counted once.
-    let _ = ERRORS.set(errors);
+/// Counts every ERROR line in `errors` from now on, and returns the counter to export. Only the first counter of a process is used,
+/// because a node's services share one log. A service that restarts within the process gets that counter back.
+pub fn count_errors(errors: IntCounter) -> IntCounter {
+    let first = ERRORS.get_or_init(|| errors.clone());
+    let id = |counter: &IntCounter| counter.desc().first().map(|description| description.id);
+    if id(first) == id(&errors) {
+        first.clone()
+    } else {
+        errors
+    }
 }
 
 /// A writer for standard error that counts ERROR lines. The subscriber requests one writer per line.

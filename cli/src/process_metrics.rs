@@ -32,8 +32,7 @@ pub fn registry(service: &str) -> prometheus::Result<Registry> {
         format!("ullage_{service}_log_errors_total"),
         "Number of ERROR lines that this process has logged.",
     )?;
-    registry.register(Box::new(errors.clone()))?;
-    logging::count_errors(errors);
+    registry.register(Box::new(logging::count_errors(errors)))?;
     #[cfg(target_os = "linux")]
     registry.register(Box::new(
         prometheus::process_collector::ProcessCollector::for_self(),

@@ -15,12 +15,23 @@ use ullage_settings::format::{
 };
 use ullage_settings::settings;
 
+/// What a node or a standalone store keeps outside the metadata directory.
+#[derive(Clone, Debug, Default)]
+pub struct Surroundings {
+    /// The second copy of the high-water mark.
+    pub high_water: Option<PathBuf>,
+    /// A directory with data of an existing cluster. No new cluster may be founded beside it.
+    pub cluster_data: Option<PathBuf>,
+}
+
 /// Settings of one metadata node.
 #[derive(Clone, Debug)]
 pub struct MetadConfig {
     /// The data directory. It holds the log, the state, snapshots and the key that signs this node's access
     /// tokens.
     pub data: PathBuf,
+    /// What a standalone store keeps outside `data`.
+    pub surroundings: Surroundings,
     /// The `host:port` at which gateways, vendor agents and other nodes reach this node. Empty in a
     /// standalone store.
     pub advertise: String,
@@ -116,6 +127,7 @@ impl MetadConfig {
     pub fn new(data: PathBuf) -> Self {
         Self {
             data,
+            surroundings: Surroundings::default(),
             advertise: String::new(),
             cache_bytes: 64 * 1024 * 1024,
             write_buffer_bytes: 64 * 1024 * 1024,

@@ -66,7 +66,8 @@ pub enum Error {
     /// The data directory was quarantined because its content differs from the state that the group agreed
     /// on.
     #[error(
-        "{} is quarantined: {reason}. Move the directory away and start this node with an empty one. At \
+        "{} is quarantined: {reason}. If no majority of the metadata nodes is intact, restore a backup or use --recover-alone. \
+         Otherwise move the directory away and start this node with an empty one. At \
          the same address, the new node replaces the old one automatically; otherwise run ullage admin \
          metad add ADDRESS --replaces {node:016x}",
         path.display()
@@ -77,6 +78,13 @@ pub enum Error {
         node: u64,
         reason: String,
     },
+    /// A new cluster would have been founded beside the data of an existing one.
+    #[error(
+        "the metadata in {} is missing, but {data} belongs to an existing store; refusing to create an empty one. Mount or put back \
+         the metadata directory, or restore a backup with --restore-from",
+        path.display()
+    )]
+    MetadataMissing { path: PathBuf, data: String },
     /// A request to another member failed or was rejected.
     #[error("cannot {action} the metadata node at {address}: {reason}")]
     Peer {
@@ -90,6 +98,9 @@ pub enum Error {
     /// A backup was rejected. The next attempt removes anything that was written.
     #[error("cannot restore the backup {}: {reason}", path.display())]
     Backup { path: PathBuf, reason: String },
+    /// A recovery was rejected. Nothing was changed.
+    #[error("cannot recover the metadata because of {}: {reason}", path.display())]
+    Recovery { path: PathBuf, reason: String },
     /// A row could not be read, or the state machine failed.
     #[error(transparent)]
     Store(#[from] StoreError),
@@ -128,7 +139,39 @@ pub enum Error {
     Setting { key: &'static str, reason: String },
 }
 
+/// The prefix of RocksDB's error messages for a bad checksum or structure.
+const CORRUPTION: &str = "Corruption";
+
+/// Whether RocksDB's `message` about a failed read means that a file is damaged, missing or on a bad sector.
+pub(crate) fn is_damage_on_read(message: &str) -> bool {
+    let kinds = [
+        CORRUPTION,
+        "NotFound",
+        "Invalid argument: Column famil",
+        "Not implemented",
+    ];
+    let causes = ["No such file or directory", "Input/output error"];
+    kinds.iter().any(|kind| message.starts_with(kind)) || causes.iter().any(|cause| message.contains(cause))
+}
+
 impl Error {
+    /// Whether stored data is damaged or missing. A failed write or a shortage of resources does not count, and neither does an
+    /// inconsistency of the state machine, which affects every replica alike.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::Corrupt { .. } | Self::Damaged { .. } | Self::Quarantined { .. } => true,
+            Self::Database {
+                action: "open" | "read" | "read a checkpoint of" | "checkpoint",
+                reason,
+                ..
+            }
+            | Self::Store(StoreError::Failed { reason, .. }) => is_damage_on_read(reason),
+            Self::Database { reason, .. } => reason.starts_with(CORRUPTION),
+            _ => false,
+        }
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_path_buf();
         move |source| Self::Io { action, path, source }

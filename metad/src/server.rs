@@ -1,9 +1,11 @@
 //! Runs a metadata node as a process. It opens the data directory, issues its own certificate, listens and
 //! joins the other nodes. On shutdown it transfers its leadership before it closes the databases.
 
+pub mod rebuild;
+
 use crate::backup::BackupSource;
 use crate::clock::Clock;
-use crate::config::MetadFile;
+use crate::config::{MetadFile, Surroundings};
 use crate::error::Error;
 use crate::http::{self, CallMetrics};
 use crate::node::{EnrolmentIssuer, FIRST_GROUP, Metad, MetadParts};
@@ -51,6 +53,7 @@ pub struct Environment {
     pub budget: Option<Budget>,
     /// Overrides the data directory in the settings.
     pub data: Option<DataDirectory>,
+    pub surroundings: Surroundings,
     /// Reads the backup that the `restore_` settings describe.
     pub backup: Option<Arc<dyn BackupSource>>,
     pub registry: Registry,
@@ -62,24 +65,40 @@ impl std::fmt::Debug for Environment {
     }
 }
 
-/// Runs a node until `stop` is cancelled, then shuts it down gracefully.
+/// Runs a node until `stop` is cancelled, then shuts it down gracefully. A damaged replica is rebuilt, and restarts with a new
+/// `environment`.
 ///
 /// # Errors
 /// Fails if the node cannot start (see [`Node::start`]) or stops permanently while running.
-pub fn run(
+pub fn run<'a>(
+    file: &'a MetadFile,
+    environment: &'a (dyn Fn() -> Result<Environment, Error> + Sync),
+    stop: CancellationToken,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        while !stop.is_cancelled() {
+            let Err(error) = run_replica(file, environment()?, &stop).await else {
+                break;
+            };
+            let reason = rebuild::reason(file, error)?;
+            rebuild::run(file, environment()?, reason, &stop).await?;
+        }
+        Ok(())
+    })
+}
+
+async fn run_replica(
     file: &MetadFile,
     environment: Environment,
-    stop: CancellationToken,
-) -> BoxFuture<'_, Result<(), Error>> {
-    Box::pin(async move {
-        let mut node = Node::start(file, environment).await?;
-        let failure = tokio::select! {
-            () = stop.cancelled() => None,
-            failure = node.failed() => Some(failure),
-        };
-        node.stop().await;
-        failure.map_or(Ok(()), Err)
-    })
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let mut node = Node::start(file, environment).await?;
+    let failure = tokio::select! {
+        () = stop.cancelled() => None,
+        failure = node.failed() => Some(failure),
+    };
+    node.stop().await;
+    failure.map_or(Ok(()), Err)
 }
 
 /// How often a running node is checked for a permanent failure.
@@ -140,6 +159,7 @@ impl Node {
                 raft_seed,
                 budget,
                 data,
+                surroundings,
                 backup,
                 registry,
             } = environment;
@@ -161,6 +181,7 @@ impl Node {
                     random.fill_bytes(bytes)
                 })?,
             };
+            let data = data.within(&surroundings)?;
             if !data.blocks() {
                 // A simulated disk does not fill up.
                 (config.free_mark_bytes, config.ballast_bytes) = (0, 0);

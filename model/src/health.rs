@@ -118,6 +118,10 @@ codes! {
     VendorUnreachable = "vendor_unreachable", Warning, unhealthy: true;
     /// A vendor is on probation, but audits are turned off, so its probation cannot end automatically.
     ProbationStalled = "probation_stalled", Warning, unhealthy: false;
+    /// A vendor recently ran out of file descriptors or memory.
+    VendorResourceShortage = "vendor_resource_shortage", Warning, unhealthy: false;
+    /// A vendor's index is damaged, so it cannot find some of its copies.
+    VendorIndexDamaged = "vendor_index_damaged", Warning, unhealthy: true;
     /// A vendor failed repeated storage audits.
     VendorDistrusted = "vendor_distrusted", Warning, unhealthy: true;
     /// A vendor has raised its price, and the increase needs approval or was accepted automatically.
@@ -155,6 +159,10 @@ codes! {
     MetadataNodeOffline = "metadata_node_offline", Warning, unhealthy: true;
     /// A voter of the metadata service lacks so much of the log that it cannot acknowledge writes.
     MetadataNodeBehind = "metadata_node_behind", Warning, unhealthy: true;
+    /// A metadata replica has a damaged file, and cannot be rebuilt yet.
+    MetadataNodeDamaged = "metadata_node_damaged", Critical, unhealthy: true;
+    /// A metadata node has rebuilt its replica, and keeps the old one as evidence.
+    MetadataNodeRebuilt = "metadata_node_rebuilt", Warning, unhealthy: false;
     /// A metadata node that does not vote yet is receiving the metadata.
     MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
     /// The space for inline objects is used up, so new small objects are stored on vendors.
@@ -173,6 +181,14 @@ codes! {
     BackupMissing = "backup_missing", Info, unhealthy: false;
     /// Vendors keep copies that the FAT has not named since a restore.
     CopiesQuarantined = "copies_quarantined", Info, unhealthy: false;
+    /// A vendor has committed copies that the FAT does not list, although the metadata was not restored.
+    CopiesUnknown = "copies_unknown", Warning, unhealthy: false;
+    /// Vendors delay the deletion of uncommitted copies that were written around a restart or an election.
+    LeftoversHeld = "leftovers_held", Info, unhealthy: false;
+    /// The metadata has lost committed log entries that a vendor or a metadata node has seen.
+    MetadataRolledBack = "metadata_rolled_back", Critical, unhealthy: true;
+    /// A vendor claims to have seen another history of the metadata, but cannot prove it.
+    MetadataHistoryDisputed = "metadata_history_disputed", Warning, unhealthy: false;
 
     /// Notifications or replication do not reach a target.
     DeliveryFailing = "delivery_failing", Warning, unhealthy: false;

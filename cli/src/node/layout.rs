@@ -5,6 +5,7 @@
 //! DIR/endpoint.toml    admin address, region and secret file of the last start, for `ullage admin --data`
 //! DIR/gateway/         the gateway's id
 //! DIR/metad/           the metadata node, if the node is one of the peers
+//! DIR/metad-high-water how far its log was synced, which reveals an older copy of DIR/metad
 //! DIR/vendor/          the vendor's key and index
 //! DIR/device/          the default device
 //! DIR/standalone.toml  only in a former standalone store: its store.toml
@@ -17,12 +18,15 @@
 use super::address::{METAD, STANDALONE_VENDORS};
 use super::settings::NodeConfig;
 use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
-use crate::data_directory::{create_directories, lock, reject_foreign_files, replace, sync_parent};
+use crate::data_directory::{
+    HIGH_WATER_FILE, create_directories, lock, reject_foreign_files, replace, sync_parent,
+};
 use crate::keygen::node::read_keks;
 use crate::standalone::StoreTopology;
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
+use ullage_metad::config::Surroundings;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_transport::secret_file;
 use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
@@ -33,7 +37,7 @@ const CONVERTED_STORE_FILE: &str = "standalone.toml";
 /// Checks that the directory suits the settings, without writing anything.
 pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
     let (root, shown) = (&config.data, config.data.display());
-    if !root.join("gateway").is_dir() {
+    if !root.join("gateway").is_dir() && !root.join(HIGH_WATER_FILE).exists() {
         reject_foreign_files(root)?;
     }
     if root.join(STORE_FILE).exists() {
@@ -76,6 +80,23 @@ pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadC
     }
     metad.raft.bootstrap = Some(false);
     Ok(())
+}
+
+/// Describes the node's other data to its metadata service. A vendor has credentials and opens its devices only after it has enrolled.
+pub(super) fn surroundings(config: &NodeConfig) -> Surroundings {
+    let devices = config
+        .agent
+        .device
+        .iter()
+        .map(|device| (&device.path, "ullage-device"));
+    let mut evidence = [(&config.agent.data, "credentials"), (&config.data, "vendors")]
+        .into_iter()
+        .chain(devices);
+    Surroundings {
+        high_water: Some(config.data.join(HIGH_WATER_FILE)),
+        cluster_data: evidence
+            .find_map(|(directory, name)| directory.join(name).exists().then(|| directory.clone())),
+    }
 }
 
 /// Creates or converts the directory, and returns its lock. Call [`check`] first.

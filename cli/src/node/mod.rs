@@ -5,7 +5,7 @@
 //!
 //! All services start at once, because each waits for the others anyway. They stop one after the other: requests in progress need the
 //! vendor, and the vendor needs the metadata service to approve its shutdown. If one fails, the others are stopped too, so that a
-//! service manager restarts the whole node.
+//! service manager restarts the whole node. A damaged metadata replica is no such failure: it is rebuilt while the others keep running.
 
 mod address;
 mod cluster_ca;
@@ -17,7 +17,7 @@ use crate::direct_agents::DirectAgents;
 use crate::keygen::node::read_keks;
 use crate::service::layers::{invalid_settings, load, overrides_from};
 use crate::service::root_keys::RootKeyFiles;
-use crate::service::{Common, gateway, metad, signals, vendor_agent};
+use crate::service::{Common, gateway, metad, recover, signals, vendor_agent};
 use crate::{BadConfiguration, escape, process_metrics};
 use anyhow::{Context as _, bail};
 use settings::{NodeConfig, Settings};
@@ -46,6 +46,8 @@ pub struct Options {
     #[command(flatten)]
     common: Common,
     #[command(flatten)]
+    recovery: recover::RecoveryFlags,
+    #[command(flatten)]
     flags: Flags<Settings>,
 }
 
@@ -73,6 +75,19 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         return Ok(());
     }
     let _lock = layout::open(&config)?;
+    if options.recovery.recover_alone {
+        let not_a_peer = || {
+            BadConfiguration(
+                "--recover-alone: this node stores no metadata, because --peers does not list it".to_owned(),
+            )
+        };
+        let settings = config.metad.as_ref().ok_or_else(not_a_peer)?;
+        return recover::run(
+            settings,
+            &layout::surroundings(&config),
+            options.recovery.accept_loss,
+        );
+    }
     // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
     let metad_runtime = Runtime::new().context("cannot start the runtime")?;
     signals::serve(|stop| serve(options, config, metad_runtime.handle(), stop))
@@ -120,8 +135,9 @@ async fn serve(
     print_banner(&config, agents.iter().map(|(agent, _)| agent));
 
     let [mut gateways, mut vendors, mut metads] = <[ServiceGroup; 3]>::default();
+    let surroundings = layout::surroundings(&config);
     if let Some(settings) = config.metad {
-        let service = metad::serve(settings, metads.stop.clone());
+        let service = metad::serve(settings, surroundings, metads.stop.clone());
         metads
             .tasks
             .spawn_on(stop_node_on_failure(service, stop.clone()), metad_runtime);

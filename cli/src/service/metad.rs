@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use tokio_util::sync::CancellationToken;
 use ullage_metad::Error;
 use ullage_metad::clock::SystemClock;
-use ullage_metad::config::MetadFile;
+use ullage_metad::config::{MetadFile, Surroundings};
 use ullage_metad::server::{self, Environment};
 use ullage_settings::Flags;
 use ullage_transport::network::TokioNetwork;
@@ -20,14 +20,8 @@ use ullage_transport::network::TokioNetwork;
 pub struct Options {
     #[command(flatten)]
     common: Common,
-    /// Recover from the permanent loss of a majority of metadata nodes by making this node, which must be
-    /// stopped, the only member, with all the data that it has. Without --accept-loss, only reports what it
-    /// has and what may be lost.
-    #[arg(long)]
-    recover_alone: bool,
-    /// Perform the recovery, and accept the loss of writes that reached only the lost nodes.
-    #[arg(long, requires = "recover_alone")]
-    accept_loss: bool,
+    #[command(flatten)]
+    recovery: recover::RecoveryFlags,
     #[command(flatten)]
     flags: Flags<MetadFile>,
 }
@@ -49,26 +43,34 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.common.handle_check_config() {
         return Ok(());
     }
-    if options.recover_alone {
-        return recover::run(&settings, options.accept_loss);
+    if options.recovery.recover_alone {
+        return recover::run(&settings, &Surroundings::default(), options.recovery.accept_loss);
     }
-    signals::serve(|stop| serve(settings, stop))
+    signals::serve(|stop| serve(settings, Surroundings::default(), stop))
 }
 
 /// Runs a metadata node until `stop` is cancelled.
-pub async fn serve(settings: MetadFile, stop: CancellationToken) -> anyhow::Result<()> {
-    let environment = Environment {
-        network: Arc::new(TokioNetwork),
-        clock: Arc::new(SystemClock::default()),
-        wall: Arc::new(SystemTime::now),
-        random: Box::new(OsRng.unwrap_err()),
-        raft_seed: None,
-        budget: None,
-        data: None,
-        backup: backups::source::from_settings(&settings)?,
-        registry: process_metrics::registry("metad")?,
+pub async fn serve(
+    settings: MetadFile,
+    surroundings: Surroundings,
+    stop: CancellationToken,
+) -> anyhow::Result<()> {
+    let backup = backups::source::from_settings(&settings)?;
+    let environment = || {
+        Ok(Environment {
+            network: Arc::new(TokioNetwork),
+            clock: Arc::new(SystemClock::default()),
+            wall: Arc::new(SystemTime::now),
+            random: Box::new(OsRng.unwrap_err()),
+            raft_seed: None,
+            budget: None,
+            data: None,
+            surroundings: surroundings.clone(),
+            backup: backup.clone(),
+            registry: process_metrics::registry("metad")?,
+        })
     };
-    let result = server::run(&settings, environment, stop).await;
+    let result = server::run(&settings, &environment, stop).await;
     result.map_err(|error| match error {
         Error::Setting { .. } => BadConfiguration(error.to_string()).into(),
         other => anyhow::Error::from(other).context("the metadata node failed"),

@@ -5,7 +5,7 @@
 pub mod gateway;
 pub mod layers;
 pub mod metad;
-mod recover;
+pub mod recover;
 pub mod root_keys;
 mod show;
 pub mod signals;

@@ -1,17 +1,36 @@
-//! `ullage metad --recover-alone`: reports the state of a surviving metadata node, and makes it the only
-//! member after quorum is permanently lost.
+//! `--recover-alone` and `--accept-loss`: reports the state of a surviving metadata replica, and continues from it after quorum is
+//! permanently lost or the only replica is damaged.
 
 use anyhow::Context;
-use ullage_metad::config::MetadFile;
+use std::path::Path;
+use tokio::runtime::Runtime;
+use ullage_metad::config::{MetadFile, Surroundings};
+use ullage_metad::raft::SurvivorSummary;
 use ullage_metad::recover;
+use ullage_metad::store::quarantine;
 use ullage_transport::cluster_cas::ClusterCas;
 
+// The flags that `ullage metad` and `ullage node` share.
+#[derive(Debug, clap::Args)]
+pub struct RecoveryFlags {
+    /// Recover from the permanent loss of a majority of metadata nodes by making this node, which must be
+    /// stopped, the only member, with all the data that it has. Without --accept-loss, only reports what it
+    /// has and what may be lost.
+    #[arg(long)]
+    pub recover_alone: bool,
+    /// Perform the recovery, and accept the loss of writes that this node lacks.
+    #[arg(long, requires = "recover_alone")]
+    pub accept_loss: bool,
+}
+
 /// Performs the recovery with `accept_loss`. Otherwise only reports what the recovery would do.
-pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool) -> anyhow::Result<()> {
     if !accept_loss {
-        let remains = runtime.block_on(recover::inspect(&settings.data))?;
+        let remains = runtime()?.block_on(recover::inspect(&settings.data, surroundings))?;
+        if let Some(reason) = quarantine::reason(&settings.data)? {
+            println!("This replica is quarantined: {reason}.");
+        }
+        println!("{}", describe_loss(&remains));
         let members: Vec<String> = remains
             .members
             .iter()
@@ -34,13 +53,41 @@ pub fn run(settings: &MetadFile, accept_loss: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     let ca = ClusterCas::read(&settings.cluster_secret_file).context("cluster_secret_file")?;
-    let previous_data = runtime.block_on(recover::recover_alone(&settings.data, &ca))?;
+    accept(&settings.data, surroundings, Some(&ca))?;
     println!(
         "From its next start, this node is the only metadata node of its cluster. Start it as usual, \
          then start the others with empty data directories \
-             (for `ullage node`, empty only DATA/metad: the rest holds chunks). Its previous data is in {}; delete that once \
-         the cluster is healthy.",
-        previous_data.display()
+             (for `ullage node`, empty only DATA/metad: the rest holds chunks)."
     );
     Ok(())
+}
+
+/// Continues from what is readable in the metadata directory `data`, and prints what was lost.
+pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>) -> anyhow::Result<()> {
+    println!("Verifying and replaying the metadata in {}.", data.display());
+    if let Some(summary) = runtime()?.block_on(recover::recover_alone(data, surroundings, ca))? {
+        println!(
+            "Recovered the metadata up to log entry {}. {}",
+            summary.last_index,
+            describe_loss(&summary)
+        );
+    }
+    println!(
+        "Vendors will quarantine the chunks of lost writes. The previous data is in {}; delete that once the store is healthy.",
+        data.join(recover::OLD_DATA_DIRECTORY).display()
+    );
+    Ok(())
+}
+
+fn describe_loss(summary: &SurvivorSummary) -> String {
+    match summary.lost {
+        Some(0) => "No log entry that this replica is known to have stored is missing.".to_owned(),
+        Some(lost) => format!("The last {lost} log entries that this replica had stored are lost."),
+        None => "It is unknown whether this replica had stored more log entries.".to_owned(),
+    }
+}
+
+fn runtime() -> anyhow::Result<Runtime> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.context("cannot start the runtime")
 }

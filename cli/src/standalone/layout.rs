@@ -7,6 +7,7 @@
 //! DIR/endpoint.toml   admin address and region of the last start, for `ullage admin --data`
 //! DIR/kek             key-encryption key, 64 hexadecimal digits, mode 0600
 //! DIR/metad/          the metadata service
+//! DIR/metad-high-water  how far its log was synced, which reveals an older copy of DIR/metad
 //! DIR/vendors/vN/     vendor N: its agent's data, and its devices in dM/
 //! ```
 

@@ -1,6 +1,7 @@
 //! `ullage standalone`: runs a complete store in one process. Each service is the same code as in a cluster,
 //! but they are connected by function calls instead of the network.
 
+mod damage;
 mod in_process;
 mod layout;
 mod services;
@@ -22,6 +23,9 @@ use ullage_gateway::http::Listeners;
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = Settings::resolve(options)?;
     Layout::check(&settings.store)?;
+    if options.accept_loss {
+        return damage::accept_loss(&settings.store.data);
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.context("cannot start the runtime")?;
     // The ports are bound first, so that a port that is in use leaves no new store behind.
@@ -30,7 +34,8 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if layout.is_new {
         print_kek_notice(&settings);
     }
-    runtime.block_on(serve(&settings, layout, listeners))
+    let served = runtime.block_on(serve(&settings, layout, listeners));
+    served.map_err(|error| damage::explain(&settings.store.data, error))
 }
 
 async fn serve(settings: &Settings, layout: Layout, listeners: Listeners) -> anyhow::Result<()> {

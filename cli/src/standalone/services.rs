@@ -245,6 +245,7 @@ async fn start_metad(
         // If the first start is interrupted before the shards are set, these copies survive as many losses.
         first_copies: settings.store.redundancy()?.losses_survived() + 1,
         restore_from: crate::backups::source::from_settings(&settings.metad)?,
+        surroundings: super::damage::surroundings(&layout.root),
         ..settings.metad.apply_to(MetadConfig::new(layout.metad()))
     };
     let budget = match settings.metad.metadata_memory {

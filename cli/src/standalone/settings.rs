@@ -72,6 +72,10 @@ pub struct Options {
     /// flags override it [default: none].
     #[arg(long, value_name = "FILE", env = "ULLAGE_CONFIG")]
     config: Option<PathBuf>,
+    /// Recover damaged or rolled-back metadata from what is still readable, and exit. Later writes are lost, and their chunks are
+    /// quarantined.
+    #[arg(long)]
+    pub(super) accept_loss: bool,
     #[command(flatten)]
     flags: Flags<Settings>,
 }

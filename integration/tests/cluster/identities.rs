@@ -145,6 +145,8 @@ const METAD_RULES: &[(&str, PermittedCallers)] = &[
     ("/v1/raft/who", METAD),
     ("/v1/raft/join", METAD),
     ("/v1/raft/read-index", METAD),
+    ("/v1/raft/committed", METAD),
+    ("/v1/raft/condition", METAD),
     ("/v1/raft/digests", METAD),
     ("/v1/raft/odd", METAD),
 ];

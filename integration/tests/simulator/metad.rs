@@ -91,6 +91,7 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
         )),
         wall: wall_clock(),
         backup: None,
+        surroundings: Default::default(),
         raft_seed: Some(random.next_u64()),
         random: Box::new(random),
         budget: Some(Budget::new(1 << 20, 1 << 20)),

@@ -13,6 +13,7 @@ mod connections;
 mod conversion;
 mod data;
 mod departures;
+mod devices;
 mod imports;
 mod membership;
 mod metadata;
@@ -20,6 +21,8 @@ mod metric;
 mod monitor;
 mod nodes;
 mod reachability;
+mod replicas;
+mod rollback;
 mod scrubs;
 mod secret_rotation;
 mod services;
@@ -86,9 +89,11 @@ impl Metad {
             traffic::is_any_at_limit(&inputs),
             &data::Wording::of(rows)?,
         ));
+        rollback::check(&inputs, &mut findings)?;
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
+        replicas::check(&inputs, &mut findings);
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
         membership::check(&inputs, &mut findings);

@@ -1,6 +1,7 @@
 //! The state that all parts of a group share: the Raft instance, the databases, and the link to the other
 //! members.
 
+use super::condition::Conditions;
 use super::config::GroupConfig;
 use super::digest::DigestPoints;
 use super::health::Health;
@@ -37,6 +38,7 @@ pub(super) struct Core {
     pub(super) rounds: Arc<ReadIndexRounds>,
     pub(super) link: Option<Link>,
     pub(super) health: Health,
+    pub(super) conditions: Conditions,
     pub(super) metrics: Metrics,
     pub(super) receiving: SnapshotReceiveSlot,
     /// The restored state with which the group will start.
@@ -167,7 +169,8 @@ impl Core {
     pub(super) async fn who(&self) -> Result<PeerInfo, Error> {
         let identity = self.me.identity();
         let nodes = self.membership();
-        let (origin, founded) = self.origin().unwrap_or_default();
+        let lost = self.data.cluster_data().map(|_| (super::wire::LOST_ORIGIN, 0));
+        let (origin, founded) = self.origin().or(lost).unwrap_or_default();
         Ok(PeerInfo {
             node: identity.node,
             cluster: identity.cluster,

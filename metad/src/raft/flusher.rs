@@ -6,7 +6,7 @@
 use super::metrics::Metrics;
 use super::types::TypeConfig;
 use crate::error::Error;
-use crate::store::LogDatabase;
+use crate::store::{HighWater, LogDatabase};
 use openraft::storage::IOFlushed;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -77,17 +77,22 @@ pub(super) struct Flusher {
 }
 
 impl Flusher {
-    pub(super) fn start(log: Arc<LogDatabase>, metrics: Metrics) -> Result<Self, Error> {
+    pub(super) fn start(
+        log: Arc<LogDatabase>,
+        high_water: Arc<HighWater>,
+        metrics: Metrics,
+    ) -> Result<Self, Error> {
         let shared = Arc::new(Shared::default());
         let worker_shared = Arc::clone(&shared);
         if log.sync_delay().is_some() {
-            tokio::spawn(flush_simulated(worker_shared, log, metrics));
+            tokio::spawn(flush_simulated(worker_shared, log, high_water, metrics));
             return Ok(Self { shared, thread: None });
         }
         let run = move || {
             while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
-                let synced = log.sync();
+                let appended = high_water.appended();
+                let synced = log.sync().and_then(|()| high_water.record_sync(appended));
                 complete(&metrics, started.elapsed(), &synced, waiting);
             }
         };
@@ -125,11 +130,20 @@ impl Drop for Flusher {
 
 /// Simulates syncs. Each takes the delay of the simulated medium, and makes durable the data that had been
 /// written when it started.
-async fn flush_simulated(shared: Arc<Shared>, log: Arc<LogDatabase>, metrics: Metrics) {
+async fn flush_simulated(
+    shared: Arc<Shared>,
+    log: Arc<LogDatabase>,
+    high_water: Arc<HighWater>,
+    metrics: Metrics,
+) {
     while let Some(waiting) = shared.take_async().await {
         let (written, delay) = (log.written(), log.sync_delay().unwrap_or_default());
+        let appended = high_water.appended();
         tokio::time::sleep(delay).await;
-        complete(&metrics, delay, &log.sync_written(written), waiting);
+        let synced = log
+            .sync_written(written)
+            .and_then(|()| high_water.record_sync(appended));
+        complete(&metrics, delay, &synced, waiting);
     }
 }
 

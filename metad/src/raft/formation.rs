@@ -5,7 +5,8 @@
 //! returns at another address reports the new address to the leader.
 //!
 //! The main hazard is a second cluster. An empty node therefore never bootstraps while any peer is
-//! unreachable or already initialised. It also waits for the operator if a peer was adopted by a cluster
+//! unreachable or already initialised, and only from a backup if any of their machines holds other data of a
+//! cluster. It also waits for the operator if a peer was adopted by a cluster
 //! whose founder has disappeared. A node that was removed from the cluster does not rejoin automatically.
 //!
 //! The nodes do not need to compare their cluster secrets, because they cannot connect to each other with
@@ -14,7 +15,7 @@
 use super::core::Core;
 use super::link::{ConnectionKind, Link};
 use super::membership::MEMBERS;
-use super::wire::{JOIN, JoinAnnouncement, PeerInfo};
+use super::wire::{JOIN, JoinAnnouncement, LOST_ORIGIN, PeerInfo};
 use crate::error::Error;
 use crate::store::NO_CLUSTER;
 use futures::future::join_all;
@@ -45,6 +46,7 @@ enum FormationStatus {
 pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
     let mut warned = Instant::now();
+    let mut has_reported_loss = false;
     let mut leader_seen = Instant::now();
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -68,6 +70,11 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
         let message = match status {
             Ok(FormationStatus::Done) => continue,
             Ok(FormationStatus::Waiting(message)) => message,
+            Err(error @ Error::MetadataMissing { .. }) if !has_reported_loss => {
+                has_reported_loss = true;
+                tracing::error!(%error, "all metadata nodes are empty");
+                continue;
+            }
             Err(error) => error.to_string(),
         };
         tracing::debug!(reason = message, "this node is not part of a Raft group yet");
@@ -142,11 +149,15 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
         return Ok(FormationStatus::Waiting(message));
     }
     let mut members = BTreeMap::from([(core.me.node, BasicNode::new(mine))]);
+    let mut cluster_data = core.data.cluster_data().map(|path| path.display().to_string());
     for (address, response) in peers {
         let peer = match response {
             Ok(peer) => peer,
             Err(error) => return Ok(FormationStatus::Waiting(error.to_string())),
         };
+        if peer.origin == LOST_ORIGIN {
+            cluster_data.get_or_insert_with(|| format!("the data on {address}"));
+        }
         members.insert(peer.node, BasicNode::new(address));
     }
     let listed: BTreeSet<&String> = first.iter().collect();
@@ -165,6 +176,12 @@ async fn form(core: &Arc<Core>, link: &Link, first: &[String]) -> Result<Formati
             "all peers are empty, and this node may not bootstrap a new cluster; check that the data directories are correct and mounted"
                 .to_owned(),
         ));
+    }
+    if let Some(data) = cluster_data.filter(|_| core.restored().is_none()) {
+        return Err(Error::MetadataMissing {
+            path: core.data.path().to_owned(),
+            data,
+        });
     }
     // A node that was interrupted here reuses the cluster id that it had generated.
     let cluster = core.me.cluster().unwrap_or(core.data.fresh_cluster());

@@ -2,46 +2,40 @@
 //! majority's, permanently quarantines its data directory.
 
 use crate::error::Error;
+use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
-use ullage_model::store::StoreError;
 
-/// The first reason why this replica must stop, if any.
-#[derive(Clone, Debug)]
-pub(super) struct Health(watch::Sender<Option<String>>);
-
-impl Default for Health {
-    fn default() -> Self {
-        Self(watch::Sender::new(None))
-    }
-}
-
-/// The prefix of RocksDB's error messages for a bad checksum or structure.
-const CORRUPTION: &str = "Corruption";
-
-/// Returns the reason if `error` means that the data directory cannot be trusted. A full or failing disk does
-/// not count, and neither does a state machine inconsistency that affects every replica alike.
-pub(super) fn corruption(error: &Error) -> Option<String> {
-    match error {
-        Error::Corrupt { .. } => Some(error.to_string()),
-        Error::Database { reason, .. } if reason.starts_with(CORRUPTION) => Some(error.to_string()),
-        Error::Store(StoreError::Failed { reason, .. }) if reason.starts_with(CORRUPTION) => {
-            Some(error.to_string())
-        }
-        _ => None,
-    }
+#[derive(Clone, Debug, Default)]
+pub(super) struct Health {
+    /// The first reason why this replica must stop.
+    untrusted: watch::Sender<Option<String>>,
+    /// The first damage with which it can still vote; see [`super::condition`].
+    damage: Arc<OnceLock<String>>,
 }
 
 impl Health {
-    /// Records `error` if it indicates corruption.
+    /// Stops this replica if `error` indicates corruption.
     pub(super) fn record_error(&self, error: &Error) {
-        if let Some(reason) = corruption(error) {
-            self.mark_untrusted(reason);
+        if error.is_damage() {
+            self.mark_untrusted(error.to_string());
         }
+    }
+
+    /// Records damage that does not prevent this replica from voting and appending.
+    pub(super) fn record_damage(&self, reason: String) {
+        self.damage.get_or_init(|| {
+            tracing::error!(reason, "this metadata replica is damaged");
+            reason
+        });
+    }
+
+    pub(super) fn damage(&self) -> Option<String> {
+        self.damage.get().cloned()
     }
 
     /// Marks this replica as untrustworthy, so that it stops. Only the first reason is kept.
     pub(super) fn mark_untrusted(&self, reason: String) {
-        self.0.send_if_modified(|current| {
+        self.untrusted.send_if_modified(|current| {
             let first = current.is_none();
             if first {
                 *current = Some(reason);
@@ -52,12 +46,12 @@ impl Health {
 
     /// Returns why this replica must stop, if it must.
     pub(super) fn reason(&self) -> Option<String> {
-        self.0.borrow().clone()
+        self.untrusted.borrow().clone()
     }
 
     /// Waits until this replica must stop, and returns the reason.
     pub(super) async fn wait_untrusted(&self) -> String {
-        let mut watch = self.0.subscribe();
+        let mut watch = self.untrusted.subscribe();
         loop {
             if let Some(reason) = watch.borrow_and_update().clone() {
                 return reason;

@@ -1,5 +1,6 @@
 //! The client side of peer communication: this node's identity, the members' addresses, and requests to them.
 
+use super::divergence::Divergence;
 use super::types::TypeConfig;
 use super::wire::{Addressed, IDENTIFY, IdentifyRequest, PeerError, PeerHeader, PeerInfo, PeerResponse};
 use crate::error::Error;
@@ -120,6 +121,7 @@ pub(super) struct Link {
     pub(super) client: Client,
     pub(super) me: Arc<LocalNode>,
     pub(super) book: Arc<AddressBook>,
+    pub(super) divergence: Arc<Divergence>,
     /// A stream is aborted after it has been idle for this long.
     pub(super) idle: Duration,
     /// The peak number of concurrent append requests.
@@ -131,6 +133,7 @@ pub(super) struct Link {
     pub(super) granting: Arc<tokio::sync::RwLock<()>>,
     /// The checksums of the snapshot files that this node has offered.
     pub(super) checksums: Arc<Checksums>,
+    pub(super) verifier: Arc<super::snapshot_sender::Verifier>,
 }
 
 impl fmt::Debug for Link {
@@ -183,7 +186,7 @@ impl Link {
         }
     }
 
-    /// Sends `body` to the node at `target`.
+    /// Sends `body` to the node at `target`, unless its history has diverged.
     pub(super) async fn call<Req, Resp>(
         &self,
         to: u64,
@@ -196,6 +199,12 @@ impl Link {
         Addressed<Req>: Versioned,
         PeerResponse<Resp>: Versioned,
     {
+        if self.divergence.includes(to) {
+            return Err(CallError::NotSent {
+                address: target.address.clone(),
+                reason: "it has another history than this node".to_owned(),
+            });
+        }
         self.send(self.head(to), target, path, body, timeout).await
     }
 
@@ -219,22 +228,30 @@ impl Link {
 
     /// Identifies the node that listens at `address`.
     pub(super) async fn identify(&self, address: &str) -> Result<PeerInfo, Error> {
-        let target = Target {
-            address: address.to_owned(),
-            expect: Expect::AnyMetad,
-            channel: ConnectionKind::Other as u8,
-        };
-        let request = IdentifyRequest { group: self.me.group };
-        let response =
-            self.client
-                .call::<_, PeerInfo, PeerError>(&target, IDENTIFY, &request, IDENTIFY_TIMEOUT);
-        let response = response.await;
-        // Drop the connection, so that the next request reaches whichever node the name resolves to by then.
-        self.client.forget(&target);
-        response.map_err(|error| Error::Peer {
-            action: "identify",
-            address: address.to_owned(),
-            reason: error.to_string(),
-        })
+        identify(&self.client, self.me.group, address).await
     }
+}
+
+/// Returns the cluster of the node at `address` if that node is a leader. The caller needs no running replica.
+pub(crate) async fn cluster_led_at(client: &Client, group: u64, address: &str) -> Option<u128> {
+    let peer = identify(client, group, address).await.ok()?;
+    (peer.leader?.0 == peer.node).then_some(peer.cluster)
+}
+
+async fn identify(client: &Client, group: u64, address: &str) -> Result<PeerInfo, Error> {
+    let target = Target {
+        address: address.to_owned(),
+        expect: Expect::AnyMetad,
+        channel: ConnectionKind::Other as u8,
+    };
+    let request = IdentifyRequest { group };
+    let response = client.call::<_, PeerInfo, PeerError>(&target, IDENTIFY, &request, IDENTIFY_TIMEOUT);
+    let response = response.await;
+    // Drop the connection, so that the next request reaches whichever node the name resolves to by then.
+    client.forget(&target);
+    response.map_err(|error| Error::Peer {
+        action: "identify",
+        address: address.to_owned(),
+        reason: error.to_string(),
+    })
 }

@@ -7,13 +7,14 @@
 use super::flusher::Flusher;
 use super::group::OpenGuard;
 use super::health::Health;
+use super::log_check::{StoredEnds, corrupt, log_mark, vote_mark};
 use super::metrics::Metrics;
 use super::types::{
     EncodedEntry, Entry, LogId, TypeConfig, Vote, decode, decode_entry, decode_header, encode, encode_entry,
     fatal,
 };
 use crate::error::Error;
-use crate::store::{LogDatabase, LogEntry};
+use crate::store::{HighWater, LogDatabase, LogEntry};
 use futures::stream::{self, Stream};
 use openraft::alias::LeaderIdOf;
 use openraft::entry::RaftEntry;
@@ -128,6 +129,7 @@ struct Shared {
     // Dropped first, so that it completes pending appends while the database is still open.
     flusher: Flusher,
     log: Arc<LogDatabase>,
+    high_water: Arc<HighWater>,
     ends: Mutex<LogMetadata>,
     metrics: Metrics,
 }
@@ -177,31 +179,16 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails if the log cannot be read or is corrupt.
-    pub fn new(log: LogDatabase, metrics: Metrics) -> Result<Self, Error> {
-        let unreadable = |error: io::Error| Error::Corrupt {
-            database: "log",
-            reason: error.to_string(),
-        };
-        let purged = log
-            .purged()?
-            .map(|mark| decode::<PurgeMark>(&mark))
-            .transpose()
-            .map_err(unreadable)?;
-        let vote = log
-            .vote()?
-            .map(|vote| decode::<Vote>(&vote))
-            .transpose()
-            .map_err(unreadable)?;
-        let last = log.last()?.map(|(index, stored)| decode_header(index, &stored));
-        let last = last.transpose().map_err(unreadable)?;
+    pub fn new(log: LogDatabase, high_water: Arc<HighWater>, metrics: Metrics) -> Result<Self, Error> {
+        let StoredEnds {
+            vote,
+            purged,
+            last,
+            length,
+        } = StoredEnds::read(&log)?;
+        // Opening the database has flushed everything that it recovered.
+        high_water.record_durable(vote.map(vote_mark), last.map(log_mark))?;
         let purged_index = purged.map(|mark| mark.log_id.index);
-        let (last, length) = match last {
-            Some(last) if Some(last.log_id.index) > purged_index => (Some(last.log_id), last.length),
-            _ => (
-                purged.map(|mark| mark.log_id),
-                purged.map_or(0, |mark| mark.length),
-            ),
-        };
         let first = log
             .first()?
             .filter(|_| last.map(|last| last.index) > purged_index);
@@ -216,10 +203,11 @@ impl LogStore {
             committed: None,
         };
         let log = Arc::new(log);
-        let flusher = Flusher::start(Arc::clone(&log), metrics.clone())?;
+        let flusher = Flusher::start(Arc::clone(&log), Arc::clone(&high_water), metrics.clone())?;
         let shared = Shared {
             flusher,
             log,
+            high_water,
             ends: Mutex::new(ends),
             metrics,
         };
@@ -243,12 +231,13 @@ impl LogStore {
         fatal(error)
     }
 
-    /// Returns the fatal error for a corrupt entry.
-    fn damaged(&self, reason: String) -> io::Error {
-        self.fatal(Error::Corrupt {
-            database: "log",
-            reason,
-        })
+    /// Moves the high-water mark to the end of the log, after a write that has synced all earlier ones too.
+    fn record_durable(&self) -> io::Result<()> {
+        let (vote, last) = {
+            let ends = self.ends();
+            (ends.vote.map(vote_mark), ends.last.map(log_mark))
+        };
+        self.shared.high_water.record_durable(vote, last).map_err(fatal)
     }
 
     /// Makes the log hold `guard` while it is open.
@@ -331,7 +320,7 @@ impl LogStore {
 
     /// Returns the entries of `range` that the log contains, in order and without gaps. Stops before their
     /// total size exceeds `bytes_max`, but returns at least one entry if there is one.
-    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    fn read(&self, range: Range<u64>, bytes_max: usize) -> Result<Vec<Entry>, Error> {
         let contained = {
             let ends = self.ends();
             let contained = ends.contained(range);
@@ -343,11 +332,11 @@ impl LogStore {
             }
             contained
         };
-        let stored = self
-            .shared
-            .log
-            .entries(contained.clone(), bytes_max)
-            .map_err(|error| self.fatal(error))?;
+        let stored = self.shared.log.entries(contained.clone(), bytes_max)?;
+        let missing = |reason| Error::Corrupt {
+            database: "log",
+            reason,
+        };
         let purged_meanwhile = || self.ends().first_index() > contained.start;
         let mut found = Vec::with_capacity(stored.len());
         for ((index, stored), expected) in stored.iter().zip(contained.clone()) {
@@ -355,9 +344,9 @@ impl LogStore {
                 if purged_meanwhile() {
                     return self.read(contained, bytes_max);
                 }
-                return Err(self.damaged(format!("log entry {expected} is missing")));
+                return Err(missing(format!("log entry {expected} is missing")));
             }
-            let entry = decode_entry(*index, stored).map_err(|error| self.damaged(error.to_string()))?;
+            let entry = decode_entry(*index, stored).map_err(corrupt)?;
             found.push(entry);
         }
         let complete = found.len() as u64 == contained.end - contained.start;
@@ -365,7 +354,9 @@ impl LogStore {
             if purged_meanwhile() {
                 return self.read(contained, bytes_max);
             }
-            return Err(self.damaged(format!("log entries in the range {contained:?} are missing")));
+            return Err(missing(format!(
+                "log entries in the range {contained:?} are missing"
+            )));
         }
         Ok(found)
     }
@@ -383,7 +374,11 @@ impl LogStore {
         stream::unfold(start, |(store, mut range, mut read, allowed)| async move {
             if read.is_empty() && !range.is_empty() {
                 let checked = allowed(&store)
-                    .and_then(|()| store.read(range.clone(), READ_BYTES_MAX).map_err(E::from))
+                    .and_then(|()| {
+                        store
+                            .read(range.clone(), READ_BYTES_MAX)
+                            .map_err(|error| store.fatal(error).into())
+                    })
                     .and_then(|entries| allowed(&store).map(|()| entries));
                 match checked {
                     Ok(entries) => read = VecDeque::from(entries),
@@ -417,6 +412,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         RB: RangeBounds<u64> + Clone + Debug + Send,
     {
         self.read(bounds(&range), usize::MAX)
+            .map_err(|error| self.fatal(error))
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
@@ -424,7 +420,15 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start..end, READ_BYTES_MAX)
+        match self.read(start..end, READ_BYTES_MAX) {
+            // Only replication reads this way. An error would stop this node, whose vote may be needed until the
+            // member has caught up from another leader. openraft retries after an empty result.
+            Err(error) if error.is_damage() => {
+                self.health.record_damage(error.to_string());
+                Ok(Vec::new())
+            }
+            read => read.map_err(fatal),
+        }
     }
 
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + Send
@@ -473,7 +477,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             .put_vote(&encode(vote)?)
             .map_err(|error| self.fatal(error))?;
         self.ends().vote = Some(*vote);
-        Ok(())
+        self.record_durable()
     }
 
     /// The marker is written with the next append. A separate unsynced write would gain nothing: a power
@@ -481,7 +485,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.shared.log.check().map_err(|error| self.fatal(error))?;
         self.ends().committed = Some(committed);
-        Ok(())
+        self.shared
+            .high_water
+            .record_commit(committed.map(log_mark))
+            .map_err(fatal)
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -536,6 +543,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
         }
         self.update_size_metric();
+        let last = self.ends().last;
+        self.shared.high_water.record_append(last.map(log_mark));
         self.shared.flusher.push(callback);
         Ok(())
     }
@@ -561,6 +570,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             }
         };
         self.shared
+            .high_water
+            .prepare_truncation(last.map(log_mark))
+            .map_err(fatal)?;
+        self.shared
             .log
             .truncate(first)
             .map_err(|error| self.fatal(error))?;
@@ -571,7 +584,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             (ends.last, ends.length) = (last, length);
         }
         self.update_size_metric();
-        Ok(())
+        self.record_durable()
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
@@ -594,6 +607,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             ends.last = ends.last.max(Some(log_id));
         }
         self.update_size_metric();
-        Ok(())
+        self.record_durable()
     }
 }

@@ -135,6 +135,14 @@ impl Core {
             return Err(self.not_leader());
         }
         let membership = self.membership();
+        if let Some(listed) = membership.get_node(&node)
+            && self.is_running_elsewhere(node, &listed.addr, &address).await
+        {
+            return Err(change_rejected(format!(
+                "the node at {address} is a clone of the one that is running at {}",
+                listed.addr
+            )));
+        }
         if node != self.me.node && membership.get_node(&node).is_none() {
             self.check_may_join(node, &address).await?;
             // A change that cannot be committed would block every later change.

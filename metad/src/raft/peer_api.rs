@@ -2,6 +2,7 @@
 //! call them. A message is rejected unless its header names this cluster, this group, its authenticated
 //! sender and this node.
 
+use super::condition::ConditionRequest;
 use super::core::Core;
 use super::group::Group;
 use super::rounds::ReadIndexError;
@@ -9,10 +10,11 @@ use super::runtime::VOTE_TIMEOUT_FACTOR;
 use super::snapshot_receiver::{self, SnapshotResponder};
 use super::types::{TypeConfig, decode, encode};
 use super::wire::{
-    self, APPEND, APPEND_BYTES_MAX, Addressed, AppendBytes, AppendStreamResult, DIGEST_MISMATCH, DIGESTS,
-    DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY, IdentifyRequest, JOIN, JoinAnnouncement,
-    OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX, ReadIndexRequest,
-    SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead, TRANSFER, VOTE, decode_append,
+    self, APPEND, APPEND_BYTES_MAX, Addressed, AppendBytes, AppendStreamResult, COMMITTED, CommittedRequest,
+    DIGEST_MISMATCH, DIGESTS, DigestMismatch, DigestsRequest, HEARTBEAT, IDENTIFY, IdentifyRequest, JOIN,
+    JoinAnnouncement, OFFER_BYTES_MAX, PRE_VOTE, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX,
+    ReadIndexRequest, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage, StreamHead, TRANSFER, VOTE,
+    decode_append,
 };
 use crate::error::Error;
 use bytes::Bytes;
@@ -73,9 +75,15 @@ where
     let api = addressed(api, JOIN, group.clone(), |core, from, body: JoinAnnouncement| {
         Box::pin(async move { core.join(from, body.address).await.map_err(PeerError::from) })
     });
-    let api = addressed(api, READ_INDEX, group.clone(), |core, _from, body| {
-        Box::pin(read_index(core, body))
+    let api = addressed(api, READ_INDEX, group.clone(), |core, from, body| {
+        Box::pin(read_index(core, from, body))
     });
+    let api = addressed(
+        api,
+        COMMITTED,
+        group.clone(),
+        |core, _from, _body: CommittedRequest| Box::pin(async move { Ok(core.committed().await?) }),
+    );
     let api = addressed(
         api,
         DIGESTS,
@@ -92,6 +100,12 @@ where
                 Ok(())
             })
         },
+    );
+    let api = addressed(
+        api,
+        wire::CONDITION,
+        group.clone(),
+        |core, _from, _body: ConditionRequest| Box::pin(async move { Ok(core.condition()) }),
     );
     let group_for_append = group.clone();
     let api = api.stream(wire::route_of(APPEND), move |state, peer, request| {
@@ -206,7 +220,14 @@ async fn transfer(
     handled.map_err(failed)
 }
 
-async fn read_index(core: Arc<Core>, request: ReadIndexRequest) -> Result<u64, PeerError> {
+async fn read_index(core: Arc<Core>, from: u64, request: ReadIndexRequest) -> Result<u64, PeerError> {
+    if core
+        .link
+        .as_ref()
+        .is_some_and(|link| link.divergence.includes(from))
+    {
+        return Err(failed("the leader has another history than this node"));
+    }
     if !core.leads() {
         return Err(core.not_leader().into());
     }

@@ -73,9 +73,14 @@ pub(super) async fn cover_purged(
         }
         None => SnapshotMeta::default(),
     };
-    // A snapshot does not help if the state is older than the purged entries. Raft refuses to start in that
-    // case.
-    if purged <= covered.last_log_id || applied < purged {
+    if applied.max(covered.last_log_id) < purged {
+        return Err(Error::damaged(
+            states.root(),
+            "the state is older than the first entry of the log",
+        ));
+    }
+    // Raft installs the snapshot if the state is older.
+    if purged <= covered.last_log_id {
         return Ok(());
     }
     tracing::info!(?purged, covered = ?covered.last_log_id, "the latest snapshot does not cover the purged log entries; building a new one");

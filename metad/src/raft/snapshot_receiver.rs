@@ -3,10 +3,12 @@
 //! preempts an older one. Received data is kept, so that the next attempt can resume.
 
 use super::core::Core;
+use super::snapshot::meta_of;
+use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, encode};
 use super::wire::{FileOffer, PeerError, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{Checksums, IncomingSnapshot, SnapshotDirectory, offload};
+use crate::store::{Checksums, IncomingSnapshot, Pace, SnapshotDirectory, offload};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{BoxStream, StreamExt};
 use openraft::alias::SnapshotOf;
@@ -84,7 +86,6 @@ pub(super) async fn receive(
         () = keepalive => return,
     };
     let last = last.unwrap_or_else(|error| {
-        core.health.record_error(&error);
         tracing::warn!(%error, "failed to receive a snapshot");
         SnapshotReceiverMessage::Failed(PeerError::Failed(error.to_string()))
     });
@@ -229,7 +230,18 @@ async fn transfer(
         .await??;
     }
     let states = Arc::clone(&core.states);
-    offload(blocks, move || states.received(incoming)).await?
+    let snapshot = offload(blocks, move || states.received(incoming)).await??;
+    let expected = offer.meta.last_log_id;
+    let verify = move |pace: &mut Pace| {
+        if !meta_of(&snapshot).is_ok_and(|found| found.last_log_id == expected) {
+            return Err(receive_error(
+                "the snapshot does not end at the offered log entry",
+            ));
+        }
+        snapshot.verify(RAFT_ROWS, pace)?;
+        Ok(snapshot)
+    };
+    Pace::default().run(blocks, verify).await
 }
 
 /// Returns the parts of `files` that have not been received, as (position, offset). Removes files that are

@@ -1,14 +1,16 @@
 //! Sends a snapshot to a follower: first an offer with the checksum of each file, then the bytes that the
 //! follower reports as missing. An interrupted transfer resumes where it stopped, because the follower keeps
-//! what it has received.
+//! what it has received. Those checksums only protect the transfer, so both ends also verify the snapshot's rows.
 
 use super::append_stream::widened;
+use super::health::Health;
 use super::link::Link;
 use super::network::{to_rpc_error, unreachable};
+use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, Vote, decode, encode};
 use super::wire::{FileOffer, RESPONSE_BYTES_MAX, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{Checksums, SnapshotDirectory, offload};
+use crate::store::{Checksums, Pace, SnapshotDirectory, offload};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
 use http::HeaderMap;
@@ -18,6 +20,7 @@ use openraft::errors::StreamingError;
 use openraft::raft::SnapshotResponse;
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -32,6 +35,39 @@ const READAHEAD_BLOCKS: usize = 4;
 type SnapshotResponseStream = BoxStream<'static, Result<Bytes, FrameError>>;
 type Body = mpsc::Sender<io::Result<Bytes>>;
 
+/// Keeps a damaged snapshot from being sent.
+pub(super) struct Verifier {
+    health: Health,
+    /// The last snapshot that was found intact. A resumed transfer does not read it again.
+    intact: tokio::sync::Mutex<Option<PathBuf>>,
+}
+
+impl Verifier {
+    pub(super) fn new(health: Health) -> Self {
+        Self {
+            health,
+            intact: tokio::sync::Mutex::default(),
+        }
+    }
+
+    async fn verify(&self, directory: Arc<SnapshotDirectory>) -> Result<(), Error> {
+        let path = directory.path().to_owned();
+        let mut intact = self.intact.lock().await;
+        if intact.as_ref() == Some(&path) {
+            return Ok(());
+        }
+        let verified = Pace::default()
+            .run(directory.blocks(), move |pace| directory.verify(RAFT_ROWS, pace))
+            .await;
+        match &verified {
+            Ok(()) => *intact = Some(path),
+            Err(error) if error.is_damage() => self.health.record_damage(error.to_string()),
+            Err(_) => (),
+        }
+        verified
+    }
+}
+
 /// Sends `snapshot` to node `to`. Returns once it is installed there, or rejected because of a higher vote.
 pub(super) async fn send(
     link: &Link,
@@ -43,6 +79,10 @@ pub(super) async fn send(
     let directory = snapshot.snapshot;
     // Raft retries an offline member several times a second, and the offer must read every new file.
     link.identify(&target.address).await.map_err(unreachable)?;
+    link.verifier
+        .verify(Arc::clone(&directory))
+        .await
+        .map_err(unreachable)?;
     let files = offer(&directory, &link.checksums).await.map_err(unreachable)?;
     let offer = SnapshotOffer {
         head: link.head(to),
@@ -82,6 +122,12 @@ pub(super) async fn send(
         loop {
             match next_response(&mut responses, link.idle).await? {
                 SnapshotReceiverMessage::Alive | SnapshotReceiverMessage::Wanted(_) => (),
+                failed @ SnapshotReceiverMessage::Failed(_) => {
+                    // A file may have been damaged since it was verified.
+                    *link.verifier.intact.lock().await = None;
+                    link.checksums.retain(|_| false);
+                    return final_result(failed);
+                }
                 last => return final_result(last),
             }
         }

@@ -55,6 +55,9 @@ async fn find_successor(core: &Core, link: &Link, first: &[String]) -> Option<St
         .filter(|other| !address::is_same(other, own_address))
         .collect();
     let responses = join_all(others.iter().map(|address| link.identify(address))).await;
+    for peer in responses.iter().flatten() {
+        super::displacement::check(core, link, peer).await;
+    }
     let later = |info: &PeerInfo| info.origin == cluster && info.founded > founded;
     let mut found = others.iter().zip(responses);
     found.find_map(|(address, response)| response.ok().filter(later).map(|_| address.clone()))

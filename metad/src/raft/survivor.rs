@@ -6,33 +6,30 @@
 //! that majority. As a result, entries that never reached a majority are applied too. Their clients got no
 //! response, and may find that the write took effect. Conversely, acknowledged writes that had not reached
 //! this node are lost.
+//!
+//! The node's own files may be damaged. The newest intact state or snapshot is then used, or an empty state, and the log is applied
+//! to it up to the first missing entry. The result is always a state that the log once had.
 
 use super::digest::DigestPoints;
-use super::log_store::LogStore;
+use super::log_check::{StoredEnds, corrupt, purge_mark};
 use super::machine::ModelMachine;
 use super::metrics::Metrics;
-use super::state_machine::{RAFT_ROWS, StateMachine};
-use super::types::StoredMembership;
+use super::state_machine::{Position, RAFT_ROWS, StateMachine};
+use super::types::{LogId, StoredMembership, decode, decode_entry};
+use crate::config::Surroundings;
 use crate::error::Error;
-use crate::store::{Budget, DataDirectory, OpenState, States, Steps};
-use openraft::entry::RaftEntry;
-use openraft::storage::{RaftLogReader, RaftLogStorage, RaftStateMachine};
+use crate::store::{LogDatabase, OpenState, Salvage, unless_damaged};
+use openraft::storage::RaftStateMachine;
 use prometheus::Registry;
 use std::io;
 use std::sync::Arc;
 use ullage_model::fat::query;
 
-/// The databases of a stopped node.
-pub struct Survivor {
-    log: LogStore,
-    machine: StateMachine,
-    states: Arc<States>,
-}
-
-impl std::fmt::Debug for Survivor {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Survivor").finish_non_exhaustive()
-    }
+/// The state of a stopped node after all of its readable log.
+#[derive(Debug)]
+pub(crate) struct Survivor {
+    pub(crate) state: Arc<OpenState>,
+    pub(crate) summary: SurvivorSummary,
 }
 
 /// A summary of the surviving data, for the operator who decides whether to recover.
@@ -45,69 +42,76 @@ pub struct SurvivorSummary {
     pub last_index: u64,
     /// Number of entries at the end of the log that this node does not know to be committed.
     pub uncommitted: u64,
+    /// Number of later entries that this node had synced, but that cannot be applied. `None` if that is unknown.
+    pub lost: Option<u64>,
 }
 
 impl Survivor {
-    /// Opens the databases in `data`.
-    ///
     /// # Errors
-    /// Fails if they cannot be read or contain no cluster.
-    pub fn open(data: &DataDirectory, budget: &Budget) -> Result<Self, Error> {
+    /// Fails on a disk error, or if what is readable contains no cluster.
+    pub(crate) async fn read(salvage: &Salvage, surroundings: &Surroundings) -> Result<Self, Error> {
+        let states = Arc::new(salvage.best_state(RAFT_ROWS, |rows| {
+            Some(decode::<Position>(rows.first()?.as_ref()?).ok()?.log_id.index)
+        })?);
+        let state = states.current();
         let metrics = Metrics::new(&Registry::new()).map_err(unreadable)?;
-        let log = LogStore::new(data.open_log(budget, Steps::default())?, metrics.clone())?;
-        let states = Arc::new(data.open_states(budget, Steps::default(), RAFT_ROWS)?);
         let digests = Arc::new(DigestPoints::every(super::DIGEST_EVERY_ENTRIES));
-        let machine = StateMachine::new(Arc::clone(&states), Arc::new(ModelMachine), digests, metrics)?;
-        Ok(Self { log, machine, states })
-    }
-
-    /// Summarizes the node's data.
-    ///
-    /// # Errors
-    /// Fails if it cannot be read or contains no cluster.
-    pub async fn summarize(&mut self) -> Result<SurvivorSummary, Error> {
-        let committed = self.log.read_committed().await.map_err(unreadable)?;
-        self.apply(committed.map_or(0, |committed| committed.index + 1))
-            .await?;
-        let row = query::cluster(&**self.states.current())?;
-        let row = row.ok_or_else(|| unreadable("this node has never been part of a cluster"))?;
-        let (applied, membership) = self.machine.applied_state().await.map_err(unreadable)?;
-        let last = self.log.get_log_state().await.map_err(unreadable)?.last_log_id;
-        let last_index = last.max(applied).map_or(0, |last| last.index);
-        let committed = committed.max(applied).map_or(0, |committed| committed.index);
-        Ok(SurvivorSummary {
+        let mut machine = StateMachine::new(states, Arc::new(ModelMachine), digests, metrics)?;
+        let (mut committed, _) = machine.applied_state().await.map_err(unreadable)?;
+        let synced = salvage.synced_index(surroundings)?;
+        let mut known_end = synced;
+        for open in [Salvage::log, Salvage::repaired_log] {
+            let Some(log) = open(salvage)? else { continue };
+            if let Some(mark) = unless_damaged(log.committed())?.flatten() {
+                committed = committed.max(decode(&mark).map_err(unreadable)?);
+            }
+            let last = unless_damaged(StoredEnds::read(&log))?.and_then(|ends| ends.last);
+            known_end = known_end.max(last.map(|last| last.index));
+            let reached = apply(&mut machine, &log).await?;
+            if synced.is_some() && reached.map(|reached| reached.index) >= known_end {
+                break;
+            }
+        }
+        let row = query::cluster(&**state)?.ok_or_else(|| {
+            unreadable("this node has never been part of a cluster, or none of its metadata is usable; restore a backup")
+        })?;
+        let (applied, membership) = machine.applied_state().await.map_err(unreadable)?;
+        let last_index = applied.map_or(0, |last| last.index);
+        let summary = SurvivorSummary {
             cluster: row.cluster.to_string(),
             members: members(&membership),
             last_index,
-            uncommitted: last_index.saturating_sub(committed),
-        })
+            uncommitted: last_index.saturating_sub(committed.map_or(0, |committed| committed.index)),
+            lost: synced.and(known_end).map(|end| end.saturating_sub(last_index)),
+        };
+        Ok(Self { state, summary })
     }
+}
 
-    /// Applies the whole log and returns the resulting state.
-    pub async fn apply_all(&mut self) -> Result<Arc<OpenState>, Error> {
-        let last = self.log.get_log_state().await.map_err(unreadable)?.last_log_id;
-        self.apply(last.map_or(0, |last| last.index + 1)).await?;
-        Ok(self.states.current())
+/// Applies the entries of `log` that continue the state without a gap, and returns the position that it has reached.
+async fn apply(machine: &mut StateMachine, log: &LogDatabase) -> Result<Option<LogId>, Error> {
+    let (mut last, _) = machine.applied_state().await.map_err(unreadable)?;
+    // A purged entry may still be stored although a snapshot has replaced it.
+    if unless_damaged(purge_mark(log))?.flatten().map(|mark| mark.log_id) > last {
+        return Ok(last);
     }
-
-    /// Applies the entries before `end`.
-    async fn apply(&mut self, end: u64) -> Result<(), Error> {
-        loop {
-            let (applied, _) = self.machine.applied_state().await.map_err(unreadable)?;
-            let next = applied.map_or(0, |applied| applied.index + 1);
-            if next >= end {
-                return Ok(());
-            }
-            let entries = self.log.limited_get_log_entries(next, end).await;
-            let entries = entries.map_err(unreadable)?;
-            if entries.first().is_none_or(|first| first.index() != next) {
-                return Err(unreadable(format!("log entry {next} is missing")));
-            }
-            let entries = entries.into_iter().map(|entry| Ok::<_, io::Error>((entry, None)));
-            let applying = self.machine.apply(futures::stream::iter(entries));
-            applying.await.map_err(unreadable)?;
-        }
-    }
+    let mut next_entry = || {
+        let index = last.map_or(0, |last| last.index + 1);
+        let stored = log.get(index)?.map(|stored| decode_entry(index, &stored));
+        let entry = stored
+            .transpose()
+            .map_err(corrupt)?
+            .filter(|entry| Some(entry.log_id) > last);
+        last = entry.as_ref().map(|entry| entry.log_id).or(last);
+        Ok(entry)
+    };
+    let entries = std::iter::from_fn(|| unless_damaged(next_entry()).map(Option::flatten).transpose());
+    let entries = entries.map(|entry| entry.map(|entry| (entry, None)).map_err(io::Error::other));
+    machine
+        .apply(futures::stream::iter(entries))
+        .await
+        .map_err(unreadable)?;
+    Ok(last)
 }
 
 fn members(membership: &StoredMembership) -> Vec<(String, bool)> {

@@ -15,8 +15,8 @@ use ullage_model::fat::query;
 /// How often the tasks check for an unfinished membership change or a new format level.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How often the state database is checked for reads that found corruption.
-const CORRUPTION_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The high-water mark can be this far behind after a power cut.
+const HIGH_WATER_SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Publishes and counts leader changes, and keeps the members' addresses up to date.
 pub(super) async fn watch_leader(core: Arc<Core>, sender: watch::Sender<Leadership>) {
@@ -88,13 +88,7 @@ pub(super) async fn mark_format(core: Arc<Core>) {
 /// Stops this replica permanently and quarantines its data directory once its state is found to be diverged
 /// or corrupt.
 pub(super) async fn quarantine_on_failure(core: Arc<Core>) {
-    let reason = tokio::select! {
-        reason = core.health.wait_untrusted() => reason,
-        reason = wait_for_corruption(&core) => {
-            core.health.mark_untrusted(reason.clone());
-            reason
-        }
-    };
+    let reason = core.health.wait_untrusted().await;
     tracing::error!(
         reason,
         node = format!("{:016x}", core.me.node),
@@ -106,12 +100,17 @@ pub(super) async fn quarantine_on_failure(core: Arc<Core>) {
     }
 }
 
-/// Waits until a read of the state database finds corruption.
-async fn wait_for_corruption(core: &Core) -> String {
+/// Keeps the high-water mark durable.
+pub(super) async fn sync_high_water(core: Arc<Core>) {
     loop {
-        tokio::time::sleep(CORRUPTION_POLL_INTERVAL).await;
-        if let Some(reason) = core.states.current().corruption() {
-            return format!("the state database is corrupt: {reason}");
+        tokio::time::sleep(HIGH_WATER_SYNC_INTERVAL).await;
+        let high_water = Arc::clone(core.data.high_water());
+        if let Err(error) = offload(core.data.blocks(), move || high_water.sync())
+            .await
+            .flatten()
+        {
+            // An older mark is still valid, and the next commit rewrites the whole record.
+            tracing::error!(%error, "cannot sync the high-water mark of the Raft log; check the disk");
         }
     }
 }

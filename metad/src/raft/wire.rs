@@ -18,6 +18,7 @@ use openraft::raft::{
 use serde::{Deserialize, Serialize};
 use std::io;
 use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_transport::api::Route;
 use ullage_transport::identity::Callers;
@@ -47,6 +48,10 @@ pub(super) const DIGESTS: &str = "/v1/raft/digests";
 /// `Addressed<DigestMismatch>` → `PeerResponse<()>`: the leader notifies a replica that its digest differs
 /// from the majority's.
 pub(super) const DIGEST_MISMATCH: &str = "/v1/raft/odd";
+/// `Addressed<CommittedRequest>` → `PeerResponse<Committed>`; see [`super::divergence`].
+pub(super) const COMMITTED: &str = "/v1/raft/committed";
+/// `Addressed<ConditionRequest>` → `PeerResponse<Condition>`, from format level 8.
+pub(super) const CONDITION: &str = "/v1/raft/condition";
 
 /// Maximum size of a message without entries.
 const SMALL_BYTES_MAX: usize = 64 * 1024;
@@ -68,6 +73,8 @@ pub const ROUTES: &[Route] = &[
     route(IDENTIFY, SMALL_BYTES_MAX),
     route(JOIN, SMALL_BYTES_MAX),
     route(READ_INDEX, SMALL_BYTES_MAX),
+    route(COMMITTED, SMALL_BYTES_MAX),
+    route(CONDITION, SMALL_BYTES_MAX),
     route(DIGESTS, SMALL_BYTES_MAX),
     route(DIGEST_MISMATCH, SMALL_BYTES_MAX),
 ];
@@ -150,6 +157,9 @@ pub(super) struct PeerInfo1 {
 extends!(PeerInfo1 { node, cluster, group, initialised, leader, members } by PeerInfo { origin: 0, founded: 0 });
 follows!(PeerInfo after PeerInfo1, level 4);
 
+/// The origin of a node that has lost its metadata, and with it the cluster's id.
+pub(super) const LOST_ORIGIN: u128 = u128::MAX;
+
 /// A node's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PeerInfo {
@@ -164,6 +174,7 @@ pub(super) struct PeerInfo {
     /// The ids and addresses of the members that it knows.
     pub(super) members: Vec<(u64, String)>,
     /// The cluster's permanent id, or 0 if unknown. It equals `cluster` until the first restore or recovery.
+    /// An empty node reports [`LOST_ORIGIN`] if its machine holds other data of a cluster.
     pub(super) origin: u128,
     /// When the cluster was last restored or recovered; see `ids::ClusterIncarnation`.
     pub(super) founded: u64,
@@ -184,6 +195,21 @@ pub(super) struct ReadIndexRequest {
 /// Requests the digests that a replica has retained.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DigestsRequest;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CommittedRequest;
+
+/// What a member knows to be committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Committed {
+    pub(super) vote: Vote,
+    /// Its last committed entry.
+    pub(super) entry: Option<LogId>,
+    /// The hash of that entry's payload, unless it is purged.
+    pub(super) content: Option<[u8; 32]>,
+    /// Its last applied entry, from format level 8.
+    pub(super) position: Option<HistoryPosition>,
+}
 
 /// The majority has `digest` at `index`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -250,6 +276,8 @@ versioned!(
     Addressed<DigestsRequest> as "a request for digests",
     PeerResponse<Vec<(u64, Digest)>> as "digests",
     Addressed<DigestMismatch> as "a judgement on a digest",
+    Addressed<CommittedRequest> as "a request for the committed position",
+    PeerResponse<Committed> as "a committed position",
     PeerResponse<()> as "an acknowledgement",
     PeerError as "a member's refusal",
 );

@@ -33,6 +33,7 @@ mod stalls;
 mod traffic_metrics;
 mod usable_space;
 mod vendor_series;
+mod witnesses;
 
 use crate::clock::Clock;
 use crate::config::MetadConfig;
@@ -66,11 +67,21 @@ impl Metad {
         random: &'a mut (dyn RngCore + Send),
     ) -> BoxFuture<'a, Result<Arc<Self>, Error>> {
         Box::pin(async move {
+            if let Some(path) = &config.surroundings.cluster_data
+                && config.restore_from.is_none()
+                && !config.data.exists()
+            {
+                // The group would refuse too, but only after an empty directory has taken the place of the missing one.
+                return Err(Error::MetadataMissing {
+                    path: config.data.clone(),
+                    data: path.display().to_string(),
+                });
+            }
             let data = DataDirectory::open(&config.data, None, FIRST_GROUP, &mut |bytes| {
                 random.fill_bytes(bytes)
             })?;
             let parts = MetadParts {
-                data,
+                data: data.within(&config.surroundings)?,
                 budget,
                 registry,
                 clock,

@@ -1,7 +1,7 @@
 //! The file `cluster-ca`: the newest [`CaRow`] that this node has seen. The node needs it before its databases are open, to refuse
 //! a wrong secret and to never trust a retired one, even while it replays an older part of the log.
 
-use super::files::{sync_directory, write_temporary};
+use super::files::{read_text, sync_directory, write_temporary};
 use crate::error::Error;
 use std::fs;
 use std::path::Path;
@@ -10,6 +10,8 @@ use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
 
 const FILE: &str = "cluster-ca";
+/// The BLAKE3 of [`FILE`]. It is a separate file, because earlier releases reject trailing bytes.
+const CHECKSUM_FILE: &str = "cluster-ca.blake3";
 
 /// Returns the record in the data directory `data`. A new directory, or one of an earlier release, has none.
 pub fn read(data: &Path) -> Result<Option<CaRow>, Error> {
@@ -20,7 +22,12 @@ pub fn read(data: &Path) -> Result<Option<CaRow>, Error> {
             format!("{error}; delete this file, and the node recreates it"),
         )
     };
+    let checksum = read_text(&data.join(CHECKSUM_FILE))?;
     match fs::read(&path) {
+        Ok(bytes) if checksum.is_some_and(|checksum| checksum != blake3::hash(&bytes).to_string()) => {
+            tracing::warn!(file = %path.display(), "the file does not match its checksum; recreating it from the metadata");
+            Ok(None)
+        }
         Ok(bytes) => codec::decode(&bytes).map(Some).map_err(damaged),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::io("read", &path)(error)),
@@ -28,10 +35,23 @@ pub fn read(data: &Path) -> Result<Option<CaRow>, Error> {
 }
 
 pub(crate) fn write(data: &Path, row: &CaRow) -> Result<(), Error> {
-    let path = data.join(FILE);
-    let temporary = write_temporary(&path, &codec::encode(row))?;
-    fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
-    sync_directory(data)
+    let checksum_file = data.join(CHECKSUM_FILE);
+    // A record without a checksum is accepted, so a crash between the steps leaves a valid one.
+    if checksum_file.exists() {
+        fs::remove_file(&checksum_file).map_err(Error::io("remove", &checksum_file))?;
+        sync_directory(data)?;
+    }
+    let record = codec::encode(row);
+    let checksum = blake3::hash(&record).to_string();
+    for (path, content) in [
+        (data.join(FILE), &record[..]),
+        (checksum_file, checksum.as_bytes()),
+    ] {
+        let temporary = write_temporary(&path, content)?;
+        fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
+        sync_directory(data)?;
+    }
+    Ok(())
 }
 
 /// Makes `cas` follow the record in `data`, and returns the record.

@@ -3,28 +3,35 @@
 //! ```text
 //! DATA/ullage-metad     marker (text): format level, cluster, group and node id
 //! DATA/cluster-ca       the cluster's CAs (see `ca_record`)
+//! DATA/high-water       how far the log was synced (see `high_water`)
 //! DATA/lock             held while a process uses the directory
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database
+//! DATA/replaced-N/      earlier replicas (see `quarantine`)
 //! DATA/state/           state database and its snapshots (see `states`)
 //! ```
 
-use super::files::{make_directory, sync_directory, write_temporary};
+use super::files::{make_directory, read_text, sync_directory, write_temporary};
+use super::high_water::{self, HighWater};
 use super::log::LogDatabase;
+use super::log_inspection::InspectedLog;
 use super::memory::MemoryDisk;
 use super::options::Budget;
+use super::quarantine;
 use super::states::States;
 use super::steps::Steps;
+use crate::config::Surroundings;
 use crate::error::Error;
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use ullage_model::codec::FORMAT_LEVEL;
 
 /// A directory's format level until the cluster's level is known to be higher.
 const FIRST_FORMAT_LEVEL: u32 = 1;
-const MARKER: &str = "ullage-metad";
-const QUARANTINE: &str = "quarantine";
+pub(super) const MARKER: &str = "ullage-metad";
+/// Begins the marker's last line. Releases before format level 8 ignore that line and do not write it.
+const CHECKSUM: &str = "checksum ";
 const FIRST_LINE: &str = "Ullage metadata directory";
 
 /// The `cluster` of a directory that no cluster has adopted yet.
@@ -54,7 +61,10 @@ impl Marker {
     fn to_text(self) -> String {
         let Self { format, identity } = self;
         let Identity { cluster, group, node } = identity;
-        format!("{FIRST_LINE}\nformat {format}\ncluster {cluster:032x}\ngroup {group}\nnode {node:016x}\n")
+        let text = format!(
+            "{FIRST_LINE}\nformat {format}\ncluster {cluster:032x}\ngroup {group}\nnode {node:016x}\n"
+        );
+        format!("{text}{CHECKSUM}{}\n", blake3::hash(text.as_bytes()))
     }
 }
 
@@ -67,6 +77,8 @@ pub struct DataDirectory {
     fresh_cluster: u128,
     /// In a simulation, the disk that holds the databases instead of `path`.
     memory: Option<MemoryDisk>,
+    high_water: Arc<HighWater>,
+    cluster_data: Option<PathBuf>,
     _lock: Lock,
 }
 
@@ -115,6 +127,7 @@ impl DataDirectory {
         let opened = Self::open_member(&path, group, random)?;
         Ok(Self {
             memory: Some(disk.clone()),
+            high_water: Arc::new(HighWater::in_memory(disk)),
             ..opened
         })
     }
@@ -138,6 +151,9 @@ impl DataDirectory {
                 found
             }
             None => {
+                if let Some(reason) = quarantine::reason(path)? {
+                    return Err(Error::damaged(path, reason));
+                }
                 let default_cluster = if creates_cluster {
                     fresh_cluster
                 } else {
@@ -152,8 +168,44 @@ impl DataDirectory {
             marker: Mutex::new(marker),
             fresh_cluster,
             memory: None,
+            high_water: Arc::new(HighWater::open(
+                marker.identity.node,
+                &path.join(high_water::FILE),
+            )?),
+            cluster_data: quarantine::kept(path).pop(),
             _lock: lock,
         })
+    }
+
+    /// Adds what is stored outside the directory. Call it before the log is opened.
+    pub fn within(mut self, surroundings: &Surroundings) -> Result<Self, Error> {
+        if let Some(copy) = &surroundings.high_water {
+            let in_use = || Error::InUse {
+                path: self.path.clone(),
+            };
+            Arc::get_mut(&mut self.high_water)
+                .ok_or_else(in_use)?
+                .add_copy(copy)?;
+        }
+        self.cluster_data = surroundings.cluster_data.clone().or(self.cluster_data);
+        Ok(self)
+    }
+
+    /// Returns the identity of the directory `path` without opening it, unless its marker is missing or unreadable.
+    #[must_use]
+    pub fn identity_of(path: &Path) -> Option<Identity> {
+        Some(read_marker(path).ok()??.identity)
+    }
+
+    #[must_use]
+    pub fn high_water(&self) -> &Arc<HighWater> {
+        &self.high_water
+    }
+
+    /// Returns a directory which proves that this machine has been part of a cluster, even if this replica is empty.
+    #[must_use]
+    pub fn cluster_data(&self) -> Option<&Path> {
+        self.cluster_data.as_deref()
     }
 
     #[must_use]
@@ -205,19 +257,24 @@ impl DataDirectory {
 
     /// Durably quarantines the directory, so that it cannot be opened again. Only the first reason is kept.
     pub fn quarantine(&self, reason: &str) -> Result<(), Error> {
-        let marker = self.path.join(QUARANTINE);
-        if marker.exists() {
-            return Ok(());
-        }
-        let temporary = write_temporary(&marker, reason.as_bytes())?;
-        fs::rename(&temporary, &marker).map_err(Error::io("rename", &temporary))?;
-        sync_directory(&self.path)
+        quarantine::begin(&self.path, reason)
     }
 
     /// Whether operations on it may block; see [`super::offload`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         self.memory.is_none()
+    }
+
+    /// Opens the log database without changing any file.
+    pub(crate) fn inspect_log(&self, budget: &Budget) -> Result<InspectedLog, Error> {
+        match &self.memory {
+            None => InspectedLog::open(&self.log_path(), budget),
+            Some(disk) => Ok(InspectedLog {
+                log: Some(LogDatabase::in_memory(disk, Steps::default())),
+                ..InspectedLog::default()
+            }),
+        }
     }
 
     /// Opens the log database.
@@ -260,7 +317,7 @@ impl DataDirectory {
 /// A locked file. It is unlocked explicitly, because closing is not enough: a child process that any thread
 /// is spawning shares the lock until it calls exec.
 #[derive(Debug)]
-struct Lock(File);
+pub(super) struct Lock(File);
 
 impl Drop for Lock {
     fn drop(&mut self) {
@@ -270,7 +327,7 @@ impl Drop for Lock {
     }
 }
 
-fn lock(path: &Path) -> Result<Lock, Error> {
+pub(super) fn lock(path: &Path) -> Result<Lock, Error> {
     let name = path.join("lock");
     let file = File::options()
         .create(true)
@@ -295,15 +352,21 @@ fn fresh_cluster(random: &mut dyn FnMut(&mut [u8])) -> u128 {
 }
 
 fn check_quarantine(path: &Path, identity: Identity) -> Result<(), Error> {
-    let marker = path.join(QUARANTINE);
-    match fs::read_to_string(&marker) {
-        Ok(reason) => Err(Error::Quarantined {
+    match quarantine::reason(path)? {
+        Some(reason) => Err(Error::Quarantined {
             path: path.to_path_buf(),
             node: identity.node,
             reason,
         }),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(Error::io("read", &marker)(error)),
+        None => Ok(()),
+    }
+}
+
+/// Fails if a newer release wrote the directory. A damaged marker is accepted.
+pub(super) fn check_format(path: &Path) -> Result<(), Error> {
+    match read_marker(path) {
+        Ok(_) | Err(Error::Damaged { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
 }
 
@@ -368,11 +431,19 @@ fn check_identity(path: &Path, found: Identity, cluster: Option<u128>, group: u6
 
 fn read_marker(path: &Path) -> Result<Option<Marker>, Error> {
     let marker = path.join(MARKER);
-    let text = match fs::read_to_string(&marker) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::io("read", &marker)(error)),
+    let Some(text) = read_text(&marker)? else {
+        return Ok(None);
     };
+    let is_intact = match text.split_once(CHECKSUM) {
+        Some((fields, checksum)) => blake3::hash(fields.as_bytes()).to_hex().as_str() == checksum.trim(),
+        None => text.ends_with('\n'),
+    };
+    if !is_intact {
+        return Err(Error::damaged(
+            &marker,
+            "it is truncated, or its checksum does not match",
+        ));
+    }
     let mut lines = text.lines();
     if lines.next() != Some(FIRST_LINE) {
         return Err(Error::damaged(

@@ -41,6 +41,15 @@ pub(super) fn write_temporary(path: &Path, content: &[u8]) -> Result<PathBuf, Er
     Ok(temporary)
 }
 
+/// Reads a text file, if it exists. Invalid UTF-8 is replaced, so that the caller's parser reports it as damage.
+pub(super) fn read_text(path: &Path) -> Result<Option<String>, Error> {
+    match fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::io("read", path)(error)),
+    }
+}
+
 /// Returns the paths in a directory, sorted.
 pub(super) fn list(path: &Path) -> Result<Vec<PathBuf>, Error> {
     let entries = fs::read_dir(path).map_err(Error::io("list", path))?;

@@ -63,6 +63,12 @@ pub(super) fn log_error(action: &'static str, reason: impl ToString) -> Error {
     }
 }
 
+impl From<RocksLog> for LogDatabase {
+    fn from(log: RocksLog) -> Self {
+        Self::with_backend(Backend::Rocks(log), Steps::default())
+    }
+}
+
 impl LogDatabase {
     /// Opens or creates the database in `path`.
     pub fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {

@@ -10,7 +10,7 @@ use rocksdb::{ColumnFamily, DB, IteratorMode, ReadOptions, WriteBatch, WriteOpti
 use std::ops::Range;
 use std::path::Path;
 
-pub(super) struct RocksLog(DB);
+pub(super) struct RocksLog(pub(super) DB);
 
 impl std::fmt::Debug for RocksLog {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

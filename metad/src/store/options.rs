@@ -196,7 +196,8 @@ fn column(budget: &Budget, write_buffer_bytes: usize) -> Options {
 pub(super) fn log(budget: &Budget) -> Options {
     let mut options = database(budget);
     // Replay the WAL up to the first damaged record, because a power failure can leave arbitrary data after
-    // the last sync. WAL files are not recycled: a recycled file has old data after its end, which cannot be
+    // the last sync. `raft::log_check` has ruled out that this drops synced records.
+    // WAL files are not recycled: a recycled file has old data after its end, which cannot be
     // distinguished from damage in the middle, and RocksDB's own notes mention a hole found with this
     // recovery mode. In interleaved benchmarks with 64 clients and with 1, recycling made no difference
     // beyond noise.

@@ -6,7 +6,7 @@ use super::memory::{Image, MemoryState};
 use super::options::{self, Budget, RAFT_COLUMN};
 use super::stalls::{self, Stalls};
 use super::steps::{Step, Steps};
-use crate::error::Error;
+use crate::error::{Error, is_damage_on_read};
 use bytes::Bytes;
 use rocksdb::{
     ColumnFamily, DB, DBAccess, DBRawIteratorWithThreadMode, FlushOptions, ReadOptions, Snapshot, WriteBatch,
@@ -76,7 +76,7 @@ impl StateWrite {
     }
 }
 
-fn state_error(action: &'static str, reason: impl ToString) -> Error {
+pub(super) fn state_error(action: &'static str, reason: impl ToString) -> Error {
     Error::Database {
         database: "state",
         action,
@@ -89,7 +89,7 @@ impl StateDatabase {
     pub(super) fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
         let columns = options::state_columns(budget);
         let db = DB::open_cf_descriptors(&options::state(budget), path, columns)
-            .map_err(|error| state_error("open", error))?;
+            .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
         Ok(Self {
             backend: Backend::Rocks(db),
             steps,
@@ -381,7 +381,7 @@ fn unreadable(column: Column, reason: impl ToString) -> StoreError {
 
 /// Like [`unreadable`], but also records corruption.
 fn read_error(corrupt: &OnceLock<String>, column: Column, error: &rocksdb::Error) -> StoreError {
-    if error.kind() == rocksdb::ErrorKind::Corruption {
+    if is_damage_on_read(error.as_ref()) {
         corrupt.get_or_init(|| error.to_string());
     }
     unreadable(column, error)

@@ -13,13 +13,16 @@
 
 use super::files::{
     is_database_file, link_database, list, make_directory, remove_tree, sync_directory, sync_tree,
-    write_temporary,
 };
 use super::incoming::{IncomingSnapshot, read_at};
 use super::memory::{Image, MemoryDisk, MemoryState};
 use super::options::Budget;
+use super::pointer::{
+    Pointer, check_targets, first_pointer, read_pointer, remove_unreferenced, write_pointer,
+};
 use super::state::StateDatabase;
 use super::steps::{Step, Steps};
+use super::verify::{self, Pace};
 use crate::error::Error;
 use bytes::Bytes;
 use std::fs;
@@ -115,16 +118,21 @@ impl SnapshotDirectory {
         self.image.is_none()
     }
 
+    /// Reads every row from disk, and fails if a file is damaged or missing. `rows` is as for [`States::open`].
+    pub fn verify(&self, rows: &[&'static str], pace: &mut Pace) -> Result<(), Error> {
+        if self.image.is_some() {
+            return Ok(());
+        }
+        // A truncated MANIFEST is valid, but describes an earlier state.
+        if StateDatabase::read_checkpoint_rows(self.path(), &verify::budget(), rows)? != self.rows {
+            return Err(Error::damaged(self.path(), "its MANIFEST is truncated"));
+        }
+        verify::state(self.path(), pace)
+    }
+
     fn discard(&self) {
         self.directory.obsolete.store(true, Ordering::Release);
     }
-}
-
-/// The content of the pointer file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Pointer {
-    state: u64,
-    snapshot: Option<u64>,
 }
 
 #[derive(Debug)]
@@ -163,7 +171,11 @@ impl States {
     ) -> Result<Self, Error> {
         make_directory(root)?;
         let pointer = match read_pointer(root)? {
-            Some(pointer) => pointer,
+            Some(pointer) => {
+                check_targets(root, pointer)?;
+                verify::columns(&numbered_directory(root, "db", pointer.state).path, budget)?;
+                pointer
+            }
             None => first_pointer(root)?,
         };
         // A crash may have occurred between the pointer's rename and its sync. Sync before deleting the
@@ -294,6 +306,23 @@ impl States {
             rows,
             image,
         }))
+    }
+
+    /// Reads every row of the current state from disk, and fails if a file is damaged or missing.
+    pub fn scrub(&self, pace: &mut Pace) -> Result<(), Error> {
+        let directory = numbered_directory(&self.root, "snapshot", self.next_number());
+        directory.obsolete.store(true, Ordering::Release);
+        let state = self.current();
+        state.checkpoint(&directory.path)?;
+        let mut verified = verify::state(&directory.path, pace);
+        if let Err(Error::Database { reason, .. }) = &mut verified {
+            // The operator needs the name of the file, not that of its temporary link.
+            *reason = reason.replace(
+                &*directory.path.to_string_lossy(),
+                &state.directory.path.to_string_lossy(),
+            );
+        }
+        verified
     }
 
     /// Like a real checkpoint, this flushes the state.
@@ -492,97 +521,4 @@ fn numbered_directory(root: &Path, kind: &str, number: u64) -> NumberedDirectory
         number,
         obsolete: AtomicBool::new(false),
     }
-}
-
-fn pointer_path(root: &Path) -> PathBuf {
-    root.join("pointer")
-}
-
-fn read_pointer(root: &Path) -> Result<Option<Pointer>, Error> {
-    let path = pointer_path(root);
-    let text = match fs::read_to_string(&path) {
-        Ok(text) => text,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::io("read", &path)(error)),
-    };
-    let fields: Vec<_> = text.split_whitespace().collect();
-    let number = |text: &str| {
-        text.parse::<u64>()
-            .map_err(|_| Error::damaged(&path, format!("{text:?} is not a number")))
-    };
-    match fields[..] {
-        ["state", state, "snapshot", "none"] => Ok(Some(Pointer {
-            state: number(state)?,
-            snapshot: None,
-        })),
-        ["state", state, "snapshot", snapshot] => Ok(Some(Pointer {
-            state: number(state)?,
-            snapshot: Some(number(snapshot)?),
-        })),
-        _ => Err(Error::damaged(&path, "it is not a valid pointer file")),
-    }
-}
-
-fn write_pointer(root: &Path, pointer: Pointer, steps: &Steps) -> Result<(), Error> {
-    if read_pointer(root)? == Some(pointer) {
-        return Ok(());
-    }
-    let path = pointer_path(root);
-    let step = |step| steps.at(step).map_err(Error::io("continue writing", &path));
-    let snapshot = pointer
-        .snapshot
-        .map_or_else(|| "none".to_owned(), |number| number.to_string());
-    let text = format!("state {}\nsnapshot {snapshot}\n", pointer.state);
-    let temporary = write_temporary(&path, text.as_bytes())?;
-    step(Step::PointerWritten)?;
-    fs::rename(&temporary, &path).map_err(Error::io("rename", &temporary))?;
-    step(Step::PointerRenamed)?;
-    sync_directory(root)?;
-    step(Step::PointerSynced)
-}
-
-/// Returns the initial pointer for a directory that has none. The directory may only contain leftovers of an
-/// interrupted first start.
-fn first_pointer(root: &Path) -> Result<Pointer, Error> {
-    for path in list(root)? {
-        let name = path.file_name().unwrap_or_default();
-        if name != "db-1" && name != "pointer.new" {
-            return Err(Error::damaged(
-                root,
-                format!("it contains {} but no pointer file", path.display()),
-            ));
-        }
-    }
-    Ok(Pointer {
-        state: 1,
-        snapshot: None,
-    })
-}
-
-/// Removes the directories that the pointer does not name. Returns the first unused number.
-fn remove_unreferenced(root: &Path, pointer: Pointer) -> Result<u64, Error> {
-    let mut next = pointer.state.max(pointer.snapshot.unwrap_or(0)) + 1;
-    for path in list(root)? {
-        let name = path.file_name().unwrap_or_default();
-        let name = name.to_string_lossy();
-        if name == "pointer.new" {
-            fs::remove_file(&path).map_err(Error::io("remove", &path))?;
-        }
-        let Some((kind, number)) = name.split_once('-') else {
-            continue;
-        };
-        let Ok(number) = number.parse::<u64>() else {
-            continue;
-        };
-        let kept = match kind {
-            "db" => number == pointer.state,
-            "snapshot" => Some(number) == pointer.snapshot,
-            _ => true,
-        };
-        next = next.max(number + 1);
-        if !kept {
-            remove_tree(&path)?;
-        }
-    }
-    Ok(next)
 }

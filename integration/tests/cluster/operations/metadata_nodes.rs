@@ -104,7 +104,7 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn follower_catches_up_after_damage_to_its_write_ahead_file() -> anyhow::Result<()> {
+async fn follower_is_rebuilt_after_damage_to_its_write_ahead_file() -> anyhow::Result<()> {
     let three_nodes = Plan {
         metads: 3,
         ..plan(vec![AgentPlan::default(); 2], "")
@@ -121,7 +121,12 @@ async fn follower_catches_up_after_damage_to_its_write_ahead_file() -> anyhow::R
     node.spawn()?;
     store.store(1).await?;
     wait_until_caught_up(&store).await?;
-    store.cluster.metads[follower].wait_ready(TIMEOUT).await?;
+    let node = &mut store.cluster.metads[follower];
+    node.wait_ready(TIMEOUT).await?;
+    ensure!(
+        node.data().join("replaced-1/raft-log").exists(),
+        "the damage was not noticed"
+    );
     store.read_all().await
 }
 
@@ -153,7 +158,8 @@ fn log_files(node: &Node, extension: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Damages the tables of a node's log, and checks that the node refuses to start and keeps them.
+/// Damages the tables of a node's log, and checks that the node, which has no peers to rebuild from, exits and keeps
+/// them.
 async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     let node = &mut store.cluster.metads[index];
     // Starting the node moves the entries from RocksDB's write-ahead file into tables.
@@ -166,6 +172,8 @@ async fn damage_log(store: &mut Fixture, index: usize) -> anyhow::Result<()> {
     for table in &tables {
         corrupt_all_frames(table, &mut random)?;
     }
+    let peers = format!("\npeers = [\"{}\"] # ", node.address);
+    node.edit_settings("\npeers = ", &peers)?;
     node.spawn()?;
     let status = node.daemon.wait_exit(TIMEOUT).await?;
     let log = node.daemon.log_tail();

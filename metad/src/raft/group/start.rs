@@ -5,7 +5,8 @@ use crate::error::Error;
 use crate::raft::config::{GroupConfig, GroupParts, Peers};
 use crate::raft::core::{Core, stopped};
 use crate::raft::digest::DigestPoints;
-use crate::raft::health::{Health, corruption};
+use crate::raft::divergence::Divergence;
+use crate::raft::health::Health;
 use crate::raft::link::{AddressBook, Link, LocalNode};
 use crate::raft::log_store::LogStore;
 use crate::raft::machine::Machine;
@@ -17,16 +18,17 @@ use crate::raft::retention::{LogTrimmer, Retention, cover_purged};
 use crate::raft::rounds::ReadIndexRounds;
 use crate::raft::runtime::seeded;
 use crate::raft::snapshot_receiver::SnapshotReceiveSlot;
-use crate::raft::state_machine::{RAFT_ROWS, StateMachine};
+use crate::raft::snapshot_sender::Verifier;
+use crate::raft::state_machine::{APPLIED_ROW, RAFT_ROWS, StateMachine};
 use crate::raft::status::Leadership;
 use crate::raft::types::TypeConfig;
-use crate::raft::{auto_promotion, comparison, formation, succession, tasks};
+use crate::raft::{auto_promotion, comparison, condition, formation, log_check, scrub, succession, tasks};
 use crate::store::{Budget, DataDirectory, LogDatabase, States, Steps, offload};
 use futures::future::BoxFuture;
 use openraft::impls::BasicNode;
 use openraft::{Raft, ServerState};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -71,9 +73,12 @@ impl Group {
             steps: parts.steps,
             peers: parts.peers,
         };
-        let opened = Self::assemble(config, parts).await;
+        let health = Health::default();
+        let opened = Self::assemble(config, parts, health.clone()).await;
         let Err(error) = opened else { return opened };
-        let Some(reason) = corruption(&error) else {
+        // openraft reports the errors of the stores only as text, but they have recorded any damage.
+        health.record_error(&error);
+        let Some(reason) = health.reason() else {
             return Err(error);
         };
         let (path, node, blocks) = (data.path().to_path_buf(), data.identity().node, data.blocks());
@@ -82,7 +87,7 @@ impl Group {
         Err(Error::Quarantined { path, node, reason })
     }
 
-    async fn assemble(config: &GroupConfig, parts: SharedGroupParts) -> Result<Self, Error> {
+    async fn assemble(config: &GroupConfig, parts: SharedGroupParts, health: Health) -> Result<Self, Error> {
         let SharedGroupParts {
             data,
             budget,
@@ -95,9 +100,8 @@ impl Group {
         let raft_config = Arc::new(config.raft(identity, peers.is_none())?);
         let (log, states) = open_stores(&data, &budget, &steps).await?;
         let states = Arc::new(states);
-        let health = Health::default();
         let (open, closed) = mpsc::channel(1);
-        let mut log = LogStore::new(log, metrics.clone())?
+        let mut log = LogStore::new(log, Arc::clone(data.high_water()), metrics.clone())?
             .with_health(health.clone())
             .with_guard(open.clone());
         let log_database = log.database();
@@ -124,7 +128,9 @@ impl Group {
             in_flight_peak: metrics.appends_in_flight_most.clone(),
             peer_seconds: metrics.peer_seconds.clone(),
             granting: Arc::default(),
+            divergence: Arc::default(),
             checksums: Arc::default(),
+            verifier: Arc::new(Verifier::new(health.clone())),
         });
         let network = Network::new(link.clone());
         let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine).await;
@@ -143,6 +149,7 @@ impl Group {
             digests,
             link,
             health,
+            conditions: condition::Conditions::default(),
             metrics,
             receiving: SnapshotReceiveSlot::default(),
             alone: prepared.restored.as_ref().is_some_and(RestoredState::is_alone),
@@ -152,8 +159,9 @@ impl Group {
             idle,
             data,
         });
+        Divergence::attach(&core, &log_database);
         let stop = watch::Sender::new(false);
-        let (tasks, leadership) = start_tasks(&core, peers, &stop);
+        let (tasks, leadership) = start_tasks(&core, Weak::clone(&log_database), peers, &stop);
         Ok(Self {
             core,
             machine,
@@ -168,6 +176,17 @@ impl Group {
 
     async fn become_sole_leader(&self, config: &GroupConfig) -> Result<(), Error> {
         if !self.core.initialised().await? {
+            if let Some(path) = self
+                .core
+                .data
+                .cluster_data()
+                .filter(|_| self.core.restored().is_none())
+            {
+                return Err(Error::MetadataMissing {
+                    path: self.core.data.path().to_owned(),
+                    data: path.display().to_string(),
+                });
+            }
             let me = BTreeMap::from([(self.core.me.node, BasicNode::new(&config.address))]);
             self.core.bootstrap(me).await?;
         }
@@ -206,7 +225,7 @@ async fn open_stores(
 ) -> Result<(LogDatabase, States), Error> {
     let open_log = {
         let (data, budget, steps) = (Arc::clone(data), budget.clone(), steps.clone());
-        move || data.open_log(&budget, steps)
+        move || log_check::check(&data, &budget).and_then(|()| data.open_log(&budget, steps))
     };
     let open_states = {
         let (data, budget, steps) = (Arc::clone(data), budget.clone(), steps.clone());
@@ -214,7 +233,15 @@ async fn open_stores(
     };
     let blocks = data.blocks();
     let (log, states) = tokio::join!(offload(blocks, open_log), offload(blocks, open_states));
-    Ok((log??, states??))
+    let (log, states) = (log??, states??);
+    // This covers a log that was lost together with its high-water mark.
+    if log.vote()?.is_none() && states.current().raft_row(APPLIED_ROW)?.is_some() {
+        return Err(Error::damaged(
+            &data.log_path(),
+            "the log is missing, although the state is not",
+        ));
+    }
+    Ok((log, states))
 }
 
 fn spawn_log_trimmer(
@@ -246,6 +273,7 @@ fn spawn_log_trimmer(
 /// manage the membership.
 fn start_tasks(
     core: &Arc<Core>,
+    log: Weak<LogDatabase>,
     peers: Option<Peers>,
     stop: &watch::Sender<bool>,
 ) -> (Vec<JoinHandle<()>>, watch::Receiver<Leadership>) {
@@ -269,6 +297,12 @@ fn start_tasks(
             Box::pin(tasks::quarantine_on_failure(Arc::clone(core))),
         ),
         spawn_until_stopped(stop.subscribe(), Box::pin(tasks::mark_format(Arc::clone(core)))),
+        spawn_until_stopped(
+            stop.subscribe(),
+            Box::pin(tasks::sync_high_water(Arc::clone(core))),
+        ),
+        spawn_until_stopped(stop.subscribe(), Box::pin(scrub::run(Arc::clone(core), log))),
+        spawn_until_stopped(stop.subscribe(), Box::pin(condition::run(Arc::clone(core)))),
     ];
     if let Some(peers) = peers {
         let promotion = auto_promotion::run(Arc::clone(core), peers.first.clone());

@@ -67,7 +67,7 @@ pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Erro
         RAFT_ROWS,
     )?);
     let log = LogDatabase::open(&data_dir.join("raft-log"), &budget, steps.clone())?;
-    let log = LogStore::new(log, metrics.clone())?;
+    let log = LogStore::new(log, Arc::default(), metrics.clone())?;
     let digests = Arc::new(DigestPoints::default());
     let machine = StateMachine::new(
         Arc::clone(&states),

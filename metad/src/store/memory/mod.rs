@@ -13,6 +13,7 @@ pub(super) use log::MemoryLog;
 pub(super) use state::{Image, MemoryState};
 
 use super::files::remove_tree;
+use super::high_water::Mark;
 use crate::error::Error;
 use log::LogDisk;
 use state::StateDisk;
@@ -39,6 +40,8 @@ pub struct MemoryDisk(Arc<Mutex<Disk>>);
 struct Disk {
     log: LogDisk,
     state: StateDisk,
+    high_water: Option<Mark>,
+    synced_high_water: Option<Mark>,
     behaviour: DiskBehaviour,
     random: u64,
     /// The directory for snapshot files while they are sent and received.
@@ -63,6 +66,8 @@ impl MemoryDisk {
         Self(Arc::new(Mutex::new(Disk {
             log: LogDisk::default(),
             state: StateDisk::default(),
+            high_water: None,
+            synced_high_water: None,
             behaviour,
             random: seed,
             scratch,
@@ -76,6 +81,20 @@ impl MemoryDisk {
         let random = disk.next_random();
         disk.log.crash(random);
         disk.state.crash();
+        disk.high_water = disk.synced_high_water;
+    }
+
+    pub(super) fn high_water(&self) -> Option<Mark> {
+        self.lock().high_water
+    }
+
+    pub(super) fn write_high_water(&self, mark: Mark) {
+        self.lock().high_water = Some(mark);
+    }
+
+    pub(super) fn sync_high_water(&self) {
+        let mut disk = self.lock();
+        disk.synced_high_water = disk.high_water;
     }
 
     /// Returns the directory for data that must be in real files.

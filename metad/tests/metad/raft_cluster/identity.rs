@@ -20,9 +20,13 @@ fn restart_with_changed_marker(
     changed.shut_down();
     let marker = world.path(number).join("ullage-metad");
     let text = std::fs::read_to_string(&marker).unwrap();
-    let lines: Vec<String> = text.lines().map(change).collect();
+    let lines: Vec<String> = text
+        .lines()
+        .filter(|line| !line.starts_with("checksum "))
+        .map(change)
+        .collect();
     let altered = lines.join("\n") + "\n";
-    assert_ne!(altered, text);
+    assert!(!text.starts_with(&altered));
     std::fs::write(&marker, altered).unwrap();
     let leader_index = leader(&nodes);
     nodes[leader_index].put_with_retry("meanwhile", "x");

@@ -130,6 +130,7 @@ impl Cluster {
             random: Box::new(StdRng::from_os_rng()),
             backup: None,
             raft_seed: None,
+            surroundings: Default::default(),
             budget: None,
             data: None,
             registry: self.registries[at].clone(),

@@ -1,0 +1,42 @@
+//! Explains damaged metadata to the operator. A standalone store has no other replica from which it could heal.
+
+use crate::data_directory::HIGH_WATER_FILE;
+use crate::escape;
+use crate::service::recover;
+use std::path::Path;
+use ullage_metad::Error;
+use ullage_metad::config::Surroundings;
+use ullage_metad::store::quarantine;
+
+/// Describes the rest of the store in `root` to its metadata service. Vendors are created only after the metadata.
+pub(super) fn surroundings(root: &Path) -> Surroundings {
+    Surroundings {
+        high_water: Some(root.join(HIGH_WATER_FILE)),
+        cluster_data: Some(root.join("vendors")).filter(|vendors| vendors.exists()),
+    }
+}
+
+/// Runs `ullage standalone --accept-loss`.
+pub(super) fn accept_loss(root: &Path) -> anyhow::Result<()> {
+    recover::accept(&root.join("metad"), &surroundings(root), None)?;
+    println!("Start the store again without --accept-loss.");
+    Ok(())
+}
+
+/// Replaces `error` with the cause and the next steps if the store has failed because its metadata is damaged.
+pub(super) fn explain(root: &Path, error: anyhow::Error) -> anyhow::Error {
+    let metad = root.join("metad");
+    let reason = match (quarantine::reason(&metad), error.downcast_ref::<Error>()) {
+        (Ok(Some(reason)), _) => reason,
+        (_, Some(cause)) if cause.is_damage() => cause.to_string(),
+        _ => return error,
+    };
+    anyhow::anyhow!(
+        "the metadata in {metad} cannot be used: {reason}\nWhat to do: check the disk. If you have a backup, move {metad} away and start \
+         with --restore-from PLACE. To continue with what is still readable, run `{} standalone --data {} --accept-loss`; it keeps the \
+         damaged files, and the chunks of lost writes are quarantined",
+        crate::program_name(),
+        escape::for_shell(&root.to_string_lossy()),
+        metad = metad.display(),
+    )
+}

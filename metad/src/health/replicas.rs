@@ -1,0 +1,32 @@
+//! Findings about damaged and rebuilt metadata replicas.
+
+use super::Inputs;
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::Read;
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
+    for condition in inputs.metad.group.conditions() {
+        let address = if condition.address.is_empty() {
+            "standalone"
+        } else {
+            &condition.address
+        };
+        if let Some(damage) = &condition.damage {
+            findings.push(Finding::new(
+                Code::MetadataNodeDamaged,
+                Subject::MetadataNode(address.to_owned()),
+                format!("the replica of metadata node {address} is damaged: {damage}"),
+                "Keep it running, and start all other metadata nodes. It is rebuilt automatically once they have a majority without \
+                 it. If all replicas are damaged, restore a backup.",
+            ));
+        }
+        if !condition.replaced.is_empty() {
+            findings.push(Finding::new(
+                Code::MetadataNodeRebuilt,
+                Subject::MetadataNode(address.to_owned()),
+                format!("metadata node {address} has replaced an unusable replica, and keeps it in {}", condition.replaced.join(", ")),
+                "Read the cause in the file `quarantine` there, and check the disk. Delete that directory once the store is healthy.",
+            ));
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! Decides when a damaged replica stops to be rebuilt, and collects the members' conditions for the leader's health findings.
+//!
+//! A checksum error in the state or in an old log entry fails only the reads that touch it, so the replica can still vote. Its vote
+//! may be needed: such damage is typically found while another member is being replaced. The replica therefore hands over its
+//! leadership at once, but stops only when the other voters have a majority without it. It announces that intention before it polls
+//! them, so that two damaged replicas never both rely on the other one staying.
+
+use super::core::Core;
+use super::link::ConnectionKind;
+use super::wire::{Addressed, CONDITION, PeerResponse};
+use crate::store::{offload, quarantine};
+use futures::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use ullage_model::codec::versioned;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct ConditionRequest;
+
+/// A member's report about its own storage.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Condition {
+    /// The address that the responding process advertises.
+    pub(crate) address: String,
+    pub(crate) damage: Option<String>,
+    /// The directories that hold its earlier replicas.
+    pub(crate) replaced: Vec<String>,
+    /// The replica has stopped or is about to.
+    is_leaving: bool,
+}
+
+versioned!(
+    Addressed<ConditionRequest> as "a request for a replica's condition",
+    PeerResponse<Condition> as "a replica's condition",
+);
+
+#[derive(Debug, Default)]
+pub(super) struct Conditions(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    is_leaving: bool,
+    replaced: Vec<PathBuf>,
+    /// The other members' last reports, while this node is the leader.
+    others: BTreeMap<u64, Condition>,
+}
+
+impl Conditions {
+    fn lock(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Runs until this replica stops because of damage.
+pub(super) async fn run(core: Arc<Core>) {
+    let mut has_replaced = true;
+    loop {
+        let path = core.data.path().to_owned();
+        if has_replaced
+            && let Ok(replaced) = offload(core.data.blocks(), move || quarantine::kept(&path)).await
+        {
+            has_replaced = !replaced.is_empty();
+            core.conditions.lock().replaced = replaced;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if let Some(reason) = core.states.current().corruption() {
+            core.health
+                .record_damage(format!("the state database is corrupt: {reason}"));
+        }
+        let others = if core.leads() {
+            core.poll_others().await
+        } else {
+            BTreeMap::new()
+        };
+        core.conditions.lock().others = others;
+        let Some(damage) = core.health.damage() else {
+            continue;
+        };
+        core.conditions.lock().is_leaving = true;
+        if core.prepare_to_leave().await {
+            return core.health.mark_untrusted(damage);
+        }
+        core.conditions.lock().is_leaving = false;
+        // Node IDs are random, so two replicas that have yielded to each other retry at different times.
+        tokio::time::sleep(Duration::from_millis(core.me.node % 500)).await;
+    }
+}
+
+impl super::Group {
+    /// Returns this node's condition and, on the leader, those of the members that respond.
+    pub(crate) fn conditions(&self) -> Vec<Condition> {
+        let core = self.core();
+        let mut all = vec![core.condition()];
+        all.extend(core.conditions.lock().others.values().cloned());
+        all
+    }
+}
+
+impl Core {
+    pub(super) fn condition(&self) -> Condition {
+        let has_stopped = !self.is_running() || self.health.reason().is_some();
+        let known = self.conditions.lock();
+        Condition {
+            address: self.config.address.clone(),
+            damage: self.health.damage(),
+            replaced: known
+                .replaced
+                .iter()
+                .map(|path| path.display().to_string())
+                .collect(),
+            is_leaving: known.is_leaving || has_stopped,
+        }
+    }
+
+    /// Returns `None` if `node` does not respond at `address`, or runs a release before format level 8.
+    pub(super) async fn condition_at(&self, node: u64, address: &str) -> Option<Condition> {
+        let link = self.link.as_ref()?;
+        let mut target = link.target(node, address, ConnectionKind::Other);
+        address.clone_into(&mut target.address);
+        link.call(node, &target, CONDITION, ConditionRequest, POLL_TIMEOUT)
+            .await
+            .ok()
+    }
+
+    async fn poll_others(&self) -> BTreeMap<u64, Condition> {
+        let membership = self.membership();
+        let mut polls = Vec::new();
+        for (id, node) in membership.nodes().filter(|(id, _)| **id != self.me.node) {
+            polls.push(async move { Some((*id, self.condition_at(*id, &node.addr).await?)) });
+        }
+        join_all(polls).await.into_iter().flatten().collect()
+    }
+
+    /// Hands the leadership to an intact voter, and returns whether this replica may stop.
+    async fn prepare_to_leave(&self) -> bool {
+        let membership = self.membership();
+        let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
+        // A learner is not needed, and a sole voter has nothing to wait for.
+        if !voters.remove(&self.me.node) || voters.is_empty() {
+            return true;
+        }
+        let mut staying = self.poll_others().await;
+        staying.retain(|node, condition| voters.contains(node) && !condition.is_leaving);
+        let mut has_source = false;
+        for (node, condition) in &staying {
+            if condition.damage.is_some() {
+                continue;
+            }
+            has_source = true;
+            if self.leads()
+                && let Err(error) = self.hand_over(Some(*node), HAND_OVER_TIMEOUT).await
+            {
+                tracing::warn!(%error, "the damaged replica cannot hand over the leadership");
+            }
+        }
+        let has_majority = |set: &BTreeSet<u64>| {
+            2 * set.iter().filter(|node| staying.contains_key(node)).count() > set.len()
+        };
+        has_source && membership.get_joint_config().iter().all(has_majority)
+    }
+}

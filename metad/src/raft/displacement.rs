@@ -1,0 +1,71 @@
+//! Detects that another process has taken this replica's place in the group.
+//!
+//! If a node starts once without its disk, the cluster replaces its replica with a new one at the same address. The returning disk
+//! then holds a removed member, which is rebuilt like a damaged one. If a data directory is cloned, two processes have one node ID.
+//! The one that the group does not list stops, because they could cast two votes in one term.
+
+use super::core::Core;
+use super::link::{ConnectionKind, Link};
+use super::wire::{PeerInfo, READ_INDEX, ReadIndexRequest};
+use std::time::Duration;
+
+const CONFIRM_TIMEOUT_MS: u64 = 2000;
+const CLONE: &str = "its data directory is a clone";
+
+/// Whether a replica that was quarantined for `reason` may be rebuilt or recovered. A clone may not, and neither may a replica of a
+/// superseded incarnation: the operator must decide what becomes of them.
+pub(crate) fn is_repairable(reason: &str) -> bool {
+    !reason.starts_with(CLONE) && !reason.starts_with("its data is stale")
+}
+
+/// Stops this replica if `peer` is the leader, and lists another process in its place.
+pub(super) async fn check(core: &Core, link: &Link, peer: &PeerInfo) {
+    let Some((leader, address)) = &peer.leader else {
+        return;
+    };
+    if *leader != peer.node || core.me.cluster() != Some(peer.cluster) || diagnose(core, peer).await.is_none()
+    {
+        return;
+    }
+    // A deposed leader's membership may be out of date, so only one that is read after a quorum's confirmation counts.
+    let mut target = link.target(*leader, address, ConnectionKind::Other);
+    target.address.clone_from(address);
+    let request = ReadIndexRequest {
+        timeout_ms: CONFIRM_TIMEOUT_MS,
+    };
+    let timeout = Duration::from_millis(CONFIRM_TIMEOUT_MS);
+    if link
+        .call::<_, u64>(*leader, &target, READ_INDEX, request, timeout)
+        .await
+        .is_ok()
+        && let Ok(confirmed) = link.identify(address).await
+        && confirmed.node == *leader
+        && let Some(reason) = diagnose(core, &confirmed).await
+    {
+        core.health.mark_untrusted(reason);
+    }
+}
+
+async fn diagnose(core: &Core, leader: &PeerInfo) -> Option<String> {
+    let own = &core.config.address;
+    match leader.members.iter().find(|(node, _)| *node == core.me.node) {
+        Some((node, listed)) => core
+            .is_running_elsewhere(*node, listed, own)
+            .await
+            .then(|| format!("{CLONE} of that of the metadata node that is running at {listed}; a new node needs an empty data directory")),
+        None => leader.members.iter().any(|(_, address)| address == own).then(|| {
+            format!("another replica has replaced it at {own}, probably because the node once started without this directory")
+        }),
+    }
+}
+
+impl Core {
+    /// Whether `node` still runs at its `listed` address, in another process than the one that advertises `claimed`.
+    pub(super) async fn is_running_elsewhere(&self, node: u64, listed: &str, claimed: &str) -> bool {
+        listed != claimed
+            && self
+                .condition_at(node, listed)
+                .await
+                .is_some_and(|found| found.address != claimed)
+    }
+}

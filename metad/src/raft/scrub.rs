@@ -1,0 +1,52 @@
+//! Reads the whole state and log periodically, so that damage in rows that are rarely read is found while other replicas are still
+//! intact. A scrub also follows every start, so a machine that is switched off at night needs no stored schedule.
+
+use super::core::Core;
+use super::log_check::StoredEnds;
+use crate::error::Error;
+use crate::store::{LogDatabase, Pace};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+const FIRST_DELAY: Duration = Duration::from_secs(10);
+const INTERVAL: Duration = Duration::from_secs(24 * 3600);
+const RETRY_DELAY: Duration = Duration::from_secs(600);
+const LOG_STEP_BYTES: usize = 1024 * 1024;
+
+/// Runs until it finds damage.
+pub(super) async fn run(core: Arc<Core>, log: Weak<LogDatabase>) {
+    // A simulated disk has no files.
+    if !core.states.blocks() {
+        return;
+    }
+    let mut delay = FIRST_DELAY;
+    loop {
+        tokio::time::sleep(delay).await;
+        let states = Arc::clone(&core.states);
+        let log = Weak::clone(&log);
+        let scrub = move |pace: &mut Pace| {
+            states.scrub(pace)?;
+            log.upgrade().map_or(Ok(()), |log| scrub_log(&log, pace))
+        };
+        delay = match Pace::background().run(true, scrub).await {
+            Ok(()) => {
+                tracing::info!("the metadata scrub found no damage");
+                INTERVAL
+            }
+            Err(error) if error.is_damage() => return core.health.record_damage(error.to_string()),
+            Err(error) => {
+                tracing::warn!(%error, "cannot scrub the metadata; retrying in 10 minutes");
+                RETRY_DELAY
+            }
+        };
+    }
+}
+
+fn scrub_log(log: &LogDatabase, pace: &mut Pace) -> Result<(), Error> {
+    let mut remaining = StoredEnds::read(log)?.retained();
+    while let Some((last, _)) = log.entries(remaining.clone(), LOG_STEP_BYTES)?.pop() {
+        remaining.start = last + 1;
+        pace.step()?;
+    }
+    Ok(())
+}

@@ -1,0 +1,130 @@
+//! Replaces a damaged replica with an empty one, which joins under a new node ID and receives the metadata from the leader.
+//!
+//! The replica is left in place until the other nodes have elected a leader without it. That proves that they hold every committed
+//! entry. Until then the node takes no part in Raft, and the operator can still recover from what is readable.
+
+use super::{Environment, listen, secret_error};
+use crate::config::MetadFile;
+use crate::error::Error;
+use crate::node::FIRST_GROUP;
+use crate::raft::{cluster_led_at, is_repairable};
+use crate::store::{DataDirectory, NO_CLUSTER, ca_record, offload, quarantine};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use ullage_model::address;
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::health::{self, Health};
+use ullage_transport::identity::Identity;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Returns what is wrong with the replica of a node that has failed with `error`.
+///
+/// # Errors
+/// Returns the error with which the process must exit, if a rebuild is no remedy for it.
+pub fn reason(file: &MetadFile, error: Error) -> Result<String, Error> {
+    let reason = match (&error, quarantine::reason(&file.data)) {
+        (Error::Damaged { .. } | Error::Quarantined { .. } | Error::Stopped { .. }, Ok(Some(reason))) => {
+            reason
+        }
+        (Error::Damaged { .. }, _) => error.to_string(),
+        _ => return Err(error),
+    };
+    match is_repairable(&reason) && other_peers(file).next().is_some() {
+        true => Ok(reason),
+        false => Err(error),
+    }
+}
+
+/// Waits until the replica can be rebuilt, and moves it aside. Returns early if `stop` is cancelled.
+pub(super) async fn run(
+    file: &MetadFile,
+    environment: Environment,
+    reason: String,
+    stop: &CancellationToken,
+) -> Result<(), Error> {
+    let Environment {
+        network,
+        wall,
+        mut random,
+        registry,
+        ..
+    } = environment;
+    let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
+    ca_record::load_into(&file.data, &cas)?;
+    let identity = Identity::Metad(random.next_u64());
+    let listener = listen(&*network, "admin_listen", &file.admin_listen).await?;
+    let health = Health::new(registry, || {
+        Err("this node's replica is damaged, and waits to be rebuilt from the other nodes")
+    });
+    let done = stop.child_token();
+    let replace = async {
+        let mut next_log = Instant::now();
+        loop {
+            // The wait may outlast a certificate.
+            let credentials = cas.credentials(identity, wall()).map_err(secret_error)?;
+            let client = Client::new(
+                Arc::clone(&network),
+                credentials.with_wall_clock(Arc::clone(&wall)),
+                ClientLimits::default(),
+            );
+            let Err(obstacle) = try_replace(file, &client, &reason).await else {
+                return Ok(());
+            };
+            if Instant::now() >= next_log {
+                next_log = Instant::now() + LOG_INTERVAL;
+                tracing::error!(
+                    reason,
+                    obstacle,
+                    "this metadata replica does not vote until it is rebuilt"
+                );
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    let serving = health::serve(listener, health, done.clone());
+    let replacing = async {
+        let result = stop.run_until_cancelled(Box::pin(replace)).await;
+        done.cancel();
+        result.unwrap_or(Ok(()))
+    };
+    tokio::join!(serving, replacing).1
+}
+
+/// Returns the obstacle if the replica has to stay for now.
+async fn try_replace(file: &MetadFile, client: &Client, reason: &str) -> Result<(), String> {
+    if !has_leader(file, client).await {
+        return Err("the other metadata nodes have no leader. Start them. If no majority of them is intact, use --recover-alone or \
+                    restore a backup, and then move this node's metadata directory away"
+            .to_owned());
+    }
+    let data = file.data.clone();
+    let recorded = reason.to_owned();
+    let moved = offload(true, move || quarantine::move_aside(&data, &recorded)).await;
+    let kept = moved.flatten().map_err(|error| error.to_string())?;
+    tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from the other nodes");
+    Ok(())
+}
+
+/// Whether one of the other peers leads the Raft group that the replica belongs to.
+pub async fn has_leader(file: &MetadFile, client: &Client) -> bool {
+    let own = DataDirectory::identity_of(&file.data).map_or(NO_CLUSTER, |identity| identity.cluster);
+    let probes: Vec<_> = other_peers(file)
+        .map(|address| cluster_led_at(client, FIRST_GROUP, address))
+        .collect();
+    let clusters = futures::future::join_all(probes).await;
+    clusters
+        .into_iter()
+        .flatten()
+        .any(|cluster| own == NO_CLUSTER || cluster == own)
+}
+
+fn other_peers(file: &MetadFile) -> impl Iterator<Item = &String> {
+    file.peers
+        .iter()
+        .filter(|peer| !address::is_same(peer, file.advertised()))
+}

@@ -1,0 +1,97 @@
+//! Quarantines a data directory, and moves its content into a subdirectory so that a new replica can start in its place. The
+//! directory itself cannot be renamed, because it is often a mount point.
+
+use super::directory::{MARKER, lock};
+use super::files::{make_directory, sync_directory, write_temporary};
+use super::high_water;
+use crate::error::Error;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+const FILE: &str = "quarantine";
+/// A disk that has damaged this many replicas needs an operator rather than another one.
+const KEPT_MAX: u32 = 3;
+/// The marker is moved first and the quarantine file last, so that no node starts on the rest after an interruption.
+const REPLICA_ENTRIES: [&str; 6] = [MARKER, high_water::FILE, "grant-key", "raft-log", "state", FILE];
+
+/// Durably quarantines `data`, so that it cannot be opened again. Only the first reason is kept.
+pub fn begin(data: &Path, reason: &str) -> Result<(), Error> {
+    let file = data.join(FILE);
+    if file.exists() {
+        return Ok(());
+    }
+    let temporary = write_temporary(&file, reason.as_bytes())?;
+    fs::rename(&temporary, &file).map_err(Error::io("rename", &temporary))?;
+    sync_directory(data)
+}
+
+/// Returns why `data` is quarantined, if it is.
+pub fn reason(data: &Path) -> Result<Option<String>, Error> {
+    super::files::read_text(&data.join(FILE))
+}
+
+/// Returns the subdirectories of `data` that hold replaced replicas.
+#[must_use]
+pub fn kept(data: &Path) -> Vec<PathBuf> {
+    slots(data).filter(|slot| slot.exists()).collect()
+}
+
+/// Moves the replica in `data` into a subdirectory, and returns that. An interrupted call can be repeated.
+///
+/// # Errors
+/// Fails if the directory is in use, or already keeps the maximum number of replicas.
+pub fn move_aside(data: &Path, reason: &str) -> Result<PathBuf, Error> {
+    let _lock = lock(data)?;
+    begin(data, reason)?;
+    let is_free = |slot: &PathBuf| {
+        let collides = |name: &&str| data.join(name).exists() && slot.join(name).exists();
+        !REPLICA_ENTRIES.iter().any(collides)
+    };
+    let slot = slots(data).find(is_free).ok_or_else(|| {
+        let reason = format!("its replica was already rebuilt {KEPT_MAX} times; replace the disk, or delete the subdirectories replaced-N");
+        Error::damaged(data, reason)
+    })?;
+    move_replica(data, &slot)?;
+    Ok(slot)
+}
+
+/// Moves the replica in `data` to `target`. The caller must hold the directory's lock.
+pub(super) fn move_replica(data: &Path, target: &Path) -> Result<(), Error> {
+    make_directory(target)?;
+    for name in REPLICA_ENTRIES {
+        let from = data.join(name);
+        if from.exists() {
+            fs::rename(&from, target.join(name)).map_err(Error::io("move", &from))?;
+            // The entry must be durable at the target before it disappears from the source.
+            sync_directory(target)?;
+            sync_directory(data)?;
+        }
+    }
+    Ok(())
+}
+
+fn slots(data: &Path) -> impl Iterator<Item = PathBuf> {
+    (1..=KEPT_MAX).map(|number| data.join(format!("replaced-{number}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{MARKER, begin, fs, kept, move_aside, reason};
+
+    #[test]
+    fn resumes_an_interrupted_move_and_keeps_at_most_three_replicas() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path();
+        begin(data, "first").unwrap();
+        fs::create_dir_all(data.join("replaced-1").join(MARKER)).unwrap();
+        for number in 1..=3 {
+            fs::create_dir(data.join("state")).unwrap();
+            let slot = move_aside(data, "again").unwrap();
+            assert!(slot.ends_with(format!("replaced-{number}")) && slot.join("state").exists());
+            assert_eq!(reason(data).unwrap(), None);
+        }
+        assert!(move_aside(data, "fourth").is_err());
+        assert_eq!(kept(data).len(), 3);
+        assert_eq!(reason(&kept(data)[0]).unwrap().as_deref(), Some("first"));
+    }
+}
