@@ -502,7 +502,18 @@ impl Admin {
         Ok(self.json::<Invitation>(&["invite", "vendor"])?.token)
     }
 
+    /// Ends the wait of leftovers, unless that would also delete copies that may have been committed.
+    fn release_leftovers(&self) -> anyhow::Result<()> {
+        let status = self.status()?;
+        let has = |code| status.finding(code).is_some();
+        if has("leftovers_held") && !has("copies_quarantined") && !has("copies_unknown") {
+            self.run(&["vendor", "delete-quarantined", "--yes", "--force"])?;
+        }
+        Ok(())
+    }
+
     /// Checks that every vendor's local FAT lists exactly the same copies as the FAT.
+    /// Vendors hold the leftovers of a crash for hours, so this releases them, and a later call can succeed.
     ///
     /// # Errors
     /// If they differ. The error lists the copies that only one side has.
@@ -517,6 +528,9 @@ impl Admin {
                 .iter()
                 .filter(|copy| fat.binary_search(copy).is_err())
                 .collect();
+            if !only_local.is_empty() {
+                self.release_leftovers()?;
+            }
             let equal = only_fat.is_empty() && only_local.is_empty() && fat.len() == local.len();
             ensure!(
                 equal,

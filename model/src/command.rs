@@ -307,6 +307,8 @@ pub enum Command {
     ChangeCa(crate::fat::cluster_ca::CaChange),
     /// Records the progress of the continuous backup. `None` stops monitoring it. Requires format level 7.
     SetBackupProgress(Option<BackupProgressRow>),
+    /// Records a new leadership or a proven rollback. Requires format level 8.
+    ChangeLineage(crate::fat::lineage::LineageChange),
 }
 
 impl Command {
@@ -342,6 +344,7 @@ impl Command {
             | Self::ExpireHistory
             | Self::PlaceReserved { .. } => 5,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
+            Self::ChangeLineage(_) => crate::fat::lineage::LINEAGE_LEVEL,
             Self::Lifecycle(_) => FEATURES_LEVEL,
             Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
@@ -413,6 +416,7 @@ impl Command {
             | Self::Lifecycle(_)
             | Self::ReadmitVendor(_)
             | Self::ChangeCa(_)
+            | Self::ChangeLineage(_)
             | Self::AddRebuiltShard { .. }
             | Self::ChangeDeparture { .. } => false,
         }

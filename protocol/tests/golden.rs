@@ -19,6 +19,8 @@ mod cluster_ca;
 mod commands;
 #[path = "golden/continuous_backup.rs"]
 mod continuous_backup;
+#[path = "golden/device_faults.rs"]
+mod device_faults;
 #[path = "golden/encryption.rs"]
 mod encryption;
 #[path = "golden/grants.rs"]
@@ -71,6 +73,8 @@ mod unreadable;
 mod vendor_calls;
 #[path = "golden/vendor_checks.rs"]
 mod vendor_checks;
+#[path = "golden/witness.rs"]
+mod witness;
 #[path = "golden/write_progress.rs"]
 mod write_progress;
 

@@ -183,10 +183,12 @@ impl Agent {
                     () = tasks.auditor.run() => {}
                     () = tasks.offload.run() => {}
                     () = tasks.comparer.run() => {}
+                    () = self.membership.witness.keep_saving() => {}
                     () = stopped(&mut shutdown) => {}
                 }
             }
             self.stop_accepting();
+            self.membership.witness.save().await;
             let closed = self.storage.shut_down().await;
             registered.and(closed)
         })

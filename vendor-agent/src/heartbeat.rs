@@ -197,6 +197,7 @@ impl Heartbeats {
         self.update_space_metrics(&devices);
         // This is read first, so that `quarantined` and `damaged` include all that the comparison found.
         let compared = self.maintenance.quarantine.compared();
+        let witness = self.maintenance.quarantine.witness_report(&devices);
         let quarantined = self.maintenance.quarantine.quarantined(&mut devices);
         let damaged = self.storage.damage.damaged();
         let found = self.storage.damage.recovered();
@@ -212,6 +213,8 @@ impl Heartbeats {
             rebuilt: rebuilds.finished.len(),
             requests_shutdown,
         };
+        let offline_copies = self.maintenance.lost_devices.offline_copies();
+        let faults = self.storage.faults(&devices, offline_copies);
         let in_flight_bytes = self.data_path.intake.in_use();
         (
             reported,
@@ -241,9 +244,9 @@ impl Heartbeats {
                 rebuilds: Some(rebuilds),
                 compared: Some(compared),
                 is_unready: !self.membership.is_ready(),
-                faults: Default::default(),
+                faults,
                 scrub_ages: self.maintenance.scrubber.ages(),
-                witness: Default::default(),
+                witness,
             },
         )
     }
@@ -319,8 +322,30 @@ impl Heartbeats {
         Ok(true)
     }
 
+    fn apply_witness_orders(&self, reply: &mut HeartbeatReply) {
+        if let Some(position) = reply.witness.position.take() {
+            self.membership.witness.advance(position);
+        }
+        if reply.witness.suspends_deletion {
+            reply.deletions.clear();
+        }
+        let quarantine = &self.maintenance.quarantine;
+        if quarantine.follow(&reply.witness, || self.storage.fat.unevaluated()) {
+            self.maintenance.orders.trigger_reconciliation();
+            // Below format level 8, a lease that is no longer closed is the only early sign of a rollback.
+            let closed = self.data_path.leases.closed();
+            if reply.closed.mark < closed.mark
+                || reply.closed.open.iter().any(|lease| closed.is_closed(*lease))
+            {
+                quarantine.recount();
+            }
+        }
+    }
+
     /// Applies a response. Returns false, and ignores it, if a later leader has already responded.
-    fn apply_reply(&self, reply: HeartbeatReply) -> bool {
+    fn apply_reply(&self, mut reply: HeartbeatReply) -> bool {
+        // A leader that was rolled back can have an earlier term, and its verdicts still reach this vendor.
+        self.apply_witness_orders(&mut reply);
         let Some(update) = self.maintenance.orders.begin_update(&reply) else {
             return false;
         };
@@ -334,6 +359,9 @@ impl Heartbeats {
             self.membership.services.set_directory(directory);
         }
         self.peers.set_gateways(reply.gateways.addresses);
+        if reply.scrubs.request > 0 && reply.lost_chunks > 0 {
+            self.maintenance.lost_devices.search_all(reply.scrubs.request);
+        }
         self.maintenance.comparer.set_delay(reply.compare_delay_ms);
         self.data_path.traffic.set_urgent(reply.urgent);
         self.maintenance.sender.queue.set_orders(reply.send);

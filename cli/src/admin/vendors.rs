@@ -99,8 +99,8 @@ pub(super) enum VendorCommand {
         /// The vendor's name or number.
         vendor: String,
     },
-    /// Delete the quarantined copies on all vendors: copies from before a restore or recovery that are not in
-    /// the metadata. Data that a newer backup might still refer to is then lost.
+    /// Delete the quarantined copies on all vendors: copies that have not been in the metadata since a restore,
+    /// rollback or crash. Data that a newer backup might still refer to is then lost.
     #[command(alias = "erase-quarantined")]
     DeleteQuarantined {
         /// Confirm the deletion.

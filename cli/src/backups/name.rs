@@ -77,6 +77,7 @@ mod tests {
             release: String::new(),
             time_ms,
             authority: None,
+            history: Default::default(),
         })
     }
 

@@ -61,6 +61,32 @@ pub struct Header {
     /// The SHA-256 of the CA certificate, in hexadecimal. The CA is derived from the cluster secret. Absent
     /// for a standalone store.
     pub authority: Option<String>,
+    /// Identifies the history at `log_index`.
+    #[serde(default, skip_serializing_if = "HistoryMark::is_empty")]
+    pub history: HistoryMark,
+}
+
+/// Tells two histories apart at the same log index. It is empty in the files of earlier releases.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HistoryMark {
+    /// The random ID of the leadership in hexadecimal, from format level 8.
+    pub leadership: Option<String>,
+    /// The BLAKE3 of the entry in hexadecimal, unless it was purged.
+    pub entry: Option<String>,
+}
+
+impl HistoryMark {
+    /// Whether the two marks, which must be for the same log index, are from different histories.
+    #[must_use]
+    pub fn contradicts(&self, other: &Self) -> bool {
+        [(&self.leadership, &other.leadership), (&self.entry, &other.entry)]
+            .iter()
+            .any(|pair| matches!(pair, (Some(ours), Some(theirs)) if ours != theirs))
+    }
+
+    fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 impl Header {
@@ -84,6 +110,7 @@ impl Header {
             release: env!("CARGO_PKG_VERSION").to_owned(),
             time_ms,
             authority: ca_fingerprint.map(hex::encode),
+            history: HistoryMark::default(),
         }
     }
 

@@ -13,7 +13,7 @@ mod segment;
 mod write;
 
 pub use chain::{BackupSource, Chain};
-pub use format::{BackupPosition, FILE_EXTENSION, Header};
+pub use format::{BackupPosition, FILE_EXTENSION, Header, HistoryMark};
 pub use read::{Reader, StreamVerifier, Summary, TAIL_BYTES};
 pub use segment::{Segment, SegmentHeader};
 pub use write::write;

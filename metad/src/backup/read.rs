@@ -256,6 +256,7 @@ mod tests {
             release: "0.2.0".to_owned(),
             time_ms: 1_766_000_000_000,
             authority: None,
+            history: Default::default(),
         }
     }
 

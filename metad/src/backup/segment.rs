@@ -5,7 +5,7 @@
 //! stands still while there is no leader and never runs fast, so such a date can only be too late. A restore up to a given time
 //! therefore includes nothing that happened after it.
 
-use super::{BackupError, Header};
+use super::{BackupError, Header, HistoryMark};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -21,7 +21,7 @@ const ENTRY_FRAMING_BYTES: usize = 4;
 /// Longer commands are not ticks, and need not be decoded to find that out.
 const TICK_BYTES_MAX: usize = 16;
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SegmentHeader {
     /// The node's state when the segment was read. It is ahead of the last entry if the segment reached its size limit.
     pub state: Header,
@@ -31,6 +31,12 @@ pub struct SegmentHeader {
     pub time_ms: u64,
     /// The cluster time at `time_ms`.
     pub cluster_time_ms: u64,
+    /// Identifies the history at `after`.
+    #[serde(default)]
+    pub history_before: HistoryMark,
+    /// Identifies the history at the last entry.
+    #[serde(default)]
+    pub history_at_end: HistoryMark,
 }
 
 /// Consecutive entries of the log.
@@ -186,6 +192,7 @@ mod tests {
             after: 0,
             time_ms: 59_000,
             cluster_time_ms: 9000,
+            ..SegmentHeader::default()
         };
         let mut segment = Segment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
             .unwrap()

@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use super::text::duration;
+use crate::leader::health::lock;
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
@@ -106,7 +107,15 @@ fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         .vendors
         .iter()
         .filter(|(row, _)| row.state != VendorState::Revoked);
-    let reports = admitted.filter_map(|(row, _)| inputs.leadership.soft.vendor(row.vendor));
+    // Copies from the current epoch have their own finding.
+    let reports = admitted.filter_map(|(row, _)| {
+        let witness = lock(&inputs.leadership.witnesses)
+            .vendors
+            .get(&row.vendor)
+            .copied();
+        let report = inputs.leadership.soft.vendor(row.vendor)?;
+        (report.quarantined.copies > witness.map_or(0, |it| it.unknown_copies)).then_some(report)
+    });
     let bytes = reports.fold(0u64, |sum, report| sum.saturating_add(report.quarantined.bytes));
     (bytes > 0).then(|| {
         Finding::new(

@@ -10,6 +10,7 @@ use super::moves::Moves;
 use super::pacing;
 use super::roster::Roster;
 use super::soft_state::SoftState;
+use super::witnesses::Witnesses;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -27,6 +28,9 @@ use ullage_model::traffic::TrafficState;
 #[derive(Debug)]
 pub(crate) struct Leadership {
     pub(crate) term: u64,
+    /// Random, because a term can repeat after a rollback.
+    pub(crate) id: u64,
+    pub(crate) witnesses: Mutex<Witnesses>,
     /// When the leadership started, by this node's monotonic clock.
     pub(crate) since: Duration,
     /// The reports of vendors and sessions during this term.

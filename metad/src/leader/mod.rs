@@ -14,3 +14,4 @@ pub(crate) mod roster;
 pub(crate) mod scrubs;
 pub mod shutdown_approval;
 pub mod soft_state;
+pub(crate) mod witnesses;

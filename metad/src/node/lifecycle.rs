@@ -133,6 +133,7 @@ impl Metad {
             comparisons: Default::default(),
             task_states: TaskStates::default(),
             lacks_quorum: AtomicBool::new(false),
+            is_witnessed: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),
             tasks: std::sync::Mutex::default(),

@@ -4,6 +4,7 @@
 mod comparisons;
 mod first_level;
 mod lifecycle;
+mod rollback;
 mod roster;
 mod take_over;
 mod task_states;
@@ -91,6 +92,8 @@ pub struct Metad {
     pub(crate) task_states: TaskStates,
     /// This node has seen no sign of a quorum for several seconds.
     pub(crate) lacks_quorum: AtomicBool,
+    /// Whether the history has been compared with what vendors have seen since this process started.
+    is_witnessed: AtomicBool,
     wake: Notify,
     pub(crate) stop: watch::Sender<bool>,
     tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,

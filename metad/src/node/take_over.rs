@@ -96,6 +96,10 @@ impl Metad {
         // acknowledged earlier.
         self.reads.linearizable().await?;
         self.initialise().await?;
+        let id = self.random();
+        if let Some(command) = self.lineage_update(id, term)? {
+            self.propose(&command).await?;
+        }
         self.commit_own_row().await?;
         // Work that was waiting for a leader runs immediately after the takeover, and must get correct dates.
         if let Some(command) = self.clock_update()? {
@@ -107,6 +111,8 @@ impl Metad {
         tracing::info!(term, "this node is now the leader");
         let leadership = Arc::new(Leadership {
             term,
+            id,
+            witnesses: Default::default(),
             since: self.clock().now(),
             soft: SoftState::default(),
             moves: Moves::default(),

@@ -189,6 +189,7 @@ mod tests {
                 after: 4,
                 time_ms: 0,
                 cluster_time_ms: 0,
+                ..SegmentHeader::default()
             },
             entries: vec![Bytes::new(); 2],
         };

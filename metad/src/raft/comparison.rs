@@ -10,6 +10,7 @@
 
 use super::core::Core;
 use super::digest::Digest;
+use super::divergence::PeerHistory;
 use super::link::ConnectionKind;
 use super::wire::{DIGEST_MISMATCH, DIGESTS, DigestMismatch, DigestsRequest};
 use futures::future::join_all;
@@ -41,7 +42,10 @@ async fn compare(core: &Core) {
         let target = link.target(*id, &node.addr, ConnectionKind::Other);
         let request = link.call::<_, Points>(*id, &target, DIGESTS, DigestsRequest, RESPONSE_TIMEOUT);
         // An offline member is compared when it returns.
-        request.await.ok().map(|points| (*id, points))
+        let points = request.await.ok()?;
+        // A member with another log is not damaged, and may have the only copy of acknowledged writes.
+        let history = link.check_history_of(*id, &target).await.ok()?;
+        (history == PeerHistory::Compatible).then_some((*id, points))
     });
     let mut replicas: BTreeMap<u64, Points> = join_all(requests).await.into_iter().flatten().collect();
     replicas.insert(core.me.node, core.digests.all());

@@ -94,9 +94,8 @@ impl GroupConfig {
             // A restarted leader may have lost its committed index in a power failure, so it must not resume
             // leading without an election.
             enable_leader_restore: Some(alone),
-            // Damage in a follower's write-ahead file looks like a power cut, and shortens its log. Without
-            // this, the leader never resends the entries that the follower had acknowledged, and the follower
-            // is stuck until the next election.
+            // A follower that returns from a snapshot of its machine has a shorter log, and cannot know it.
+            // Resending the entries at once heals it before it can help to elect a leader that lacks them.
             allow_log_reversion: Some(true),
             // Snapshots and log purging are both triggered by size; see `retention`.
             snapshot_policy: SnapshotPolicy::Never,

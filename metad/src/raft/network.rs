@@ -206,6 +206,9 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 let opened = async {
                     let link = self.link_to_member()?;
                     let target = link.target(self.target, &self.address, ConnectionKind::Append);
+                    link.check_history_of(self.target, &target)
+                        .await
+                        .map_err(unreachable)?;
                     append_stream::open(link, self.target, target, input).await
                 };
                 let opened = opened.await;
@@ -260,7 +263,12 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         let link = self.link_to_member()?;
         let target = link.target(self.target, &self.address, ConnectionKind::Snapshot);
         let directory = Arc::clone(&snapshot.snapshot);
-        let sent = snapshot_sender::send(link, self.target, &target, vote, snapshot);
+        let sent = async {
+            link.check_history_of(self.target, &target)
+                .await
+                .map_err(unreachable)?;
+            snapshot_sender::send(link, self.target, &target, vote, snapshot).await
+        };
         let result = tokio::select! {
             sent = tokio::time::timeout(option.hard_ttl(), sent) => match sent {
                 Ok(sent) => sent,

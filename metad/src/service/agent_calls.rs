@@ -24,7 +24,7 @@ use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_model::fat::query::{self, DeletionPermit};
 use ullage_model::fat::query::{CompareReply, CompareRequest};
-use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
+use ullage_model::fat::query::{CopyVerdict, CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
@@ -211,9 +211,11 @@ impl Metad {
                 (heartbeat.directory, needs_all_peers),
             )
             .await?;
-        if heartbeat.quarantined.copies > 0 {
+        if heartbeat.quarantined.copies > 0 || reply.scrubs.request > 0 {
             reply.lost_chunks = query::chunk_counts(&**self.stale()).map_err(unavailable)?.lost;
         }
+        self.consult_witness(&leadership, &row, &heartbeat.witness, &mut reply)
+            .await?;
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
             reply.interval_ms = reply.interval_ms.min(SHUTDOWN_POLL_MS);
@@ -225,7 +227,7 @@ impl Metad {
         }
         if offline && !steady {
             reply.interval_ms = reply.interval_ms.min(self.config().stale_ms / 4).max(1);
-        } else if busy && all_accepted {
+        } else if busy && all_accepted && !(reply.deletions.is_empty() && reply.close.is_empty()) {
             reply.interval_ms = BUSY_MS.min(reply.interval_ms);
         } else if may_wait && reply.send.is_empty() && reply.rebuild.is_empty() {
             reply.interval_ms +=
@@ -314,7 +316,15 @@ impl Metad {
         }
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;
-        query::evaluate_copies(&state.snapshot(), &request).map_err(unavailable)
+        let mut reply = query::evaluate_copies(&state.snapshot(), &request).map_err(unavailable)?;
+        if self.rollback().map_err(unavailable)?.is_some() {
+            for verdict in &mut reply.verdicts {
+                if *verdict == CopyVerdict::Delete {
+                    *verdict = CopyVerdict::Undecided;
+                }
+            }
+        }
+        Ok(reply)
     }
 
     /// Compares a range of a vendor's local FAT with the FAT.

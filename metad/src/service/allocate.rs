@@ -85,6 +85,7 @@ impl Metad {
         let request = space_request.request;
         self.admit_data()?;
         let leadership = self.leading().await?;
+        self.check_history().await?;
         if query::class(&**self.stale(), &request.class)
             .map_err(unavailable)?
             .is_none()

@@ -2,15 +2,18 @@
 //! the leader.
 
 use super::unavailable;
-use crate::backup::{self, BackupError, Header, Segment, SegmentHeader};
+use crate::backup::{self, BackupError, Header, HistoryMark, Segment, SegmentHeader};
 use crate::clock::wall_ms;
+use crate::error::Error;
 use crate::node::Metad;
 use crate::raft::applied_position;
 use crate::store::{StateSnapshot, offload};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use std::io;
+use std::ops::Range;
 use tokio::sync::mpsc;
+use ullage_model::fat::lineage::{self, LineageRow};
 use ullage_model::fat::{cluster_ca, query};
 use ullage_protocol::metad::MetadError;
 
@@ -27,6 +30,7 @@ impl Metad {
     /// # Errors
     /// Fails if the read cannot be confirmed, too many long queries are running, or the store fails.
     pub async fn backup(&self) -> Result<BackupBytes, MetadError> {
+        self.check_history().await?;
         let permit = self.long_query()?;
         let state = self.reads.linearizable().await?;
         let ca = self.backup_ca();
@@ -34,6 +38,7 @@ impl Metad {
         let stopping = self.stop.subscribe();
         // Fail before the response starts, so that the gateway tries another node.
         describe(&state.snapshot(), ca)?;
+        let read = self.group.log_reader();
         let write = move || {
             let mut sink = |block: Bytes| {
                 if *stopping.borrow() {
@@ -44,7 +49,9 @@ impl Metad {
             };
             let mut written = || -> Result<(), BackupError> {
                 let rows = state.snapshot();
-                let header = describe(&rows, ca).map_err(io::Error::other)?;
+                let mut header = describe(&rows, ca).map_err(io::Error::other)?;
+                let lineage = lineage::get(&rows).map_err(io::Error::other)?;
+                header.history = mark(&lineage, header.log_index, &read).map_err(io::Error::other)?;
                 backup::write(&header, &rows, &mut sink)
             };
             if let Err(error) = written() {
@@ -64,6 +71,7 @@ impl Metad {
     /// # Errors
     /// As for [`Metad::backup`].
     pub async fn backup_log(&self, after: Option<u64>) -> Result<Option<Bytes>, MetadError> {
+        self.check_history().await?;
         let permit = self.long_query()?;
         let state = self.reads.linearizable().await?;
         let header = {
@@ -74,20 +82,23 @@ impl Metad {
                 time_ms: state.time_ms,
                 cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?.0,
                 state,
+                ..SegmentHeader::default()
             }
         };
         if header.after > header.state.log_index {
             return Ok(None);
         }
-        let read = self.group.log_reader(header.state.log_index);
+        let lineage = lineage::get(&**state).map_err(unavailable)?;
+        let end = header.state.log_index + 1;
+        let read = self.group.log_reader();
         let encode = move || {
             let _permit = permit;
-            let segment = Segment::collect(header, read).map_err(unavailable)?;
-            segment
-                .as_ref()
-                .map(Segment::encode)
-                .transpose()
-                .map_err(unavailable)
+            let Some(mut segment) = Segment::collect(header, |first| read(first..end))? else {
+                return Ok(None);
+            };
+            segment.header.history_before = mark(&lineage, segment.header.after, &read)?;
+            segment.header.history_at_end = mark(&lineage, segment.last(), &read)?;
+            segment.encode().map(Some).map_err(unavailable)
         };
         offload(true, encode).await?
     }
@@ -95,6 +106,21 @@ impl Metad {
     fn backup_ca(&self) -> Option<[u8; 32]> {
         self.issuing().map(|issuing| issuing.ca.fingerprint().0)
     }
+}
+
+fn mark(
+    lineage: &LineageRow,
+    index: u64,
+    read: &impl Fn(Range<u64>) -> Result<Vec<Bytes>, Error>,
+) -> Result<HistoryMark, Error> {
+    Ok(HistoryMark {
+        leadership: lineage
+            .position(index)
+            .map(|at| format!("{:016x}", at.leadership)),
+        entry: read(index..index + 1)?
+            .first()
+            .map(|entry| blake3::hash(entry).to_string()),
+    })
 }
 
 fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, MetadError> {

@@ -9,9 +9,11 @@
 //! When the metadata disk is nearly full, commands that add data are rejected and the others proceed.
 
 use super::batch_cache::BatchRowCache;
+use super::witnesses::reads_objects;
 use super::{gateway_vendors, unavailable};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
+use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use bytes::Bytes;
@@ -210,6 +212,7 @@ impl Metad {
             self.admit_data()?;
         }
         self.leading().await?;
+        self.check_history().await?;
         let (index, reply) = self
             .proposer
             .propose_indexed(&Command::InSession {
@@ -240,10 +243,13 @@ impl Metad {
         mut authorize: impl FnMut(SessionId) -> Result<(), MetadError>,
     ) -> Result<Vec<Result<SubmitResult, MetadError>>, MetadError> {
         self.leading().await?;
+        self.wait_for_witnesses().await?;
+        let history = self.reject_if_rolled_back();
         let SubmitManyRequest { commands } = request;
         let check = |command: &Bytes| match decode(command) {
             Ok(Command::InSession { session, command, .. }) => {
                 authorize(session)?;
+                history.clone()?;
                 match adds_data(&command) {
                     true => self.admit_data(),
                     false => Ok(()),
@@ -304,10 +310,23 @@ impl Metad {
             return Err(invalid("this is not an operator command"));
         }
         let leadership = self.leading().await?;
-        if matches!(command, Command::EndQuarantine { forced: false }) {
+        let Command::EndQuarantine { forced } = command else {
+            return Ok(self.propose(&command).await?);
+        };
+        if self.rollback().map_err(unavailable)?.is_some() {
+            return Err(invalid(
+                "nothing can be deleted, because the metadata was rolled back; see `ullage admin status`",
+            ));
+        }
+        if !forced {
             self.check_losses_are_known(&leadership)?;
         }
-        Ok(self.propose(&command).await?)
+        let closed = query::closed_leases(&self.stale().snapshot()).map_err(unavailable)?;
+        let reply = self.propose(&command).await?;
+        if reply == Reply::Done {
+            lock(&leadership.witnesses).released = closed;
+        }
+        Ok(reply)
     }
 
     /// Ends a session at its gateway's request.
@@ -327,6 +346,9 @@ impl Metad {
     /// # Errors
     /// Fails if the read cannot be confirmed or the store fails.
     pub async fn query(self: &Arc<Self>, query: Query) -> Result<QueryReply, MetadError> {
+        if reads_objects(&query) {
+            self.check_history().await?;
+        }
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
         let long = query.reads_many_rows();
@@ -354,15 +376,24 @@ impl Metad {
     /// # Errors
     /// Fails if the read cannot be confirmed.
     pub async fn query_many(&self, request: QueryManyRequest) -> Result<QueryManyReply, MetadError> {
+        if request.queries.iter().any(reads_objects) {
+            self.wait_for_witnesses().await?;
+        }
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
         let snapshot = state.snapshot();
         let rows = BatchRowCache::new(&snapshot);
+        let history = self.reject_if_rolled_back();
         let run = |query: &Query| match query.reads_many_rows() {
             true => Err(invalid(
                 "this query reads many rows and cannot be part of a batch",
             )),
-            false => ullage_model::query::evaluate(&rows, query).map_err(unavailable),
+            false => {
+                if reads_objects(query) {
+                    history.clone()?;
+                }
+                ullage_model::query::evaluate(&rows, query).map_err(unavailable)
+            }
         };
         let results = request.queries.iter().map(run).collect();
         Ok(QueryManyReply {

@@ -38,6 +38,7 @@ impl Metad {
     pub async fn reserve(&self, request: ReserveRequest) -> Result<SubmitReply, MetadError> {
         self.admit_data()?;
         let leadership = self.leading().await?;
+        self.check_history().await?;
         let mut recalled = RecallProgress::default();
         loop {
             let short = match self.choose_and_reserve(&leadership, &request).await? {

@@ -16,6 +16,7 @@ mod garbage_collection;
 mod history_expiry;
 mod ledgers;
 mod lifecycle;
+mod lineage;
 mod members;
 mod moves;
 mod reservations;
@@ -105,6 +106,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("past", Box::new(history_expiry::HistoryExpiry)),
         ("reservations", Box::<reservations::Reservations>::default()),
         ("members", Box::<members::Members>::default()),
+        ("lineage", Box::new(lineage::Lineage)),
         ("survey", Box::new(scans::ChunkScans)),
         ("moves", Box::<moves::MovePlanner>::default()),
         ("lifecycle", Box::<lifecycle::Lifecycle>::default()),
@@ -168,7 +170,11 @@ async fn current_leadership(metad: &Metad) -> Option<Arc<Leadership>> {
     match metad.leading().await {
         Ok(leadership) => return Some(leadership),
         Err(Error::NotLeader { .. }) => match metad.publish().await {
-            Ok(()) => {}
+            Ok(()) => {
+                if let Err(error) = metad.poll_witnessed().await {
+                    tracing::debug!(%error, "cannot query whether the leader has checked its history; retrying");
+                }
+            }
             Err(error @ Error::Members { .. }) => {
                 tracing::warn!(%error, "cannot publish this node's member record");
             }

@@ -14,7 +14,7 @@
 
 use crate::cluster_time::WallTime;
 use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};
-use crate::fat::{cluster, keys, query, session};
+use crate::fat::{cluster, keys, lineage, query, session};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
 use crate::rejection::{ClusterReason, ClusterState};
 use crate::reply::Reply;
@@ -74,7 +74,7 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, Sto
         cluster_time: query::cluster_time(rows)?,
     };
     let mut step = Step::new(rows, at, cluster.format_level);
-    for prefix in [keys::MEMBERS, keys::INVITES] {
+    for prefix in [keys::MEMBERS, keys::INVITES, lineage::PREFIX] {
         for key in keys_of(&step, prefix)? {
             step.delete(Column::System, key);
         }

@@ -63,6 +63,7 @@ pub mod history;
 pub mod invite;
 pub mod keys;
 pub mod ledger;
+pub mod lineage;
 pub mod lost_after;
 pub mod member;
 pub mod move_controls;

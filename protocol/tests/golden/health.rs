@@ -8,7 +8,7 @@ use ullage_model::fat::query::ClosedLeases;
 use ullage_model::health::{Code, Finding, HealthReport, Subject, Unreadable};
 use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
-use ullage_protocol::agent::{Heartbeat7, Heartbeat5, HeartbeatReply7, HeartbeatReply5};
+use ullage_protocol::agent::{Heartbeat5, Heartbeat7, HeartbeatReply, HeartbeatReply5, HeartbeatReply7};
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
 use ullage_protocol::link::{LinkReport, SendProgress};
 use ullage_protocol::outbound::GatewayPorts;
@@ -155,6 +155,12 @@ fn heartbeat_reply() {
     check("health", &old);
     check("health", &new);
     assert_eq!(decode::<HeartbeatReply5>(&encode_at(&new, 6)).unwrap(), old);
+    let witnessed = HeartbeatReply {
+        witness: super::witness::orders(),
+        ..new.clone().into()
+    };
+    check("witness", &witnessed);
+    assert_eq!(decode::<HeartbeatReply7>(&encode_at(&witnessed, 7)).unwrap(), new);
 }
 
 #[test]

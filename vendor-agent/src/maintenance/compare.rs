@@ -2,10 +2,9 @@
 //! IDs. A range that differs is halved until the metadata service can list its copies, so only the differing
 //! ranges are transferred.
 //!
-//! A copy that the FAT lists but this vendor does not have is reported lost. For a copy that is stored here
-//! but not listed, the metadata service decides whether it is deleted, as it does after a lease closes. The
-//! vendor never deletes a copy on the basis of its own view. Undecided copies from an earlier epoch are
-//! counted as quarantined and, if they are complete, offered to the metadata service.
+//! A copy that the FAT lists but this vendor does not have is reported lost. A copy that is stored here but not
+//! listed is quarantined until the operator allows its deletion: its lease has been reconciled, so it may once
+//! have been committed. Complete copies from an earlier epoch are offered to the metadata service.
 //!
 //! Digests cover only closed leases, because new copies can arrive under an open lease at any time. For open
 //! leases, the vendor only checks that the copies in the FAT exist. The comparison stops while a device is
@@ -56,7 +55,7 @@ pub struct ComparisonSummary {
     pub missing: u64,
     /// Copies that were deleted because nothing refers to them.
     pub deleted: u64,
-    /// Unreferenced copies that are kept because they are from an earlier epoch.
+    /// Unreferenced copies that are kept until the operator allows their deletion.
     pub quarantined: u64,
 }
 
@@ -298,8 +297,8 @@ impl Comparer {
         Ok(())
     }
 
-    /// Deletes those of `copies` that the metadata service confirms to be unreferenced, and counts those that
-    /// are quarantined.
+    /// Deletes those of `copies` that are unreferenced and that the operator has released, and counts those
+    /// that are quarantined.
     async fn delete_unreferenced(
         &self,
         copies: &[CopyId],
@@ -313,18 +312,24 @@ impl Comparer {
                 .zip(self.quarantine.fetch_verdicts(copies.to_vec()).await?)
             {
                 match verdict {
-                    CopyVerdict::Delete => gone.push(*copy),
-                    CopyVerdict::Undecided if self.quarantine.applies_to(*copy) => {
+                    CopyVerdict::Delete if self.quarantine.is_released(*copy) => gone.push(*copy),
+                    CopyVerdict::Delete | CopyVerdict::Undecided => {
                         let known = self.storage.find(*copy).await?;
+                        // A deletion order may have been carried out since the copy was listed.
+                        let Some(entry) = known.filter(|entry| !entry.pieces.is_empty()) else {
+                            continue;
+                        };
                         findings.totals.copies += 1;
-                        for (_, piece) in known.iter().flat_map(|entry| &entry.pieces) {
+                        for (_, piece) in &entry.pieces {
                             *findings.totals.bytes.entry(piece.device).or_default() += u64::from(piece.bytes);
                         }
-                        if known.is_some_and(|entry| entry.is_complete()) {
+                        if !self.quarantine.applies_to(*copy) {
+                            findings.totals.unknown += 1;
+                        } else if entry.is_complete() {
                             findings.complete.insert(*copy);
                         }
                     }
-                    CopyVerdict::Undecided | CopyVerdict::Keep => {}
+                    CopyVerdict::Keep => {}
                 }
             }
             if !gone.is_empty() {

@@ -4,6 +4,7 @@
 //! last write has ended, the lease is reconciled: the metadata service decides for each copy whether it is
 //! kept or deleted. Only then is the closure confirmed to the leader. An undecided copy delays the
 //! confirmation until the leader repeats its order, unless the copy is quarantined.
+//! A deletion that is [delayed](super::leftovers) does not.
 //!
 //! The vendor becomes ready after the first reconciliation. It also becomes ready if only device errors
 //! prevent that, because the closed leases are known in memory.
@@ -122,6 +123,7 @@ impl LeaseCloser {
             .unevaluated()
             .into_iter()
             .filter(|lease| self.leases.is_closed(*lease))
+            .filter(|lease| !lock(&self.quarantine.leftovers).is_held(*lease))
             .collect();
         if any_ordered || !known.is_empty() {
             self.persist_closed().await?;
@@ -185,6 +187,8 @@ impl LeaseCloser {
         let arrivals = self.storage.fat.arrivals(lease);
         let mut reconciled = true;
         let mut after = None;
+        let mut held_bytes = 0;
+        let leadership = lock(&self.quarantine.leftovers).leadership;
         loop {
             let page = self.storage.list_lease(lease, after, COPIES_PER_BATCH).await?;
             let Some(last) = page.last() else { break };
@@ -194,17 +198,27 @@ impl LeaseCloser {
                 .filter(|entry| entry.kept.is_empty() && !entry.pieces.is_empty())
                 .collect();
             if !unevaluated.is_empty() {
-                reconciled &= self.evaluate(&unevaluated).await?;
+                reconciled &= self.evaluate(&unevaluated, &mut held_bytes).await?;
             }
         }
-        if reconciled {
+        if held_bytes > 0 {
+            let mut leftovers = lock(&self.quarantine.leftovers);
+            // Otherwise the next round must evaluate the lease again.
+            if reconciled && leftovers.leadership == leadership {
+                leftovers.hold(lease, held_bytes);
+            }
+        } else if reconciled {
             let reconciling = move |storage: &Storage| storage.fat.mark_evaluated(lease, arrivals);
             reconciled = self.storage.blocking(reconciling).await??;
+            if reconciled {
+                lock(&self.quarantine.leftovers).forget(lease);
+            }
         }
         Ok(reconciled)
     }
 
-    async fn evaluate(&self, entries: &[&CopyEntry]) -> Result<bool, AgentError> {
+    /// Evaluates copies of one lease, and adds the size of those whose deletion is delayed to `held_bytes`.
+    async fn evaluate(&self, entries: &[&CopyEntry], held_bytes: &mut u64) -> Result<bool, AgentError> {
         let verdicts = self
             .quarantine
             .fetch_verdicts(entries.iter().map(|entry| entry.copy).collect())
@@ -215,7 +229,7 @@ impl LeaseCloser {
         let writable = self.storage.devices.writable();
         for (entry, verdict) in entries.iter().zip(verdicts) {
             match verdict {
-                CopyVerdict::Delete => erase.push(entry.copy),
+                CopyVerdict::Delete => erase.push(*entry),
                 CopyVerdict::Keep => {
                     let piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
                     // On a device that is not writable, the marker is written later. It only saves a query.
@@ -235,8 +249,14 @@ impl LeaseCloser {
                 CopyVerdict::Undecided => decided = false,
             }
         }
-        if !erase.is_empty() {
-            delete::delete_copies(&self.storage, erase).await?;
+        if let Some(copy) = erase.first().map(|entry| entry.copy) {
+            if self.quarantine.is_released(copy) || self.quarantine.may_delete_leftovers(copy.lease).await? {
+                let copies = erase.iter().map(|entry| entry.copy).collect();
+                delete::delete_copies(&self.storage, copies).await?;
+            } else {
+                let pieces = erase.iter().flat_map(|entry| &entry.pieces);
+                *held_bytes += pieces.map(|(_, piece)| u64::from(piece.bytes)).sum::<u64>();
+            }
         }
         let mut waiting = Vec::new();
         for (marker_device, copies) in keep {

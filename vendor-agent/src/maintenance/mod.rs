@@ -7,6 +7,7 @@ mod audits;
 pub(crate) mod compare;
 mod deletion;
 mod lease_closing;
+mod leftovers;
 mod lost_devices;
 mod offering;
 mod offload;
@@ -76,6 +77,8 @@ impl Maintenance {
         let orders = Arc::new(Orders::new(metrics.deletion_backlog.clone()));
         let quarantine = Arc::new(Quarantine {
             totals: Shared::default(),
+            leftovers: Shared::default(),
+            responses: Default::default(),
             ends: AtomicU16::new(0),
             lost_chunks: AtomicU64::new(0),
             recount_requested: Notify::new(),
@@ -127,6 +130,7 @@ impl Maintenance {
                 report,
             ),
             lost_devices: LostDevices {
+                state: Shared::default(),
                 storage: Arc::clone(storage),
                 membership: Arc::clone(membership),
                 reader: Arc::clone(reader),

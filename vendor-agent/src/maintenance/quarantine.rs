@@ -2,7 +2,11 @@
 //! restored, or recovered without a majority of its nodes, such a copy may be all that is left of recently
 //! written data. It is therefore kept and counted, and its space is not offered, until the metadata service
 //! allows its deletion.
+//!
+//! The same holds for an *unknown* copy: one from the current epoch that the FAT once listed. The FAT drops a
+//! copy only after this vendor has deleted it, so either the metadata or a device has been rolled back.
 
+use super::leftovers::Leftovers;
 use crate::environment::MetadClient;
 use crate::error::AgentError;
 use crate::membership::Membership;
@@ -12,11 +16,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicU16, AtomicU64};
-use tokio::sync::Notify;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::fat::rows::DeviceReport;
-use ullage_model::ids::{CopyId, DeviceId, Epoch};
+use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId};
 use ullage_protocol::repair::QuarantineUsage;
+use ullage_protocol::witness::{WitnessOrders, WitnessReport};
+
+/// How long a deletion waits for the heartbeat that confirms its verdict.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The quarantined copies and their bytes per device, as last counted.
 #[derive(Clone, Debug, Default)]
@@ -24,6 +33,8 @@ pub(crate) struct QuarantineTotals {
     /// The epoch in which the count began.
     pub(crate) epoch: Epoch,
     pub(crate) copies: u64,
+    /// How many of `copies` are from the current epoch.
+    pub(crate) unknown: u64,
     pub(crate) bytes: BTreeMap<DeviceId, u64>,
 }
 
@@ -39,6 +50,9 @@ impl QuarantineTotals {
 /// The quarantined copies, and the queries that decide whether a copy is kept.
 pub(crate) struct Quarantine {
     pub(super) totals: Shared<QuarantineTotals>,
+    pub(super) leftovers: Shared<Leftovers>,
+    /// Changes with every heartbeat response.
+    pub(super) responses: watch::Sender<()>,
     /// Copies from epochs before this one may be deleted.
     pub(super) ends: AtomicU16,
     /// The number of lost chunks in the last heartbeat response.
@@ -52,6 +66,58 @@ pub(crate) struct Quarantine {
 }
 
 impl Quarantine {
+    /// Applies a heartbeat response, and returns whether closed leases must be reconciled again.
+    pub(crate) fn follow(&self, orders: &WitnessOrders, unevaluated: impl FnOnce() -> Vec<LeaseId>) -> bool {
+        let has_unknown = lock(&self.totals).unknown > 0;
+        let mut leftovers = lock(&self.leftovers);
+        if has_unknown && leftovers.released != orders.released {
+            self.recount();
+        }
+        let is_new = leftovers.follow(orders, unevaluated);
+        self.responses.send_replace(());
+        is_new || leftovers.is_any_due()
+    }
+
+    /// Returns the report for a heartbeat, and notes whether `devices` are short of space.
+    pub(crate) fn witness_report(&self, devices: &[DeviceReport]) -> WitnessReport {
+        let unknown_copies = lock(&self.totals).unknown;
+        let mut leftovers = lock(&self.leftovers);
+        leftovers.set_space(devices);
+        WitnessReport {
+            is_present: true,
+            seen: self.membership.witness.seen(),
+            unknown_copies,
+            leftover_bytes: leftovers.held_bytes(),
+        }
+    }
+
+    /// Whether the operator has allowed the deletion of `copy`, which has the verdict `Delete`. A copy from an
+    /// earlier epoch gets that verdict only after the operator has ended the quarantine.
+    pub(super) fn is_released(&self, copy: CopyId) -> bool {
+        let leftovers = lock(&self.leftovers);
+        !leftovers.is_suspended && (self.applies_to(copy) || leftovers.released.is_closed(copy.lease))
+    }
+
+    /// Whether the copies under `lease` that have just got the verdict `Delete` may be deleted now.
+    ///
+    /// # Errors
+    /// If heartbeats get no response.
+    pub(super) async fn may_delete_leftovers(&self, lease: LeaseId) -> Result<bool, AgentError> {
+        let may_delete = || !lock(&self.leftovers).must_wait(lease);
+        if may_delete() && lock(&self.leftovers).leadership.is_some() {
+            // The verdict may be from a new leadership. The first response may still be older than the verdict.
+            let mut responses = self.responses.subscribe();
+            for _ in 0..2 {
+                self.report.notify_one();
+                let response = tokio::time::timeout(CONFIRMATION_TIMEOUT, responses.changed()).await;
+                if !matches!(response, Ok(Ok(()))) {
+                    return Err(AgentError::Metad("heartbeats get no response".to_owned()));
+                }
+            }
+        }
+        Ok(may_delete())
+    }
+
     /// Starts a comparison with the FAT, which counts the quarantined copies.
     pub(crate) fn recount(&self) {
         self.recount_requested.notify_one();

@@ -12,6 +12,7 @@ pub(crate) mod readmission;
 mod removal;
 pub(crate) mod renewal;
 mod shutdown_approval;
+mod witness;
 
 use crate::environment::MonotonicClock;
 use crate::error::AgentError;
@@ -27,6 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
 use ullage_protocol::chunk::ChunkRejection;
+use witness::Witness;
 
 pub(crate) struct Membership {
     storage: Arc<Storage>,
@@ -42,6 +44,7 @@ pub(crate) struct Membership {
     pub(crate) shutdown_approval: ApprovalState,
     pub(crate) findings: Findings,
     pub(crate) services: KnownServices,
+    pub(crate) witness: Witness,
 }
 
 impl Membership {
@@ -54,6 +57,7 @@ impl Membership {
         let identity = lock(&storage.data_dir).identity()?;
         let incarnation = lock(&storage.data_dir).incarnation();
         Ok(Self {
+            witness: Witness::load(Arc::clone(&storage)),
             storage,
             name,
             identity: Shared::new(identity),

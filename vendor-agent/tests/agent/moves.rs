@@ -181,7 +181,8 @@ async fn local_fat_is_reconciled_with_the_fat() {
         state.referenced.insert(missing);
     });
     let differs = running.agent.compare_once().await.unwrap().unwrap();
-    assert_eq!((differs.copies, differs.missing, differs.deleted), (38, 1, 1));
+    assert_eq!((differs.copies, differs.missing, differs.deleted), (38, 1, 0));
+    assert_eq!(differs.quarantined, 2);
     metad
         .until("the missing copy is reported", |state| {
             state.damaged.contains(&missing)
@@ -196,7 +197,7 @@ async fn local_fat_is_reconciled_with_the_fat() {
         .filter(|local| !local.erased)
         .map(|local| local.copy)
         .collect();
-    assert!(!stored_ids.contains(&gone) && stored_ids.contains(&undecided));
+    assert!(stored_ids.contains(&gone) && stored_ids.contains(&undecided));
     assert_eq!(
         metad.with(|state| state.evaluated.iter().filter(|copy| **copy == names[5]).count()),
         1,

@@ -6,6 +6,9 @@
 //!
 //! The place is the only persistent state. At the start, and whenever the log does not continue where it left off, the follower
 //! lists the place to find the end of the newest chain. If that chain cannot be continued, it stores the log from its current end.
+//!
+//! If the cluster's metadata was rolled back, its log reuses stored indexes for other entries. The follower then writes and deletes
+//! nothing until a restore or recovery starts a new timeline, because the place may have the only copy of the lost writes.
 
 use super::Backup;
 use super::download::Download;
@@ -28,7 +31,7 @@ use ullage_admin_api::Request as _;
 use ullage_admin_api::backups::{
     BackupProgress, CompletedBackup, GetBackupLog, RecordBackup, RecordBackupProgress,
 };
-use ullage_metad::backup::{BackupError, LOG_TARGET, Segment};
+use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, Segment};
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
 /// Leaves time for a retry within the promised lag of 10 seconds.
@@ -61,6 +64,14 @@ struct StoredLog {
     read_ms: u64,
 }
 
+enum ChainEnd {
+    Continues(HistoryMark),
+    /// Damage, another key or a gap in the log makes a new full backup necessary.
+    Broken(String),
+    /// The chain has entries that the cluster has lost.
+    RolledBack,
+}
+
 struct Follower<'a> {
     client: &'a Client,
     options: &'a Backup,
@@ -70,7 +81,11 @@ struct Follower<'a> {
     place: Place,
     /// `None` while the follower has to find out where to continue.
     log: Cell<Option<StoredLog>>,
+    /// Identifies the history at the last entry of `log`.
+    history: RefCell<HistoryMark>,
     newest_full: Cell<Option<ChainFile>>,
+    /// Identifies the history at the last full backup that this process has taken.
+    full_history: RefCell<HistoryMark>,
     presence_checked: Cell<Instant>,
     /// The stored segments that are, or may become, the first or last after the base. Oldest first.
     segments: RefCell<Vec<ChainFile>>,
@@ -92,7 +107,9 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
         },
         place: Place::new(options.target(), IDLE_TIMEOUT)?,
         log: Cell::new(None),
+        history: RefCell::default(),
         newest_full: Cell::new(None),
+        full_history: RefCell::default(),
         presence_checked: Cell::new(Instant::now()),
         segments: RefCell::default(),
         restorable_ms: Cell::new(0),
@@ -146,7 +163,7 @@ impl Follower<'_> {
 
     /// Returns the interval from this poll to the next.
     async fn store_next_segment(&self, mut log: StoredLog) -> anyhow::Result<Duration> {
-        let next = self.read_after(log.timeline, log.last).await?;
+        let next = self.read_next(log).await?;
         let (Some((segment, encoded)), false) = (next, self.has_lost_base().await?) else {
             self.log.set(None);
             return Ok(RETRY_DELAY);
@@ -156,6 +173,7 @@ impl Follower<'_> {
             self.write_segment(file, &encoded).await?;
             self.segments.borrow_mut().push(file);
             log.last = segment.last();
+            self.history.replace(segment.header.history_at_end.clone());
         }
         log.read_ms = segment.header.state.time_ms;
         self.log.set(Some(log));
@@ -171,6 +189,21 @@ impl Follower<'_> {
         } else {
             Duration::ZERO
         })
+    }
+
+    /// Returns `None` unless the cluster's log continues both the stored log and the newest full backup.
+    async fn read_next(&self, log: StoredLog) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+        let stored = self.history.borrow().clone();
+        let next = self.read_after(log.timeline, log.last).await?;
+        // An idle cluster's log is not stored, so a full backup can be ahead of it.
+        if let Some(full) = self.base().filter(|full| full.last > log.last) {
+            let stored = self.full_history.borrow().clone();
+            let after_full = self.read_after(log.timeline, full.last).await?;
+            if after_full.is_none_or(|(segment, _)| stored.contradicts(&segment.header.history_before)) {
+                return Ok(None);
+            }
+        }
+        Ok(next.filter(|(segment, _)| !stored.contradicts(&segment.header.history_before)))
     }
 
     async fn report_progress(&self) -> anyhow::Result<()> {
@@ -258,22 +291,35 @@ impl Follower<'_> {
             last: end.last(),
             read_ms: end.header.time_ms,
         };
+        let mut history = end.header.history_at_end;
         let (mut base, mut segments, mut restorable_ms) = (None, Vec::new(), 0);
         if let Some(full) = catalog.newest_full(timeline, u64::MAX) {
             segments = catalog.segments_after(full, u64::MAX).0;
             let last_segment = segments.last().copied();
             restorable_ms = last_segment.unwrap_or(full).time_ms;
-            match self.obstacle(full, last_segment).await? {
-                None => {
+            match self.check_chain(full, last_segment).await? {
+                ChainEnd::Continues(stored) => {
+                    history = stored;
                     (base, log.after, log.last) = (Some(full), full.last, last_segment.unwrap_or(full).last)
                 }
-                Some(reason) => {
+                ChainEnd::RolledBack => {
+                    self.restorable_ms.set(restorable_ms);
+                    self.full_backup_failed.set(true);
+                    self.report_progress().await?;
+                    bail!(
+                        "the cluster's metadata was rolled back: {} has writes that the cluster has lost, and is left unchanged. \
+                         Restore it, or accept the loss; see docs/operating/metadata-rollback.md",
+                        self.place
+                    );
+                }
+                ChainEnd::Broken(reason) => {
                     tracing::warn!(target: LOG_TARGET, reason, "the backup cannot be continued, and needs a new full backup")
                 }
             }
         }
         tracing::info!(target: LOG_TARGET, place = %self.place, log_index = log.last, "following the log");
         self.newest_full.set(base);
+        self.history.replace(history);
         self.segments.replace(segments);
         self.restorable_ms.set(restorable_ms);
         self.log.set(Some(log));
@@ -299,31 +345,42 @@ impl Follower<'_> {
         }
     }
 
-    /// Returns why the chain with these two ends cannot be continued: damage, another key, or a gap in the log.
-    async fn obstacle(
+    /// Returns whether the chain with these two ends can be continued.
+    async fn check_chain(
         &self,
         full: ChainFile,
         last_segment: Option<ChainFile>,
-    ) -> anyhow::Result<Option<String>> {
+    ) -> anyhow::Result<ChainEnd> {
+        let last = last_segment.unwrap_or(full).last;
+        // This is read after the listing, because another process may be writing to the same place.
+        if let Some((end, _)) = self.read_log(None).await?
+            && Timeline::of(&end.header.state)? == full.timeline
+            && end.last() < last
+        {
+            return Ok(ChainEnd::RolledBack);
+        }
+        let mut stored = HistoryMark::default();
         for file in std::iter::once(full).chain(last_segment) {
             let files = self.files.clone();
             let check = move || match file.first {
-                None => files.full(&file.to_string()).map(drop),
-                Some(_) => files.segment(file).map(drop),
+                None => files
+                    .full(&file.to_string())
+                    .map(|chain| chain.full.header().history.clone()),
+                Some(_) => files.segment(file).map(|segment| segment.header.history_at_end),
             };
             match tokio::task::spawn_blocking(check).await? {
-                Ok(()) => {}
+                Ok(history) => stored = history,
                 Err(BackupError::Io(error)) if error.kind() != ErrorKind::InvalidData => {
                     bail!("cannot read {file}: {error}")
                 }
-                Err(error) => return Ok(Some(format!("{file}: {error}"))),
+                Err(error) => return Ok(ChainEnd::Broken(format!("{file}: {error}"))),
             }
         }
-        let last = last_segment.unwrap_or(full).last;
-        let next = self.read_after(full.timeline, last).await?;
-        Ok(next
-            .is_none()
-            .then(|| format!("the cluster has purged the log entries after {last}")))
+        Ok(match self.read_after(full.timeline, last).await? {
+            None => ChainEnd::Broken(format!("the cluster has purged the log entries after {last}")),
+            Some((next, _)) if stored.contradicts(&next.header.history_before) => ChainEnd::RolledBack,
+            Some(_) => ChainEnd::Continues(stored),
+        })
     }
 
     /// Returns `None` if the cluster has purged the entries, or is on another timeline.
@@ -399,6 +456,15 @@ impl Follower<'_> {
             file.timeline == timeline,
             "the cluster has just been restored or replaced, or a metadata node runs a release without --follow and must be upgraded"
         );
+        // The loop that stores the log may not have noticed a rollback yet.
+        let log = self.log.get().context("the stored log does not continue")?;
+        let stored = self.history.borrow().clone();
+        let is_same_history = match self.read_after(timeline, log.last).await? {
+            Some((next, _)) => !stored.contradicts(&next.header.history_before),
+            None => file.last >= log.last,
+        };
+        ensure!(is_same_history, "the cluster's metadata was rolled back");
+        let history = incoming.header.history.clone();
         let mut destination = self
             .place
             .create(&file.to_string(), self.options.part_size)
@@ -412,6 +478,7 @@ impl Follower<'_> {
         let (backup, bytes) = saved?;
         tracing::info!(target: LOG_TARGET, backup, bytes, "full backup complete");
         self.newest_full.set(Some(file));
+        self.full_history.replace(history);
         let body = CompletedBackup {
             time_ms: file.time_ms,
         };

@@ -20,10 +20,12 @@ use openraft::alias::WriteResponderOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use openraft::raft::ClientWriteResult;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
+use ullage_model::fat::lineage::RollbackRow;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 
 /// How long a shutdown waits for openraft's tasks to drop their database handles.
@@ -77,12 +79,12 @@ impl Group {
         log.map_or(Ok(Stalls::default()), |log| log.write_stalls())
     }
 
-    /// Returns a function that reads some log entries from a given index up to `applied`, or none if they are purged. It blocks.
-    pub(crate) fn log_reader(&self, applied: u64) -> impl Fn(u64) -> Result<Vec<Bytes>, Error> + use<> {
+    /// Returns a function that reads the first entries of a range of applied indexes, or none if they are purged. It blocks.
+    pub(crate) fn log_reader(&self) -> impl Fn(Range<u64>) -> Result<Vec<Bytes>, Error> + use<> {
         let log = Weak::clone(&self.log);
-        move |first| {
+        move |range| {
             let log = log.upgrade().ok_or_else(|| stopped("the log is closed"))?;
-            super::backup_log::read(&log, first..applied + 1)
+            super::backup_log::read(&log, range)
         }
     }
 
@@ -210,6 +212,16 @@ impl Group {
     #[must_use]
     pub fn leader_term(&self) -> Option<u64> {
         self.core.term_led()
+    }
+
+    pub(crate) async fn current_term(&self) -> Result<u64, Error> {
+        self.core.inspect(|state| state.vote_ref().leader_id.term).await
+    }
+
+    /// Returns the evidence if this node, as the leader, found that it lacks another member's committed entries.
+    #[must_use]
+    pub fn rollback(&self) -> Option<RollbackRow> {
+        self.core.link.as_ref()?.divergence.rollback()
     }
 
     /// Whether this node is the leader and the only voter. If so, it has applied every acknowledged write.

@@ -9,4 +9,5 @@ mod network;
 mod node;
 mod quarantine;
 mod replication;
+mod rollback;
 mod snapshots;

@@ -5,13 +5,14 @@
 //!
 //! | file | contents |
 //! |---|---|
-//! | `ullage-vendor-agent` | marker: JSON with `format`; `cluster` and `vendor` once registered; the incarnation to follow after a restore (`epoch`, `founded`) |
+//! | `ullage-vendor-agent` | marker: JSON with `format`; `cluster` and `vendor` once registered; the incarnation to follow after a restore (`epoch`, `founded`); a `checksum` of these and the key |
 //! | `key` | the vendor's Ed25519 secret key, 32 bytes as hex, mode 0600 |
 //! | `credentials` | JSON, mode 0600: the vendor's TLS credentials, see [`StoredCredentials`] |
 //! | `devices` | JSON: the last known path of each device, ordered by id |
 //! | `lost` | JSON: ids of the devices whose copies were reported lost and have not been reported found since |
 //! | `scrubs` | JSON: each device's unfinished scrub and the date of its last one, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
+//! | `witness` | JSON: the last position in the metadata's history that a leader has signed |
 //! | `show` | socket, mode 0600, on which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent is running |
 //! | `index/` | the local FAT's index; may be deleted while no agent is running |
@@ -19,7 +20,10 @@
 //! Every file is replaced atomically and durably ([`super::files`]).
 
 use super::credentials::{CredentialsFile, StoredCredentials};
-use super::files::{create_directories, hex_of, read_json, replace, sync_directory, write_json};
+use super::files::{
+    create_directories, damaged, hex_of, read_essential, read_json, read_or_rebuild, replace, sync_directory,
+    write_json,
+};
 use super::key_copy::Identity;
 use crate::error::AgentError;
 use ed25519_dalek::SigningKey;
@@ -32,6 +36,7 @@ use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use ullage_model::ids::{ClusterId, ClusterIncarnation, DeviceId, Epoch, VendorId};
 use ullage_model::limits::DEVICES_PER_VENDOR;
+use ullage_protocol::witness::SignedPosition;
 
 /// The format level that this build writes. Higher levels are rejected.
 pub const FORMAT: u32 = 1;
@@ -44,7 +49,14 @@ const DEVICES: &str = "devices";
 const LOST: &str = "lost";
 const SCRUBS: &str = "scrubs";
 const TRAFFIC: &str = "traffic";
+const WITNESS: &str = "witness";
 const INDEX: &str = "index";
+/// The next step when a file with the vendor's identity is damaged.
+const RECOVER_IDENTITY: &str = "Move the directory with this file aside and start again: the vendor then recovers \
+    its identity and its copies from its devices";
+/// The next step when a device's marker is damaged.
+const RECOVER_MARKER: &str = "Restart the vendor, which restores the marker if the device has a copy of it. \
+    Otherwise correct the file, or remove the device from the settings";
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct AgentMarker {
@@ -57,6 +69,24 @@ struct AgentMarker {
     epoch: u16,
     #[serde(default)]
     founded: u64,
+    /// See [`AgentMarker::checksum_with`]. Absent before registration, and if an earlier release wrote the file.
+    #[serde(default)]
+    checksum: Option<u32>,
+}
+
+impl AgentMarker {
+    /// Returns a checksum of the identity, in which a flipped bit would otherwise yield another valid value.
+    fn checksum_with(&self, key: &SigningKey) -> Option<u32> {
+        let public_key = hex_of(key.verifying_key().as_bytes());
+        let text = format!(
+            "{} {} {} {} {public_key}",
+            self.cluster.as_ref()?,
+            self.vendor?,
+            self.epoch,
+            self.founded
+        );
+        Some(super::record::crc32c(text.as_bytes()))
+    }
 }
 
 /// The contents of a device's marker file.
@@ -75,6 +105,8 @@ pub struct DataDir {
     marker: AgentMarker,
     key: SigningKey,
     devices: Vec<PathBuf>,
+    /// The lowest id that a new device may get. See [`DataDir::reserve_device_ids`].
+    first_unused_id: usize,
     lost: BTreeSet<DeviceId>,
     _lock: Lock,
 }
@@ -101,21 +133,33 @@ impl DataDir {
         if !marker_path.exists() && !is_fresh(path)? {
             return Err(AgentError::Foreign {
                 path: path.to_owned(),
-                reason: format!("it is not empty and has no {AGENT_MARKER} marker file"),
+                reason: format!(
+                    "it is not empty and has no {AGENT_MARKER} marker file. If it is this vendor's data \
+                     directory, move it aside and start again: the vendor then recovers from its devices"
+                ),
             });
         }
-        if let Some(marker) = read_json::<AgentMarker>(&marker_path)? {
+        if let Some(marker) = read_essential::<AgentMarker>(&marker_path, RECOVER_IDENTITY)? {
             check_format(path, marker.format)?;
         }
         let lock = take_lock(path)?;
         let marker = read_json::<AgentMarker>(&marker_path)?;
         let is_bound = marker.as_ref().is_some_and(|marker| marker.vendor.is_some());
         let key_path = path.join(KEY);
-        let existing_key = match std::fs::read_to_string(&key_path) {
-            Ok(text) => Some(parse_key(&key_path, &text)?),
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !is_bound => None,
-            Err(error) => return Err(AgentError::file("read", key_path)(error)),
-        };
+        let existing_key = read_key(&key_path)?;
+        if is_bound && existing_key.is_none() {
+            return Err(damaged(&key_path, "the file is missing", RECOVER_IDENTITY));
+        }
+        if let (Some(marker), Some(key)) = (&marker, &existing_key)
+            && marker.checksum.is_some()
+            && marker.checksum != marker.checksum_with(key)
+        {
+            let cause = format!(
+                "its checksum does not match its contents and {}",
+                key_path.display()
+            );
+            return Err(damaged(&marker_path, &cause, RECOVER_IDENTITY));
+        }
         let key = match existing_key {
             Some(key) if is_bound => key,
             existing_key => {
@@ -135,18 +179,22 @@ impl DataDir {
                     vendor: None,
                     epoch: 0,
                     founded: 0,
+                    checksum: None,
                 };
                 write_json(&marker_path, &marker)?;
                 marker
             }
         };
-        let devices = read_json(&path.join(DEVICES))?.unwrap_or_default();
-        let lost = read_json(&path.join(LOST))?.unwrap_or_default();
+        let devices: Vec<PathBuf> = read_or_rebuild(&path.join(DEVICES), Vec::new())?.unwrap_or_default();
+        // Any device may have been reported lost, so all of them are verified and reported as found.
+        let all: BTreeSet<DeviceId> = (0..).map(DeviceId).take(devices.len()).collect();
+        let lost = read_or_rebuild(&path.join(LOST), all)?.unwrap_or_default();
         Ok(Self {
             path: path.to_owned(),
             marker,
             key,
             devices,
+            first_unused_id: 0,
             lost,
             _lock: lock,
         })
@@ -232,6 +280,7 @@ impl DataDir {
     fn write_binding(&mut self, cluster: ClusterId, vendor: VendorId) -> Result<(), AgentError> {
         self.marker.cluster = Some(cluster.to_string());
         self.marker.vendor = Some(vendor.0);
+        self.marker.checksum = self.marker.checksum_with(&self.key);
         write_json(&self.path.join(AGENT_MARKER), &self.marker)
     }
 
@@ -246,14 +295,24 @@ impl DataDir {
 
     /// Durably records the incarnation to follow from now on.
     pub(crate) fn save_incarnation(&mut self, incarnation: ClusterIncarnation) -> Result<(), AgentError> {
-        let updated = AgentMarker {
+        let mut updated = AgentMarker {
             epoch: incarnation.epoch.0,
             founded: incarnation.founded,
             ..self.marker.clone()
         };
+        updated.checksum = updated.checksum_with(&self.key);
         write_json(&self.path.join(AGENT_MARKER), &updated)?;
         self.marker = updated;
         Ok(())
+    }
+
+    /// Keeps new devices from getting any of `ids`, which a lost or outdated device list may lack.
+    pub(crate) fn reserve_device_ids(&mut self, ids: impl IntoIterator<Item = DeviceId>) {
+        let following = ids
+            .into_iter()
+            .map(|id| id.0 as usize + 1)
+            .filter(|next| *next <= DEVICES_PER_VENDOR);
+        self.first_unused_id = following.fold(self.first_unused_id, usize::max);
     }
 
     /// Returns the id of the device at `path`, and whether the device is new. The id comes from its `marker`,
@@ -261,7 +320,7 @@ impl DataDir {
     /// next unused one.
     ///
     /// # Errors
-    /// Fails if the marker's id is out of range.
+    /// Fails if the marker's id is out of range, or has changed to one that this vendor never assigned.
     pub fn device_id(
         &mut self,
         path: &Path,
@@ -278,6 +337,17 @@ impl DataDir {
                     reason: format!("the device id {} in its marker is out of range", marker.device),
                 });
             }
+            if let Some(known) = self.known_device(path).filter(|_| index >= self.devices.len()) {
+                let cause = format!(
+                    "it names the unknown {}, but this path was {known}",
+                    marker.device
+                );
+                let next_step = format!(
+                    "Correct the id, or delete {} if that list is out of date",
+                    self.path.join(DEVICES).display()
+                );
+                return Err(damaged(&path.join(DEVICE_MARKER), &cause, &next_step));
+            }
             while self.devices.len() <= index {
                 self.devices.push(PathBuf::new());
             }
@@ -287,7 +357,8 @@ impl DataDir {
         if let Some(id) = self.known_device(path) {
             return Ok((id, false));
         }
-        let index = self.devices.len();
+        let index = self.devices.len().max(self.first_unused_id);
+        self.devices.resize(index, PathBuf::new());
         self.devices.push(path.to_owned());
         Ok((DeviceId(u32::try_from(index).unwrap_or(u32::MAX)), true))
     }
@@ -303,7 +374,7 @@ impl DataDir {
     pub fn save_devices(&self) -> Result<(), AgentError> {
         let path = self.path.join(DEVICES);
         // A normal startup writes nothing, so that it succeeds on a full disk.
-        if read_json::<Vec<PathBuf>>(&path)?.as_ref() == Some(&self.devices) {
+        if read_json::<Vec<PathBuf>>(&path).is_ok_and(|saved| saved.as_ref() == Some(&self.devices)) {
             return Ok(());
         }
         write_json(&path, &self.devices)
@@ -323,7 +394,9 @@ impl DataDir {
     ) -> Result<(), AgentError> {
         let all: BTreeSet<DeviceId> = self.lost.union(lost).copied().collect();
         let all: BTreeSet<DeviceId> = all.difference(found).copied().collect();
-        write_json(&self.path.join(LOST), &all)?;
+        if all != self.lost {
+            write_json(&self.path.join(LOST), &all)?;
+        }
         self.lost = all;
         Ok(())
     }
@@ -348,6 +421,14 @@ impl DataDir {
         write_json(&self.path.join(TRAFFIC), usage)
     }
 
+    pub(crate) fn witness(&self) -> Result<Option<SignedPosition>, AgentError> {
+        read_json(&self.path.join(WITNESS))
+    }
+
+    pub(crate) fn save_witness(&self, seen: &SignedPosition) -> Result<(), AgentError> {
+        write_json(&self.path.join(WITNESS), seen)
+    }
+
     /// Returns the vendor's credentials, or `None` if it has not enrolled.
     pub(crate) fn credentials(&self) -> Result<Option<StoredCredentials>, AgentError> {
         Self::read_credentials(&self.path)
@@ -356,14 +437,11 @@ impl DataDir {
     /// Reads the credentials in the data directory `directory`, which another process may have locked.
     pub(crate) fn read_credentials(directory: &Path) -> Result<Option<StoredCredentials>, AgentError> {
         let path = directory.join(CREDENTIALS);
-        let file = read_json::<CredentialsFile>(&path)?;
+        let file = read_essential::<CredentialsFile>(&path, RECOVER_IDENTITY)?;
         file.as_ref()
             .map(StoredCredentials::try_from)
             .transpose()
-            .map_err(|error| AgentError::Foreign {
-                path,
-                reason: error.to_string(),
-            })
+            .map_err(|error| damaged(&path, &error.to_string(), RECOVER_IDENTITY))
     }
 
     /// Durably saves the vendor's credentials.
@@ -422,13 +500,17 @@ pub(crate) fn create_device(path: &Path, marker: &DeviceMarker) -> Result<(), Ag
 
 /// Reads the marker of the device at `path`, if it has one.
 pub(crate) fn read_marker(path: &Path) -> Result<Option<DeviceMarker>, AgentError> {
-    read_json(&path.join(DEVICE_MARKER))
+    read_essential(&path.join(DEVICE_MARKER), RECOVER_MARKER)
 }
 
-/// Checks that a device's directory exists and belongs to this vendor.
+/// Checks that a device's directory exists and belongs to this vendor, and that its disk can be read.
 pub(crate) fn check_device(path: &Path, marker: &DeviceMarker) -> Result<(), AgentError> {
-    match read_json::<DeviceMarker>(&path.join(DEVICE_MARKER))? {
-        Some(found) => check_marker(path, &found, marker),
+    match read_marker(path)? {
+        Some(found) => {
+            check_marker(path, &found, marker)?;
+            let file = path.join(DEVICE_MARKER);
+            super::probe::read_medium(&file).map_err(AgentError::file("read", &file))
+        }
         None => Err(crate::error::DeviceError::Gone {
             device: marker.device,
             reason: format!(
@@ -527,12 +609,17 @@ fn is_fresh(path: &Path) -> Result<bool, AgentError> {
             return Ok(false);
         }
     }
-    Ok(!path.join(KEY).exists() || parse_key_file(path))
+    Ok(read_key(&path.join(KEY)).is_ok())
 }
 
-fn parse_key_file(path: &Path) -> bool {
-    let key = path.join(KEY);
-    std::fs::read_to_string(&key).is_ok_and(|text| parse_key(&key, &text).is_ok())
+fn read_key(path: &Path) -> Result<Option<SigningKey>, AgentError> {
+    match std::fs::read(path) {
+        Ok(bytes) => parse_key(path, &String::from_utf8_lossy(&bytes))
+            .map(Some)
+            .map_err(|_| damaged(path, "the key is not 64 hex digits", RECOVER_IDENTITY)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(AgentError::file("read", path)(error)),
+    }
 }
 
 fn has_entries(path: &Path) -> Result<bool, AgentError> {

@@ -2,6 +2,7 @@
 
 mod place;
 mod relay;
+mod rollback;
 
 use std::fs;
 use std::path::Path;

@@ -1,0 +1,61 @@
+//! The continuous backup of a store whose metadata returns to an older state.
+
+use anyhow::ensure;
+use ullage_integration::admin_json::Admin;
+use ullage_integration::daemon::{output_within, ullage};
+use ullage_integration::settle;
+
+use super::place::{Place, wait_for_log, wait_until_backed_up};
+use super::{inline, put_inline, restore_standalone, standalone};
+use crate::operations::fixture::{BUCKET, TIMEOUT};
+use crate::operations::rollback::Snapshot;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_never_continues_with_a_rolled_back_history() -> anyhow::Result<()> {
+    let (mut store, place) = (standalone().await?, Place::new()?);
+    store.kill()?;
+    let older = Snapshot::of(store.data())?;
+    store.restart().await?;
+    let running = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    wait_for_log(&running, "full backup complete").await?;
+    put_inline(&store.s3()?, "lost", 5).await?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    running.pause()?;
+    store.kill()?;
+    older.put_back(store.data())?;
+    store.restart().await?;
+    // The new history overtakes the stored one, in the same term.
+    put_inline(&store.s3()?, "forked", 150).await?;
+    running.resume()?;
+    let restarted = place.follow(store.admin_address(), &store.credentials()?, &[])?;
+    for follower in [&running, &restarted] {
+        wait_for_log(follower, "was rolled back").await?;
+    }
+    drop(restarted);
+    let admin = Admin::for_standalone(&store)?;
+    settle::until(TIMEOUT, async || {
+        ensure!(admin.status()?.finding("backup_failing").is_some());
+        Ok(())
+    })
+    .await?;
+    assert_eq!(place.verify(&[])?["epoch"], 0);
+    let before_acceptance = super::now()?.iso8601();
+
+    store.kill()?;
+    let output = output_within(
+        ullage(&[])?
+            .args(["standalone", "--accept-loss", "--data"])
+            .arg(store.data()),
+        TIMEOUT,
+    )?;
+    ensure!(output.status.success(), "{output:?}");
+    store.restart().await?;
+    wait_until_backed_up(async || store.metrics().await).await?;
+    assert_eq!(place.verify(&[])?["epoch"], 1);
+
+    drop(running);
+    let environment = vec![("ULLAGE_RESTORE_UNTIL".to_owned(), before_acceptance)];
+    restore_standalone(&mut store, &Place { environment, ..place }).await?;
+    store.s3()?.get(BUCKET, "forked-0").await?.expect(404)?;
+    store.s3()?.check(BUCKET, "lost-4", inline("lost-4")).await
+}

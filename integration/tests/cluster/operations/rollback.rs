@@ -1,0 +1,232 @@
+//! Metadata that returns to an older state, and the procedures of docs/operating/metadata-rollback.md.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use ed25519_dalek::{Signer as _, SigningKey};
+use tempfile::TempDir;
+use ullage_integration::admin_json::{Copy, Finding};
+use ullage_integration::cluster::{AgentPlan, Node, Plan};
+use ullage_integration::daemon::output_within;
+use ullage_integration::http1::Body;
+use ullage_integration::settle;
+use ullage_model::ids::ClusterId;
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::witness::SignedPosition;
+
+use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() -> anyhow::Result<()> {
+    let mut store = start("older_metadata", 1).await?;
+    store.store(2).await?;
+    store.cluster.metads[0].kill()?;
+    let older = Snapshot::of(&store.cluster.metads[0].data())?;
+    store.cluster.metads[0].restart().await?;
+    store.store(4).await?;
+    let copies = local_copies(&store).await?;
+    for agent in &mut store.cluster.agents {
+        agent.stop().await?;
+    }
+    store.cluster.kill_all()?;
+    older.put_back(&store.cluster.metads[0].data())?;
+    store.cluster.restart_all().await?;
+
+    let lost = store.keys.split_off(2);
+    store.s3.get(BUCKET, &lost[0]).await?.expect(503)?;
+    let finding = wait_for(&store, "metadata_rolled_back", "vendor").await?;
+    assert_eq!(finding.severity, "critical");
+    ensure!(store.s3.put(BUCKET, "new", Body::Empty).await.is_err());
+    let rejection = delete_quarantined(&store)
+        .err()
+        .context("the quarantine was ended")?;
+    ensure!(format!("{rejection:#}").contains("rolled back"), "{rejection:#}");
+
+    recover_alone(&mut store.cluster.metads[0]).await?;
+    wait_for(&store, "copies_quarantined", "").await?;
+    assert_eq!(local_copies(&store).await?, copies);
+    store.store(1).await?;
+    store.read_all().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rollback_without_witnesses_deletes_nothing_until_the_operator_orders_it() -> anyhow::Result<()> {
+    let mut store = start("unnoticed_rollback", 1).await?;
+    store.store(1).await?;
+    store.cluster.metads[0].kill()?;
+    let older = Snapshot::of(&store.cluster.metads[0].data())?;
+    store.cluster.metads[0].restart().await?;
+    store.store(3).await?;
+    let copies = local_copies(&store).await?;
+    // Only the other vendor learns that these copies were committed.
+    store.cluster.agents[0].kill()?;
+    store.cluster.gateways[0].stop().await?;
+    store.cluster.gateways[0].restart().await?;
+    let informed = store.cluster.agents[1].name.clone();
+    store
+        .wait_for_vendor(&informed, |vendor| vendor.room.leased == 0)
+        .await?;
+    store.cluster.kill_all()?;
+    forget_positions(&store)?;
+    older.put_back(&store.cluster.metads[0].data())?;
+    store.cluster.restart_all().await?;
+
+    wait_for(&store, "copies_unknown", &informed).await?;
+    wait_for(&store, "leftovers_held", "").await?;
+    assert_eq!(local_copies(&store).await?, copies);
+    delete_quarantined(&store)?;
+    store.cluster.settle(0).await?;
+    store.keys.truncate(1);
+    store.read_all().await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> anyhow::Result<()> {
+    let (intact, rolled_back, lagging) = (0, 1, 2);
+    let mut store = start("rolled_back_majority", 3).await?;
+    store.store(2).await?;
+    store.cluster.metads[lagging].kill()?;
+    store.cluster.metads[rolled_back].kill()?;
+    let older = Snapshot::of(&store.cluster.metads[rolled_back].data())?;
+    store.cluster.metads[rolled_back].restart().await?;
+    store.store(6).await?;
+    store.cluster.kill_all()?;
+    forget_positions(&store)?;
+    older.put_back(&store.cluster.metads[rolled_back].data())?;
+    let intact_address = store.cluster.metads[intact].address;
+    for node in store
+        .cluster
+        .nodes_mut()
+        .filter(|node| node.address != intact_address)
+    {
+        node.spawn()?;
+    }
+    settle::until(TIMEOUT, async || {
+        store.s3.get(BUCKET, &store.keys[7]).await?.expect(404)
+    })
+    .await?;
+
+    store.cluster.metads[intact].spawn()?;
+    wait_for(&store, "metadata_rolled_back", &intact_address.to_string()).await?;
+    for node in [rolled_back, lagging] {
+        let node = &mut store.cluster.metads[node];
+        node.kill()?;
+        fs::rename(node.data(), node.directory.join("rolled-back"))?;
+    }
+    recover_alone(&mut store.cluster.metads[intact]).await?;
+    for node in [rolled_back, lagging] {
+        store.cluster.metads[node].restart().await?;
+    }
+    store.store(1).await?;
+    store.read_all().await?;
+    store.admin.wait_until_healthy(TIMEOUT).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn position_that_no_metadata_node_has_signed_does_not_stop_the_cluster() -> anyhow::Result<()> {
+    let mut store = start("unsigned_position", 1).await?;
+    store.store(1).await?;
+    let status = json(&store.admin, &["status"])?;
+    let cluster = u128::from_str_radix(status["cluster"].as_str().context("no cluster ID")?, 16)?;
+    for (agent, signs) in store.cluster.agents.iter_mut().zip([false, true]) {
+        let path = agent.data().join("witness");
+        let saved = settle::until(TIMEOUT, async || Ok(fs::read(&path)?)).await?;
+        agent.kill()?;
+        let mut seen: SignedPosition = serde_json::from_slice(&saved)?;
+        seen.position.index += 1_000_000;
+        if signs {
+            let key = SigningKey::from_bytes(&[7; 32]);
+            let bytes = SignedPosition::signed_bytes(ClusterId(cluster), seen.founded, seen.position);
+            seen.issuer = PublicKey(key.verifying_key().to_bytes());
+            seen.signature = Signature(key.sign(&bytes).to_vec().into());
+        }
+        fs::write(path, serde_json::to_vec(&seen)?)?;
+        agent.restart().await?;
+    }
+    wait_for(&store, "metadata_history_disputed", &store.cluster.agents[1].name).await?;
+    store.store(1).await?;
+    store.read_all().await
+}
+
+/// A copy of a directory that no process is using.
+pub struct Snapshot(TempDir);
+
+impl Snapshot {
+    pub fn of(directory: &Path) -> anyhow::Result<Self> {
+        let copy = tempfile::tempdir()?;
+        copy_directory(directory, copy.path())?;
+        Ok(Self(copy))
+    }
+
+    pub fn put_back(&self, directory: &Path) -> anyhow::Result<()> {
+        fs::remove_dir_all(directory)?;
+        copy_directory(self.0.path(), directory)
+    }
+}
+
+fn copy_directory(from: &Path, to: &Path) -> anyhow::Result<()> {
+    ensure!(Command::new("cp").arg("-aT").args([from, to]).status()?.success());
+    Ok(())
+}
+
+async fn start(test: &str, metads: usize) -> anyhow::Result<Fixture> {
+    let agent = AgentPlan {
+        settings: "shutdown_timeout_s = 0".to_owned(),
+        ..AgentPlan::default()
+    };
+    Fixture::start(
+        test,
+        Plan {
+            metads,
+            ..plan(vec![agent; 2], "")
+        },
+    )
+    .await
+}
+
+/// Damages the files in which the stopped vendors remember the history.
+fn forget_positions(store: &Fixture) -> anyhow::Result<()> {
+    for agent in &store.cluster.agents {
+        fs::write(agent.data().join("witness"), "{")?;
+    }
+    Ok(())
+}
+
+async fn local_copies(store: &Fixture) -> anyhow::Result<Vec<Vec<Copy>>> {
+    settle::until(TIMEOUT, async || {
+        let vendors = store.admin.vendors()?;
+        vendors
+            .iter()
+            .map(|row| store.admin.local_fat(&row.vendor))
+            .collect()
+    })
+    .await
+}
+
+async fn wait_for(store: &Fixture, code: &str, cause: &str) -> anyhow::Result<Finding> {
+    settle::until(TIMEOUT, async || {
+        let status = store.admin.status()?;
+        let finding = status.finding(code).filter(|it| it.cause.contains(cause));
+        finding
+            .cloned()
+            .with_context(|| format!("no {code} about {cause:?} in {status:?}"))
+    })
+    .await
+}
+
+fn delete_quarantined(store: &Fixture) -> anyhow::Result<String> {
+    store.admin.run(&["vendor", "delete-quarantined", "--yes"])
+}
+
+async fn recover_alone(node: &mut Node) -> anyhow::Result<()> {
+    node.stop().await?;
+    let mut command = Command::new(&node.binary);
+    command
+        .args(["metad", "--recover-alone", "--accept-loss", "--config"])
+        .arg(node.settings());
+    let output = output_within(&mut command, TIMEOUT)?;
+    ensure!(output.status.success(), "{output:?}");
+    node.restart().await
+}

@@ -1,0 +1,71 @@
+//! The layouts of format level 8 that detect a rollback of the metadata.
+
+use crate::check;
+use ullage_model::command::Command;
+use ullage_model::fat::lineage::{HistoryPosition, LineageChange, LineageRow, RollbackRow};
+use ullage_model::fat::query::ClosedLeases;
+use ullage_model::ids::{LeaseId, VendorId};
+use ullage_model::signature::{PublicKey, Signature};
+use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::witness::{SignedPosition, WitnessOrders, WitnessReport};
+
+const POSITION: HistoryPosition = HistoryPosition {
+    leadership: 1 << 60,
+    index: 300,
+};
+
+pub fn orders() -> WitnessOrders {
+    WitnessOrders {
+        leadership: Some(1 << 50),
+        suspends_deletion: true,
+        position: Some(SignedPosition {
+            founded: 1 << 40,
+            position: POSITION,
+            issuer: PublicKey([1; 32]),
+            signature: Signature(vec![2; 64].into()),
+        }),
+        released: ClosedLeases {
+            mark: LeaseId(301),
+            open: vec![LeaseId(7)],
+        },
+    }
+}
+
+#[test]
+fn rows_commands_and_report() {
+    check(
+        "sample",
+        &LineageRow {
+            starts: vec![POSITION],
+            witnessed_term: 5,
+        },
+    );
+    let rollback = RollbackRow {
+        witness: "vendor v1".to_owned(),
+        index: 300,
+    };
+    check("sample", &rollback);
+    let lead = Command::ChangeLineage(LineageChange::Lead {
+        leadership: 1 << 60,
+        witnessed_term: 5,
+    });
+    assert_eq!(lead.level(), 8);
+    check("lead", &lead);
+    check(
+        "record-rollback",
+        &Command::ChangeLineage(LineageChange::RecordRollback(rollback)),
+    );
+    let witness = WitnessReport {
+        is_present: true,
+        seen: orders().position,
+        unknown_copies: 3,
+        leftover_bytes: 70_000,
+    };
+    check(
+        "witness",
+        &Heartbeat {
+            witness,
+            ..Heartbeat::new(VendorId(7), Vec::new())
+        },
+    );
+}
