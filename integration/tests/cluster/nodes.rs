@@ -55,7 +55,7 @@ pub(super) fn ensure_rejected(command: &mut Command, expected: &str) -> anyhow::
     Ok(())
 }
 
-async fn wait_for_log(daemon: &Daemon, text: &str) -> anyhow::Result<()> {
+pub(super) async fn wait_for_log(daemon: &Daemon, text: &str) -> anyhow::Result<()> {
     settle::until(ready_deadline(), async || {
         ensure!(daemon.log()?.contains(text), "the log lacks {text:?}");
         Ok(())

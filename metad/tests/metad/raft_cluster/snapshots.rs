@@ -105,6 +105,49 @@ fn lagging_node_receives_snapshot_when_its_entries_are_purged() {
 }
 
 #[test]
+fn damaged_snapshot_is_not_sent_and_its_node_votes_until_it_can_be_spared() {
+    let world = world_with_short_log();
+    let mut nodes = world.cluster(3);
+    let peers: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    let lost = nodes.remove((leader(&nodes) + 1) % 3);
+    let number = lost.number;
+    lost.kill();
+    std::fs::remove_dir_all(world.path(number)).unwrap();
+    let damaged = &nodes[leader(&nodes)];
+    let written = purge_beyond(damaged, 1, 0);
+    let status = || damaged.group.status();
+    eventually("the snapshot covers the whole log", || {
+        let covers = status().snapshot_index == status().last_index;
+        if !covers {
+            damaged.run(damaged.group.trigger_snapshot()).unwrap();
+        }
+        covers
+    });
+    let state = world.path(damaged.number).join("state");
+    let pointer = std::fs::read_to_string(state.join("pointer")).unwrap();
+    let snapshot = state.join(pointer.lines().last().unwrap().replace(' ', "-"));
+    let tables = std::fs::read_dir(snapshot)
+        .unwrap()
+        .map(|entry| entry.unwrap().path());
+    let tables = tables.filter(|path| path.extension().is_some_and(|kind| kind == "sst"));
+    let table = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&table).unwrap();
+    bytes[100] ^= 1;
+    // Break the link to the live state, so that only the transfer can find the damage.
+    std::fs::remove_file(&table).unwrap();
+    std::fs::write(&table, bytes).unwrap();
+
+    let replacement = world.start(number, &peers[number], &peers);
+    replacement.ready();
+    assert!((0..written).all(|at| replacement.applied(&format!("k{at}")).is_some()));
+    eventually("the damaged replica stops", || status().failure.is_some());
+    assert!(status().failure.unwrap().contains(table.to_str().unwrap()));
+    nodes.retain(|node| node.group.status().failure.is_none());
+    nodes.push(replacement);
+    nodes[leader(&nodes)].put_with_retry("after", "x");
+}
+
+#[test]
 fn interrupted_snapshot_transfer_resumes_where_it_stopped() {
     let world = world_with_short_log();
     let mut nodes = world.cluster(3);
