@@ -116,7 +116,9 @@ impl LocalFats for DirectAgents {
 
 impl AgentClient for DirectAgents {
     fn is_local(&self, vendor: VendorId) -> bool {
-        self.all().iter().any(|agent| agent.vendor() == Some(vendor))
+        self.all()
+            .iter()
+            .any(|agent| agent.vendor() == Some(vendor) && agent.is_active())
     }
 
     fn put_chunk(

@@ -107,7 +107,9 @@ impl From<MetadError> for Error {
             MetadError::Refused(rejection) => rejection.into(),
             MetadError::NoSpace(reason) => Self::NoSpace(reason),
             MetadError::VendorsOffline(reason) => Self::VendorsOffline(reason),
-            error @ MetadError::NotLeader { .. } => Self::Unavailable(error.to_string()),
+            error @ (MetadError::NotLeader { .. } | MetadError::VendorInUse(_)) => {
+                Self::Unavailable(error.to_string())
+            }
         }
     }
 }

@@ -103,6 +103,8 @@ codes! {
     SecretRotationUnfinished = "secret_rotation_unfinished", Warning, unhealthy: false;
     /// No gateway has a session, so no S3 request is served.
     NoGateway = "no_gateway", Critical, unhealthy: true;
+    /// Two gateways run on copies of one data directory.
+    GatewayCloned = "gateway_cloned", Info, unhealthy: false;
     /// A gateway can connect to no vendor, so it can neither read nor write chunks.
     GatewayIsolated = "gateway_isolated", Critical, unhealthy: true;
     /// Outbound-only vendors are connected to some gateways but not to this one, so it cannot use their
@@ -139,6 +141,8 @@ codes! {
     VendorDrained = "vendor_drained", Info, unhealthy: false;
     /// A vendor does not respond to storage audits.
     VendorNotAudited = "vendor_not_audited", Info, unhealthy: false;
+    /// A second agent with the key of a running vendor was rejected.
+    VendorCloned = "vendor_cloned", Warning, unhealthy: false;
     /// A vendor keeps failing to enrol, because another vendor has its name.
     VendorNameConflict = "vendor_name_conflict", Warning, unhealthy: false;
     /// A cluster still has a vendor of the standalone store that it was created from, so copies may share a machine.

@@ -11,6 +11,7 @@ use crate::disks::DiskReport;
 use crate::link::LinkReport;
 use crate::outbound::GatewayPorts;
 use crate::rebuild::{RebuildOrder, RebuildReport};
+use crate::registration::AgentInstance;
 use crate::repair::{OffloadRequest, QuarantineUsage, ScrubState, SendOrder, SendResult, ShutdownApproval};
 use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
 use crate::witness::{WitnessOrders, WitnessReport};
@@ -123,6 +124,8 @@ pub struct Heartbeat {
     pub scrub_ages: ScrubAges,
     /// What it has seen of the metadata's history. Empty before format level 8.
     pub witness: WitnessReport,
+    /// Distinguishes the agent from its clones. `None` in a standalone store, and before format level 8.
+    pub instance: Option<AgentInstance>,
 }
 
 impl Heartbeat {
@@ -155,6 +158,7 @@ impl Heartbeat {
             faults: DeviceFaultReport::default(),
             scrub_ages: ScrubAges::default(),
             witness: WitnessReport::default(),
+            instance: None,
         }
     }
 }

@@ -134,9 +134,10 @@ impl CallFailure {
             MetadError::Overloaded => Ok(Self::Overloaded),
             MetadError::Unknown(reason) => Ok(Self::Unknown(reason)),
             MetadError::NotLeader { leader } => Ok(Self::NotLeader(leader)),
-            response @ (MetadError::Refused(_) | MetadError::NoSpace(_) | MetadError::VendorsOffline(_)) => {
-                Err(response)
-            }
+            response @ (MetadError::Refused(_)
+            | MetadError::NoSpace(_)
+            | MetadError::VendorsOffline(_)
+            | MetadError::VendorInUse(_)) => Err(response),
         }
     }
 }

@@ -28,6 +28,7 @@ pub mod proof;
 pub mod proof_document;
 pub mod reachability;
 pub mod rebuild;
+pub mod registration;
 pub mod repair;
 pub mod routes;
 pub mod scrub;

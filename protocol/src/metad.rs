@@ -436,6 +436,10 @@ pub enum MetadError {
     /// return [`MetadError::NoSpace`].
     #[error("too few vendors are online: {0}")]
     VendorsOffline(String),
+    /// Another agent has registered with the caller's key. After a heartbeat, the caller must register again;
+    /// after a registration, it must stop. Returned only for requests that name an agent instance.
+    #[error("{0}")]
+    VendorInUse(String),
 }
 
 versioned!(

@@ -68,7 +68,7 @@ pub const ENROL: &str = "/v1/enrol";
 /// Served by the metadata service for any client: `JoinRequest` → `JoinReply`. The request carries its own
 /// credentials.
 pub const JOIN: &str = "/v1/join";
-/// Served by the metadata service for vendors: `RegisterRequest` → `RegisterReply`.
+/// Served by the metadata service for vendors: `Registration` → `RegisterReply`.
 pub const REGISTER: &str = "/v1/vendor/register";
 /// `Heartbeat` → `HeartbeatReply`.
 pub const HEARTBEAT: &str = "/v1/vendor/heartbeat";

@@ -57,6 +57,8 @@ mod placement_history;
 mod reasons;
 #[path = "golden/rebuilds.rs"]
 mod rebuilds;
+#[path = "golden/registration.rs"]
+mod registration;
 #[path = "golden/reports.rs"]
 mod reports;
 #[path = "golden/stripes.rs"]

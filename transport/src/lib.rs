@@ -20,6 +20,7 @@ pub mod health;
 pub mod identity;
 pub mod join_key;
 pub mod link;
+pub mod lock_id;
 pub mod metad_nodes;
 pub mod network;
 pub mod public_tls;

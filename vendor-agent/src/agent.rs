@@ -160,7 +160,7 @@ impl Agent {
         mut shutdown: watch::Receiver<bool>,
     ) -> BoxFuture<'static, Result<(), AgentError>> {
         Box::pin(async move {
-            let registered = tokio::select! {
+            let mut registered = tokio::select! {
                 biased;
                 registered = self.heartbeats.register() => registered,
                 () = stopped(&mut shutdown) => Ok(()),
@@ -172,7 +172,7 @@ impl Agent {
                 // The fixed polling order keeps a simulation deterministic.
                 tokio::select! {
                     biased;
-                    () = self.heartbeats.run() => {}
+                    ended = self.heartbeats.run() => registered = ended,
                     () = tasks.deleter.run() => {}
                     () = tasks.lease_closer.run() => {}
                     () = tasks.scrubber.run() => {}
@@ -282,6 +282,12 @@ impl Agent {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.membership.is_ready()
+    }
+
+    /// Whether this agent acts as its vendor. Otherwise another agent with the same key may do so.
+    #[must_use]
+    pub fn is_active(&self) -> bool {
+        self.membership.is_active()
     }
 
     /// Whether the leader last reported that no gateway can connect to this vendor.

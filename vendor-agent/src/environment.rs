@@ -171,6 +171,9 @@ pub enum MetadError {
     /// state from before the vendor joined.
     #[error("{0} is not registered in the cluster")]
     Unknown(VendorId),
+    /// Another agent has registered with this vendor's key.
+    #[error("{0}")]
+    InUse(String),
 }
 
 /// The agent's interface to the metadata service.

@@ -68,6 +68,12 @@ pub enum AgentError {
         /// The directories that contain its key: the data directory and the devices.
         directories: Vec<PathBuf>,
     },
+    /// The leader rejected this agent, because another one with its key was running.
+    #[error(
+        "{reason}, so one is a clone of the other. If this is the clone, start it with an empty data directory, empty devices \
+         and its own name. If it is the original, stop the other agent, delete {marker} and start again"
+    )]
+    Cloned { reason: String, marker: PathBuf },
     /// A key or certificate cannot be used.
     #[error(transparent)]
     Trust(#[from] TrustError),
@@ -100,6 +106,9 @@ pub enum DeviceError {
     /// The device is offline.
     #[error("{device} is offline: {reason}")]
     Gone { device: DeviceId, reason: String },
+    /// The process ran out of file descriptors or memory. The device and its data are unaffected.
+    #[error("{device} is temporarily unavailable: {reason}")]
+    Shortage { device: DeviceId, reason: String },
     /// The data is not in the page cache, and the caller must not block.
     #[error("reading from {device} would block")]
     WouldWait { device: DeviceId },

@@ -10,6 +10,7 @@ use crate::maintenance::Maintenance;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
+use crate::storage::device::clone_marker;
 use crate::storage::device::record::ClosedState;
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +84,11 @@ impl Heartbeats {
                     return Ok(());
                 }
                 Ok(Err(MetadError::Refused(reason))) => return Err(AgentError::Metad(reason)),
+                Ok(Err(MetadError::InUse(reason))) => {
+                    let data = self.config.data.clone();
+                    let record = move || clone_marker::record(&data, reason);
+                    return Err(self.storage.workers.blocking(record).await?);
+                }
                 // The response may come from the incarnation before a restore, which only a heartbeat
                 // reveals.
                 Ok(Err(MetadError::Removed(_)))
@@ -114,20 +120,33 @@ impl Heartbeats {
         }
     }
 
-    /// Sends heartbeats until it is dropped.
-    pub(crate) async fn run(self: &Arc<Self>) {
+    /// Takes the vendor back from a clone that registered while this agent was unresponsive. Fails if the clone
+    /// is still running.
+    async fn register_again(&self) -> Result<(), AgentError> {
+        self.membership.set_active(false);
+        self.peers.set_gateways(Vec::new());
+        self.register().await?;
+        self.membership.set_active(true);
+        // The FAT may list copies that only the clone has.
+        self.maintenance.quarantine.recount();
+        Ok(())
+    }
+
+    /// Sends the heartbeats of a registered agent, until it is dropped or another agent has replaced it.
+    pub(crate) async fn run(self: &Arc<Self>) -> Result<(), AgentError> {
+        self.membership.set_active(true);
         let mut is_responding = true;
         loop {
             // The vendor may have re-enrolled under another ID.
             let Ok((_, vendor)) = self.membership.identity() else {
-                return;
+                return Ok(());
             };
             let started = Instant::now();
             // Checking the devices may block on their file systems.
             let this = Arc::clone(self);
             let building = self.storage.workers.blocking(move || this.heartbeat(vendor));
             let Ok((reported, heartbeat)) = building.await else {
-                return;
+                return Ok(());
             };
             let pause = match timeout(self.response_timeout(), self.metad.heartbeat(heartbeat)).await {
                 Ok(Ok(reply)) => {
@@ -154,6 +173,11 @@ impl Heartbeats {
                 }
                 Ok(Err(MetadError::Unknown(vendor))) => {
                     self.membership.registration.mark_unknown(vendor);
+                    RETRY_PAUSE
+                }
+                Ok(Err(MetadError::InUse(reason))) => {
+                    tracing::warn!(reason, "the vendor's registration was replaced; registering again");
+                    Box::pin(self.register_again()).await?;
                     RETRY_PAUSE
                 }
                 Ok(Err(error)) => {
@@ -247,6 +271,7 @@ impl Heartbeats {
                 faults,
                 scrub_ages: self.maintenance.scrubber.ages(),
                 witness,
+                instance: None,
             },
         )
     }

@@ -14,6 +14,7 @@ use crate::membership::renewal::{persist_metad_addresses, renew_certificate_fore
 use crate::network::probe::{Cookies, respond_forever};
 use crate::network::{NetworkMetad, NetworkPeers};
 use crate::show::serve_listing_socket;
+use crate::storage::device::clone_marker;
 use crate::storage::device::data_dir::DataDir;
 use crate::storage::opening;
 use crate::workers::Workers;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
+use ullage_protocol::registration::AgentInstance;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{Credentials, WallClock};
 use ullage_transport::expiry;
@@ -306,6 +308,7 @@ async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<E
     let open_config = config.clone();
     let mut data_dir = workers
         .blocking(move || {
+            clone_marker::check(&open_config.data)?;
             DataDir::open(&open_config.data, |known| {
                 opening::choose_identity(&open_config, known, || random())
             })
@@ -334,7 +337,13 @@ async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<E
     let clock = Arc::clone(&environment.clock);
     let cookie_key = (environment.random)();
     let random = random_u64(&environment.random);
-    let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random));
+    let instance = AgentInstance {
+        lock_id: data_dir.lock_id()?,
+        address: config.characteristics().address,
+    };
+    // Inode numbers would make a simulation irreproducible.
+    let instance = (workers == Workers::Threads).then_some(instance);
+    let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random).with_instance(instance));
     let enroller = enroller.with_certificate(Arc::clone(&metad));
     let peers = Arc::new(NetworkPeers::new(client));
     let jitter = Arc::clone(&environment.random);

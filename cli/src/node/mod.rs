@@ -183,7 +183,7 @@ async fn stop_node_on_failure(
 
 /// Runs a vendor agent, which the gateway calls directly for as long as it runs. With `options`, SIGHUP reloads its devices.
 ///
-/// A vendor that was removed or cannot enrol must not cost the cluster a metadata node, so neither is a failure. A replaced machine
+/// A vendor that was removed, is a clone or cannot enrol must not cost the cluster a metadata node, so it is no failure. A replaced machine
 /// cannot enrol until the operator has removed the old vendor with its name.
 async fn serve_vendor(
     config: AgentConfig,
@@ -210,6 +210,10 @@ async fn serve_vendor(
             Err(reason @ AgentError::Removed { .. }) => {
                 let directory = config.data.display();
                 tracing::warn!(%reason, "the node continues without the vendor whose data directory is {directory}");
+                break;
+            }
+            Err(error @ AgentError::Cloned { .. }) => {
+                tracing::error!(%error, "the node continues without its vendor");
                 break;
             }
             Err(error @ AgentError::Enrol(_)) => {

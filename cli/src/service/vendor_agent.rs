@@ -71,9 +71,10 @@ pub fn environment() -> anyhow::Result<RunEnvironment> {
 /// Separates invalid settings from other failures, because their exit codes differ.
 pub fn explain(error: AgentError) -> anyhow::Error {
     match error {
-        AgentError::Config { .. } | AgentError::Trust(_) | AgentError::Listen { .. } => {
-            BadConfiguration(error.to_string()).into()
-        }
+        AgentError::Config { .. }
+        | AgentError::Trust(_)
+        | AgentError::Listen { .. }
+        | AgentError::Cloned { .. } => BadConfiguration(error.to_string()).into(),
         other => anyhow::Error::from(other).context("the vendor agent failed"),
     }
 }

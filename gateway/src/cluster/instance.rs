@@ -1,16 +1,18 @@
-//! The gateway's instance id, which is stored in its data directory, survives restarts, and appears in its
-//! certificate. When a gateway opens a session, the metadata service ends that gateway's previous session.
-//! The space leased by a gateway that was killed is therefore released as soon as it restarts, instead of
-//! when its session expires.
+//! The gateway's instance id, which survives restarts and appears in its certificate. When a gateway opens a
+//! session, the metadata service ends the previous session with that id. The space leased by a gateway that
+//! was killed is therefore released as soon as it restarts, instead of when its session expires.
 //!
-//! The file `instance` contains the id as 16 hexadecimal digits and a newline. It is locked while the gateway
-//! runs, because two processes with the same id would end each other's sessions.
+//! Two processes with the same id would end each other's sessions. The file `instance`, which contains 16
+//! hexadecimal digits and a newline, is therefore locked while the gateway runs, and the [ID of that
+//! lock](lock_id) is mixed into the lower half. A gateway on a copy of the directory is thus another gateway,
+//! which the leader recognizes by the upper half. After a reboot or a move, the previous session has to expire.
 
 use crate::environment::Randomness;
 use crate::error::Error;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::path::Path;
+use ullage_transport::lock_id;
 
 const FILE: &str = "instance";
 /// At most this many bytes of the file are read.
@@ -65,8 +67,9 @@ impl Instance {
             parse_id(&text)
                 .ok_or_else(|| unusable(&"the file does not contain a gateway id (16 hexadecimal digits)"))?
         };
+        let lock_id = lock_id::of(&file).map_err(|error| unusable(&error))?;
         Ok(Self {
-            number,
+            number: (number ^ (lock_id >> 32)).max(1),
             _locked: Some(file),
         })
     }

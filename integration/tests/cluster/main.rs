@@ -19,6 +19,7 @@ mod backup;
 mod checkout;
 mod class_constraints;
 mod clocks;
+mod clones;
 mod controls;
 mod damaged_metadata;
 mod device_faults;

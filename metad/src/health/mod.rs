@@ -9,6 +9,7 @@ mod prices;
 mod probation;
 
 mod classes;
+mod clones;
 mod connections;
 mod conversion;
 mod data;
@@ -97,6 +98,7 @@ impl Metad {
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
         membership::check(&inputs, &mut findings);
+        clones::check(&inputs, &mut findings)?;
         reachability::check(&inputs, &mut findings);
         outbound::check(&inputs, &mut findings)?;
         scrubs::check(&inputs, &mut findings);

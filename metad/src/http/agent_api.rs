@@ -11,11 +11,11 @@ use futures::future::FutureExt;
 use std::sync::Arc;
 use ullage_model::fat::query::CompareRequest;
 use ullage_model::fat::query::{CopyVerdictRequest, vendor_by_key};
-use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::{Heartbeat, RegisterReply};
 use ullage_protocol::enrol::EnrolRequest;
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::registration::Registration;
 use ullage_protocol::repair::OfferRequest;
 use ullage_protocol::routes;
 use ullage_transport::api::Api;
@@ -23,7 +23,7 @@ use ullage_transport::identity::{Identity, Peer};
 
 pub(super) fn add(api: Api<State>) -> Api<State> {
     let register = route_of(routes::REGISTER);
-    let api = api.call_with(register, move |state: State, caller, request: RegisterRequest| {
+    let api = api.call_with(register, move |state: State, caller, request: Registration| {
         let context = CallContext::of(&caller, register.callers);
         state
             .call_leader(register.path, context, request, reregister)
@@ -126,7 +126,7 @@ fn enrol(api: Api<State>) -> Api<State> {
 fn reregister(
     metad: Arc<Metad>,
     context: CallContext,
-    request: RegisterRequest,
+    Registration { request, instance }: Registration,
 ) -> HandlerFuture<RegisterReply> {
     async move {
         let Peer::Authenticated(Identity::Vendor(vendor)) = context.principal else {
@@ -136,12 +136,15 @@ fn reregister(
             )));
         };
         // Wait for the takeover, so that registrations under an earlier leader are visible.
-        metad.leading().await?;
+        let leadership = metad.leading().await?;
         let row = metad.admitted_vendor(vendor)?;
         if row.public_key != request.public_key {
             return Err(invalid_call(format!(
                 "the public key does not match the registered key of {vendor}"
             )));
+        }
+        if let Some(instance) = &instance {
+            metad.activate_agent(&leadership, &row, instance)?;
         }
         metad.register(request).await
     }

@@ -95,7 +95,7 @@ impl CallMetrics {
     pub(super) fn record_result<T>(&self, path: &str, result: &Result<T, MetadError>) {
         let label = match result {
             Ok(_) => "done",
-            Err(MetadError::Refused(_)) => "refused",
+            Err(MetadError::Refused(_) | MetadError::VendorInUse(_)) => "refused",
             Err(MetadError::NoSpace(_)) => "no_room",
             Err(MetadError::VendorsOffline(_)) => "vendors_away",
             Err(MetadError::Overloaded) => "overloaded",

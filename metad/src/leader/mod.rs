@@ -1,5 +1,6 @@
 //! The leader's unreplicated state. It is kept in memory for one term, and the next leader collects it again.
 
+pub(crate) mod active_agents;
 pub(crate) mod address_checks;
 pub(crate) mod audits;
 pub(crate) mod ca_reports;

@@ -15,6 +15,7 @@ use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::{TrafficReport, TrafficState};
 use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::device_faults::DeviceFaultReport;
 use ullage_protocol::disks::DiskReport;
 use ullage_protocol::repair::{OffloadRequest, QuarantineUsage, ScrubState};
 use ullage_protocol::scrub::{ScrubAges, ScrubReport};
@@ -46,6 +47,7 @@ pub struct LastVendorReport {
     pub is_unready: bool,
     /// The file systems that hold the vendor's devices.
     pub disks: DiskReport,
+    pub faults: DeviceFaultReport,
     /// The vendor's urgent scrubs.
     pub scrubs: ScrubReport,
     /// Empty if the vendor runs an earlier release.
@@ -95,6 +97,7 @@ pub struct SoftState {
     rejoined: Mutex<BTreeMap<VendorId, PublicKey>>,
     /// The key of each registration in progress.
     registering: Mutex<Vec<PublicKey>>,
+    pub(crate) active_agents: Mutex<super::active_agents::ActiveAgents>,
     /// The vendors' shutdown requests.
     pub shutdowns: ShutdownApprovals,
     /// Addresses that vendors want checked before they register them.
@@ -176,6 +179,7 @@ impl SoftState {
             },
             is_unready: heartbeat.is_unready,
             disks: heartbeat.disks.clone(),
+            faults: heartbeat.faults.sanitized(),
             scrubs: heartbeat.scrubs.clone(),
             scrub_ages: heartbeat.scrub_ages.clone(),
             traffic: heartbeat.traffic,
@@ -241,6 +245,15 @@ impl SoftState {
     #[must_use]
     pub fn last_heartbeat(&self, vendor: VendorId) -> Option<LastVendorReport> {
         self.vendor(vendor).filter(|report| !report.free.is_empty())
+    }
+
+    /// Returns the faults in the last heartbeat of `vendor`.
+    pub(crate) fn faults(&self, vendor: VendorId) -> DeviceFaultReport {
+        let vendors = lock(&self.vendors);
+        vendors
+            .get(&vendor)
+            .map(|report| report.faults.clone())
+            .unwrap_or_default()
     }
 
     /// Returns the last scrub report of each vendor whose release sends one.

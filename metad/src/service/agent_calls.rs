@@ -12,6 +12,7 @@
 use super::directory::directory_for;
 use super::member_calls::is_signed;
 use super::unavailable;
+use crate::leader::health::lock;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing::{self, jittered_ms};
@@ -43,6 +44,7 @@ use ullage_protocol::agent::{
 };
 use ullage_protocol::audit::ORDERS_MAX;
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::repair::ShutdownApproval;
 use ullage_protocol::scrub::DAMAGED_PER_ORDER;
 
 /// Maximum number of lease closures that one reply requests the vendor to confirm.
@@ -91,7 +93,9 @@ impl Metad {
         self.check_outbound_only(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;
-        let reply = match self.redundant_registration(&leadership, command)? {
+        // A clone that renews its certificate must not replace the registration of the running agent.
+        let running = self.running_vendor(&leadership, &key)?.filter(|_| !is_invited);
+        let reply = match running.or(self.redundant_registration(&leadership, command)?) {
             Some(vendor) => Reply::Vendor(vendor),
             None => self.propose(command).await?,
         };
@@ -136,6 +140,9 @@ impl Metad {
         }
         let row = self.admitted_vendor(vendor)?;
         check_report(&heartbeat)?;
+        if let Some(instance) = &heartbeat.instance {
+            self.require_active_agent(&leadership, &row, instance)?;
+        }
         if let Some(theirs) = heartbeat.incarnation.filter(|theirs| *theirs != ours) {
             self.raise_epoch_for_vendor(&leadership, vendor, theirs).await?;
         }
@@ -218,6 +225,9 @@ impl Metad {
             .await?;
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
+            if reply.leave == Some(ShutdownApproval::Now) {
+                lock(&leadership.soft.active_agents).shutdown_approved(vendor);
+            }
             reply.interval_ms = reply.interval_ms.min(SHUTDOWN_POLL_MS);
         } else if !heartbeat.is_unready {
             leadership

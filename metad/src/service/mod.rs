@@ -2,6 +2,7 @@
 //! gateways ([`gateway_calls`]), the calls of vendor agents ([`agent_calls`]), and cluster membership
 //! ([`member_calls`]).
 
+mod active_agent;
 mod agent_calls;
 mod allocate;
 mod backups;

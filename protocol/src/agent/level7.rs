@@ -81,7 +81,8 @@ extends!(Heartbeat7 {
     vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub, release,
     leaving, quarantined, incarnation, audits, disks, scrubs, traffic, line, rebuilds, compared, is_unready
 } by Heartbeat {
-    faults: DeviceFaultReport::default(), scrub_ages: ScrubAges::default(), witness: WitnessReport::default()
+    faults: DeviceFaultReport::default(), scrub_ages: ScrubAges::default(), witness: WitnessReport::default(),
+    instance: None
 });
 follows!(Heartbeat after Heartbeat7, level 8);
 extends!(HeartbeatReply7 {

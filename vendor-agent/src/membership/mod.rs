@@ -37,6 +37,7 @@ pub(crate) struct Membership {
     /// The incarnation of the metadata that this vendor follows, as recorded in the data directory.
     incarnation: Shared<ClusterIncarnation>,
     ready: AtomicBool,
+    active: AtomicBool,
     stopping: AtomicBool,
     pub(crate) time: ClusterClock,
     pub(crate) registration: RegistrationStatus,
@@ -63,6 +64,7 @@ impl Membership {
             identity: Shared::new(identity),
             incarnation: Shared::new(incarnation),
             ready: AtomicBool::new(false),
+            active: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             time: ClusterClock::new(clock),
             registration: RegistrationStatus::default(),
@@ -89,9 +91,18 @@ impl Membership {
         *lock(&self.identity) = Some((cluster, vendor));
     }
 
+    /// Returns whether this agent has registered, and no clone is known to have registered since.
+    pub(crate) fn is_active(&self) -> bool {
+        self.active.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_active(&self, is_active: bool) {
+        self.active.store(is_active, Ordering::Release);
+    }
+
     /// Returns whether the agent accepts chunks and reads.
     pub(crate) fn is_ready(&self) -> bool {
-        self.ready.load(Ordering::Acquire) && self.registration.is_known()
+        self.ready.load(Ordering::Acquire) && self.is_active() && self.registration.is_known()
     }
 
     /// Starts accepting chunks and reads, unless the agent is shutting down. Returns whether the state

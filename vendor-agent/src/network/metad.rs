@@ -13,6 +13,7 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply, RegisterReply};
 use ullage_protocol::members::{Member, MembersReply};
+use ullage_protocol::registration::{AgentInstance, Registration};
 use ullage_protocol::repair::{OfferReply, OfferRequest};
 use ullage_protocol::{metad, routes};
 use ullage_transport::client::Client;
@@ -31,6 +32,7 @@ pub struct NetworkMetad {
     /// The allowance for a slow link at the last successful heartbeat. It is used until the link to a
     /// different node has been measured.
     last_allowance: Shared<Duration>,
+    instance: Option<AgentInstance>,
 }
 
 impl NetworkMetad {
@@ -47,7 +49,13 @@ impl NetworkMetad {
                 Box::new(random),
             ),
             last_allowance: Shared::default(),
+            instance: None,
         }
+    }
+
+    /// Adds `instance` to registrations and heartbeats.
+    pub(crate) fn with_instance(self, instance: Option<AgentInstance>) -> Self {
+        Self { instance, ..self }
     }
 
     /// Returns the currently known addresses of the metadata nodes.
@@ -95,6 +103,7 @@ fn to_agent_error(error: metad::MetadError) -> MetadError {
         metad::MetadError::Refused(Rejection::VendorRevoked(vendor)) => MetadError::Removed(vendor),
         metad::MetadError::Refused(Rejection::NoSuchVendor(vendor)) => MetadError::Unknown(vendor),
         metad::MetadError::Refused(rejection) => MetadError::Refused(rejection.to_string()),
+        metad::MetadError::VendorInUse(reason) => MetadError::InUse(reason),
         other => MetadError::Unavailable(other.to_string()),
     }
 }
@@ -102,14 +111,17 @@ fn to_agent_error(error: metad::MetadError) -> MetadError {
 impl MetadClient for NetworkMetad {
     fn register(&self, request: RegisterRequest) -> BoxFuture<'_, Result<RegisterReply, MetadError>> {
         async move {
+            let instance = self.instance.clone();
+            let request = Registration { request, instance };
             let result = self.call(routes::REGISTER, &request, CALL_TIMEOUT).await;
             result.map_err(to_agent_error)
         }
         .boxed()
     }
 
-    fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
+    fn heartbeat(&self, mut heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         async move {
+            heartbeat.instance.clone_from(&self.instance);
             let result = self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
             if result.is_ok() {
                 *lock(&self.last_allowance) = self.nodes.allowance(HEARTBEAT_BYTES);

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::offline::Offline;
 use ullage_model::fat::rows::ChunkCounts;
 use ullage_model::health::{Finding, HealthReport, Unreadable};
-use ullage_model::ids::VendorId;
+use ullage_model::ids::{SessionId, VendorId};
 use ullage_model::store::{Read, StoreError};
 
 /// How long a new leader waits for vendors and metadata nodes to report before it evaluates health without
@@ -33,6 +34,10 @@ pub(crate) struct HealthState {
     pub(crate) unreadable: Mutex<UnreadableScan>,
     pub(crate) classes: Mutex<ClassSearch>,
     pub(crate) name_conflicts: Mutex<NameConflicts>,
+    /// When a second agent of each vendor was last rejected, and that agent's address.
+    pub(crate) rejected_clones: Mutex<BTreeMap<VendorId, (Duration, String)>>,
+    /// The last renewal of each session before a newer one with the same stored gateway ID appeared.
+    pub(crate) superseded_sessions: Mutex<BTreeMap<SessionId, ClusterTime>>,
     /// The other nodes whose disks are full; `None` before the first poll.
     pub(crate) full_disks: Mutex<Option<BTreeSet<u64>>>,
     pub(crate) quorum_needs_full_disk: AtomicBool,
@@ -50,6 +55,8 @@ impl Default for HealthState {
             unreadable: Mutex::default(),
             classes: Mutex::default(),
             name_conflicts: Mutex::default(),
+            rejected_clones: Mutex::default(),
+            superseded_sessions: Mutex::default(),
             full_disks: Mutex::default(),
             successor: Mutex::default(),
             quorum_needs_full_disk: AtomicBool::new(false),

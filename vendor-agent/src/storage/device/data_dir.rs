@@ -13,6 +13,7 @@
 //! | `scrubs` | JSON: each device's unfinished scrub and the date of its last one, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
 //! | `witness` | JSON: the last position in the metadata's history that a leader has signed |
+//! | `cloned` | text: why the agent was rejected as a clone; it does not start while this file exists |
 //! | `show` | socket, mode 0600, on which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent is running |
 //! | `index/` | the local FAT's index; may be deleted while no agent is running |
@@ -108,7 +109,7 @@ pub struct DataDir {
     /// The lowest id that a new device may get. See [`DataDir::reserve_device_ids`].
     first_unused_id: usize,
     lost: BTreeSet<DeviceId>,
-    _lock: Lock,
+    lock: Lock,
 }
 
 impl DataDir {
@@ -196,7 +197,7 @@ impl DataDir {
             devices,
             first_unused_id: 0,
             lost,
-            _lock: lock,
+            lock,
         })
     }
 
@@ -219,6 +220,11 @@ impl DataDir {
                     reason: "its key file is missing".to_owned(),
                 })
         })
+    }
+
+    /// Returns a value that distinguishes this directory from its copies.
+    pub(crate) fn lock_id(&self) -> Result<u64, AgentError> {
+        ullage_transport::lock_id::of(&self.lock.0).map_err(AgentError::file("read", self.path.join("lock")))
     }
 
     #[must_use]

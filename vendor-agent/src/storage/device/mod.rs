@@ -8,6 +8,7 @@
 //! self-describing *records* ([`record`]). Everything that must survive a restart is a record: pieces,
 //! tombstones, decisions to keep a copy, and closed leases. The local FAT can be rebuilt from them.
 
+pub(crate) mod clone_marker;
 mod closed_state;
 pub(crate) mod credentials;
 pub(crate) mod data_dir;
@@ -16,10 +17,12 @@ pub mod directory;
 mod file_system;
 pub(crate) mod files;
 pub(crate) mod key_copy;
+pub(crate) mod marker_copy;
 pub mod memory;
 pub(crate) mod monitor;
 pub(crate) mod mounts;
 mod owner_space;
+mod probe;
 mod reclaim;
 pub mod record;
 pub mod scan;
@@ -214,6 +217,16 @@ pub trait Device: Send + Sync + 'static {
     fn segments(&self) -> Vec<SegmentInfo>;
 
     fn has_segment(&self, segment: u64) -> bool;
+
+    /// Returns whether `segment` exists, and was at least `bytes` long if it existed when the device was opened.
+    fn has_segment_of(&self, segment: u64, _bytes: u64) -> bool {
+        self.has_segment(segment)
+    }
+
+    /// Returns the error if an operation recently ran out of file descriptors or memory. Never blocks.
+    fn recent_shortage(&self) -> Option<String> {
+        None
+    }
 
     /// Queries the device's current space and health.
     fn space(&self) -> Space;

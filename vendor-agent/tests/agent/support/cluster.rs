@@ -23,6 +23,7 @@ use ullage_protocol::agent::{Directory, Heartbeat, HeartbeatReply, RegisterReply
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, ReadRequest};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, JoinToken};
 use ullage_protocol::metad::MetadError;
+use ullage_protocol::registration::Registration;
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route};
 use ullage_transport::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint};
@@ -216,7 +217,7 @@ impl Cluster {
             )
             .call(
                 route(routes::REGISTER, Callers::VENDOR),
-                |registry: Arc<ClusterRegistry>, _: Peer, request: RegisterRequest| {
+                |registry: Arc<ClusterRegistry>, _: Peer, Registration { request, .. }: Registration| {
                     async move { Ok::<RegisterReply, MetadError>(registry.register(&request)) }.boxed()
                 },
             )

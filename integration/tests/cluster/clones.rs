@@ -1,0 +1,275 @@
+//! Nodes, gateways and vendors that are started from a copy of another's data directory.
+
+use super::nodes::{BUCKET, ensure_rejected};
+use anyhow::{Context as _, ensure};
+use std::path::Path;
+use std::process::Command;
+use ullage_integration::content::Content;
+use ullage_integration::daemon::{Daemon, ready_deadline, ullage};
+use ullage_integration::http1::{Body, http_status};
+use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::s3::S3;
+use ullage_integration::{metrics, retry, settle};
+
+const REJECTED: &str = "another agent with the same key is registered";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn original_keeps_serving_beside_cloned_nodes() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(4, None)?;
+    nodes.machines[3]
+        .arguments
+        .push("--vendor-region=cloned".to_owned());
+    nodes.start(4).await?;
+    store_only_in_cloned_region(&nodes).await?;
+    let mut writer = Writer::default();
+    writer.put(&nodes.s3(3)).await?;
+    let renamed = clone_machine(&mut nodes, 3)?;
+    nodes.machines[renamed]
+        .arguments
+        .retain(|it| !it.starts_with("--name"));
+    nodes.machines[renamed]
+        .arguments
+        .push("--name=renamed".to_owned());
+    let same_name = clone_machine(&mut nodes, 3)?;
+    for clone in [renamed, same_name] {
+        nodes.machines[clone].spawn()?;
+    }
+    for clone in [renamed, same_name] {
+        nodes.machines[clone].daemon.wait_ready(ready_deadline()).await?;
+    }
+    let gateways = [3, renamed, same_name].map(|index| nodes.s3(index));
+    writer
+        .put_until(&gateways, || {
+            for clone in [renamed, same_name] {
+                ensure!(nodes.machines[clone].daemon.log()?.contains(REJECTED));
+            }
+            ensure_finding(&nodes, "vendor_cloned", "node-4")?;
+            ensure_finding(&nodes, "gateway_cloned", &nodes.machines[3].ip.to_string())
+        })
+        .await?;
+    for clone in [renamed, same_name] {
+        nodes.machines[clone].daemon.kill()?;
+    }
+    ensure_first_session(&nodes.machines[3].daemon).await?;
+    writer.check(&nodes.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cloned_peer_exits_and_leaves_the_original_reachable() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    nodes.machines[2]
+        .arguments
+        .push("--vendor-region=cloned".to_owned());
+    nodes.start(3).await?;
+    store_only_in_cloned_region(&nodes).await?;
+    let clone = clone_machine(&mut nodes, 2)?;
+    let peers = format!(
+        "--peers={},{}:{NODE_PORT}",
+        nodes.peers(),
+        nodes.machines[clone].ip
+    );
+    let gateways = [nodes.s3(0), nodes.s3(2)];
+    let clone = &mut nodes.machines[clone];
+    clone.arguments.retain(|it| !it.starts_with("--peers"));
+    clone.arguments.push(peers);
+    clone.spawn()?;
+    let mut writer = Writer::default();
+    writer
+        .put_until(&gateways, || has_exited(&mut clone.daemon))
+        .await?;
+    let log = clone.daemon.log()?;
+    ensure!(log.contains("clone"), "{log}");
+    ensure_first_session(&nodes.machines[2].daemon).await?;
+    // A new gateway knows only the address that is registered now.
+    nodes.add_gateway()?.spawn()?;
+    nodes.machines[4].daemon.wait_ready(ready_deadline()).await?;
+    writer.check(&nodes.s3(4)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rejected_outbound_only_clone_stays_out_until_the_operator_chooses_it() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    for machine in &mut nodes.machines {
+        let port = format!("{}:{}", machine.ip, NODE_PORT + 100);
+        machine.arguments.extend([
+            format!("--vendor-listen={port}"),
+            format!("--vendor-advertise={port}"),
+        ]);
+    }
+    nodes.start(3).await?;
+    let directory = |number: u8| nodes.directory().join(format!("agent-{number}"));
+    let command = |number: u8| {
+        let mut command = ullage(&[])?;
+        command.args([
+            "vendor-agent",
+            "--outbound-only",
+            "--name=home",
+            "--region=cloned",
+        ]);
+        command.arg("--data").arg(directory(number).join("data"));
+        command.arg("--device").arg(directory(number).join("disk"));
+        command.arg("--join-key-file").arg(&nodes.secret_file);
+        command.arg(format!("--metad={}", nodes.peers()));
+        command.arg(format!("--admin-listen={}:{NODE_PORT}", nodes.ip(number)));
+        anyhow::Ok(command)
+    };
+    let [mut original, mut clone] = [10, 11].map(|number| {
+        Daemon::new(
+            format!("agent-{number}"),
+            directory(number).with_extension("log"),
+            (nodes.ip(number), NODE_PORT).into(),
+        )
+    });
+    std::fs::create_dir_all(directory(10).join("disk"))?;
+    original.spawn(command(10)?)?;
+    original.wait_ready(ready_deadline()).await?;
+    store_only_in_cloned_region(&nodes).await?;
+    // This waits for the vendor's connection to the gateway.
+    retry::put(&nodes.s3(0), BUCKET, "first", Body::Content(content("first"))).await?;
+    snapshot(&original, &directory(10), &directory(11))?;
+    clone.spawn(command(11)?)?;
+    let mut writer = Writer::default();
+    writer
+        .put_until(&[nodes.s3(0)], || {
+            has_exited(&mut clone)?;
+            ensure_finding(&nodes, "vendor_cloned", "home")
+        })
+        .await?;
+    ensure!(clone.wait_exit(ready_deadline()).await?.code() == Some(2));
+    ensure!(clone.log()?.contains(REJECTED));
+    writer.check(&nodes.s3(0)).await?;
+
+    original.kill()?;
+    let marker = directory(11).join("data/cloned");
+    ensure_rejected(&mut command(11)?, &marker.display().to_string())?;
+    std::fs::remove_file(marker)?;
+    clone.spawn(command(11)?)?;
+    clone.wait_ready(ready_deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suspended_original_returns_and_reports_the_copies_that_its_clone_took() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(4, None)?;
+    nodes.machines[3]
+        .arguments
+        .push("--vendor-region=cloned".to_owned());
+    nodes.start(4).await?;
+    store_only_in_cloned_region(&nodes).await?;
+    let mut writer = Writer::default();
+    writer.put(&nodes.s3(3)).await?;
+    let clone = clone_machine(&mut nodes, 3)?;
+    nodes.machines[3].daemon.pause()?;
+    nodes.machines[clone].spawn()?;
+    nodes.machines[clone].daemon.wait_ready(ready_deadline()).await?;
+    let vendor_health = (nodes.machines[clone].ip, NODE_PORT + 11).into();
+    settle::until(ready_deadline(), async || {
+        ensure!(http_status(vendor_health, "/health/ready").await? == 200);
+        Ok(())
+    })
+    .await?;
+    retry::put(&nodes.s3(clone), BUCKET, "taken", Body::Content(content("taken"))).await?;
+    nodes.machines[clone].daemon.kill()?;
+    nodes.machines[3].daemon.resume()?;
+    settle::until(settle::deadline(), async || {
+        ensure_finding(&nodes, "data_lost", "1 chunk")
+    })
+    .await?;
+    writer.check(&nodes.s3(0)).await
+}
+
+/// Writes objects without retries, so that any 5xx response fails the test.
+#[derive(Default)]
+struct Writer {
+    keys: Vec<String>,
+}
+
+impl Writer {
+    async fn put_until(
+        &mut self,
+        gateways: &[S3],
+        mut condition: impl FnMut() -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        settle::until(settle::deadline(), async || {
+            for s3 in gateways {
+                if let Err(error) = self.put(s3).await {
+                    return Ok(Err(error));
+                }
+            }
+            condition().map(Ok)
+        })
+        .await?
+    }
+
+    async fn put(&mut self, s3: &S3) -> anyhow::Result<()> {
+        let key = self.keys.len().to_string();
+        s3.put(BUCKET, &key, Body::Content(content(&key))).await?;
+        self.keys.push(key);
+        Ok(())
+    }
+
+    async fn check(&self, s3: &S3) -> anyhow::Result<()> {
+        for key in &self.keys {
+            s3.check(BUCKET, key, content(key)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns contents that are too large to be stored inline.
+fn content(key: &str) -> Content {
+    Content::new(1, key, 150_000)
+}
+
+/// With a single copy, no other vendor can hide that a chunk went to the wrong agent.
+async fn store_only_in_cloned_region(nodes: &Nodes) -> anyhow::Result<()> {
+    nodes
+        .admin(0)
+        .run(&["class", "set", "STANDARD", "--copies=1", "--regions=cloned"])?;
+    nodes.s3(0).create_bucket(BUCKET).await?;
+    Ok(())
+}
+
+/// Defines a machine with a copy of another's data and settings, but its own address. Returns its index.
+fn clone_machine(nodes: &mut Nodes, original: usize) -> anyhow::Result<usize> {
+    let mut arguments = nodes.machines[original].arguments.clone();
+    let clone = nodes.add_node()?;
+    arguments.retain(|it| !it.starts_with("--address"));
+    arguments.push(format!("--address={}:{NODE_PORT}", clone.ip));
+    clone.arguments = arguments;
+    let data = clone.data.clone();
+    let original = &nodes.machines[original];
+    snapshot(&original.daemon, &original.data, &data)?;
+    Ok(nodes.machines.len() - 1)
+}
+
+fn snapshot(daemon: &Daemon, from: &Path, to: &Path) -> anyhow::Result<()> {
+    daemon.pause()?;
+    let output = Command::new("cp").arg("-a").args([from, to]).output();
+    daemon.resume()?;
+    let output = output?;
+    ensure!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+fn has_exited(daemon: &mut Daemon) -> anyhow::Result<()> {
+    ensure!(daemon.has_exited()?, "the clone is still running");
+    Ok(())
+}
+
+fn ensure_finding(nodes: &Nodes, code: &str, text: &str) -> anyhow::Result<()> {
+    let status = nodes.admin(0).status()?;
+    let found = status
+        .finding(code)
+        .with_context(|| format!("no {code}: {status:?}"))?;
+    ensure!(found.cause.contains(text), "{found:?}");
+    Ok(())
+}
+
+async fn ensure_first_session(gateway: &Daemon) -> anyhow::Result<()> {
+    let sessions = metrics::sum(&gateway.metrics().await?, "ullage_gateway_sessions_total", "");
+    ensure!(
+        sessions == Some(1.0),
+        "the gateway has opened {sessions:?} sessions"
+    );
+    Ok(())
+}
