@@ -15,10 +15,6 @@ const LOG_STEP_BYTES: usize = 1024 * 1024;
 
 /// Runs until it finds damage.
 pub(super) async fn run(core: Arc<Core>, log: Weak<LogDatabase>) {
-    // A simulated disk has no files.
-    if !core.states.blocks() {
-        return;
-    }
     let mut delay = FIRST_DELAY;
     loop {
         tokio::time::sleep(delay).await;
@@ -28,7 +24,7 @@ pub(super) async fn run(core: Arc<Core>, log: Weak<LogDatabase>) {
             states.scrub(pace)?;
             log.upgrade().map_or(Ok(()), |log| scrub_log(&log, pace))
         };
-        delay = match Pace::background().run(true, scrub).await {
+        delay = match Pace::background().run(core.states.blocks(), scrub).await {
             Ok(()) => {
                 tracing::info!("the metadata scrub found no damage");
                 INTERVAL

@@ -32,6 +32,9 @@ const FIRST_FORMAT_LEVEL: u32 = 1;
 pub(super) const MARKER: &str = "ullage-metad";
 /// Begins the marker's last line. Releases before format level 8 ignore that line and do not write it.
 const CHECKSUM: &str = "checksum ";
+/// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
+/// bootstrapped.
+pub(crate) const RECOVERED: &str = "recovered.ullage-backup";
 const FIRST_LINE: &str = "Ullage metadata directory";
 
 /// The `cluster` of a directory that no cluster has adopted yet.
@@ -272,6 +275,7 @@ impl DataDirectory {
             None => InspectedLog::open(&self.log_path(), budget),
             Some(disk) => Ok(InspectedLog {
                 log: Some(LogDatabase::in_memory(disk, Steps::default())),
+                tail: disk.tail(),
                 ..InspectedLog::default()
             }),
         }

@@ -29,12 +29,13 @@ mod verify;
 
 pub use checksums::Checksums;
 pub use directory::{DataDirectory, Identity, NO_CLUSTER};
+pub(crate) use directory::RECOVERED;
 pub(crate) use files::sync_directory;
 pub use high_water::{HighWater, LogMark, Mark};
 pub use incoming::IncomingSnapshot;
 pub use log::{LogDatabase, LogEntry};
 pub(crate) use log_inspection::{InspectedLog, Tail};
-pub use memory::{DiskBehaviour, MemoryDisk};
+pub use memory::{DiskBehaviour, DiskCopy, MemoryDisk};
 pub use offload::offload;
 pub use options::Budget;
 pub(crate) use salvage::{Salvage, unless_damaged};

@@ -120,8 +120,8 @@ impl SnapshotDirectory {
 
     /// Reads every row from disk, and fails if a file is damaged or missing. `rows` is as for [`States::open`].
     pub fn verify(&self, rows: &[&'static str], pace: &mut Pace) -> Result<(), Error> {
-        if self.image.is_some() {
-            return Ok(());
+        if let Some(image) = &self.image {
+            return image.verify(self.path());
         }
         // A truncated MANIFEST is valid, but describes an earlier state.
         if StateDatabase::read_checkpoint_rows(self.path(), &verify::budget(), rows)? != self.rows {
@@ -208,6 +208,13 @@ impl States {
             current: RwLock::new(Arc::new(OpenState { database, directory })),
             snapshot: Mutex::new(snapshot),
         })
+    }
+
+    /// Reads the Raft `rows` of the state and the snapshot in `root`, without changing any file.
+    pub(crate) fn inspect(root: &Path, budget: &Budget, rows: &[&'static str]) -> Result<Vec<Vec<Option<Bytes>>>, Error> {
+        let Some(pointer) = read_pointer(root)? else { return Ok(Vec::new()) };
+        check_targets(root, pointer)?;
+        pointer.targets(root).map(|path| StateDatabase::read_checkpoint_rows(&path, budget, rows)).collect()
     }
 
     /// Opens the state on a simulated disk. Directories are used only to send and receive snapshots.
@@ -310,6 +317,9 @@ impl States {
 
     /// Reads every row of the current state from disk, and fails if a file is damaged or missing.
     pub fn scrub(&self, pace: &mut Pace) -> Result<(), Error> {
+        if !self.blocks() {
+            return self.checkpoint(&self.current())?.verify(self.rows, pace);
+        }
         let directory = numbered_directory(&self.root, "snapshot", self.next_number());
         directory.obsolete.store(true, Ordering::Release);
         let state = self.current();

@@ -28,7 +28,7 @@ impl BufferedLogChange {
 }
 
 #[derive(Clone, Debug, Default)]
-struct LogImage {
+pub(super) struct LogImage {
     entries: BTreeMap<u64, Bytes>,
     marks: BTreeMap<&'static [u8], Bytes>,
 }
@@ -65,6 +65,19 @@ impl LogDisk {
         self.unsynced.clear();
         self.generation += 1;
         self.live = self.durable.clone();
+    }
+
+    pub(super) fn durable(&self) -> LogImage {
+        self.durable.clone()
+    }
+
+    pub(super) fn restore(&mut self, earlier: &LogImage) {
+        self.durable = earlier.clone();
+        self.crash(0);
+    }
+
+    pub(super) fn sync_all(&mut self) {
+        self.sync_up_to(self.written());
     }
 
     fn written(&self) -> u64 {

@@ -6,12 +6,15 @@
 //! The state is as of the last flush, consistent across all columns. The current snapshot and state are those
 //! that were last published.
 
+mod damage;
 mod log;
 mod state;
 
+pub use damage::DiskCopy;
 pub(super) use log::MemoryLog;
 pub(super) use state::{Image, MemoryState};
 
+use super::Tail;
 use super::files::remove_tree;
 use super::high_water::Mark;
 use crate::error::Error;
@@ -31,6 +34,8 @@ pub struct DiskBehaviour {
     /// A sync reports success while this many of the latest batches are not durable. It is used to test that
     /// the simulation detects such a disk. 0 means that syncs are correct.
     pub unsynced_batches_on_sync: u64,
+    /// Verification does not find damage that originates on this disk. It is used to test the simulation too.
+    pub lacks_checksums: bool,
 }
 
 /// A simulated disk, which survives a crash of its node. Clones share the same disk.
@@ -39,6 +44,7 @@ pub struct MemoryDisk(Arc<Mutex<Disk>>);
 
 struct Disk {
     log: LogDisk,
+    tail: Tail,
     state: StateDisk,
     high_water: Option<Mark>,
     synced_high_water: Option<Mark>,
@@ -48,6 +54,7 @@ struct Disk {
     scratch: PathBuf,
     /// Number of times that a node has started on this disk.
     starts: u64,
+    was_used: bool,
 }
 
 impl std::fmt::Debug for MemoryDisk {
@@ -65,6 +72,7 @@ impl MemoryDisk {
     pub fn new(seed: u64, behaviour: DiskBehaviour, scratch: PathBuf) -> Self {
         Self(Arc::new(Mutex::new(Disk {
             log: LogDisk::default(),
+            tail: Tail::Complete,
             state: StateDisk::default(),
             high_water: None,
             synced_high_water: None,
@@ -72,6 +80,7 @@ impl MemoryDisk {
             random: seed,
             scratch,
             starts: 0,
+            was_used: false,
         })))
     }
 
@@ -82,6 +91,10 @@ impl MemoryDisk {
         disk.log.crash(random);
         disk.state.crash();
         disk.high_water = disk.synced_high_water;
+    }
+
+    pub(super) fn tail(&self) -> Tail {
+        self.lock().tail
     }
 
     pub(super) fn high_water(&self) -> Option<Mark> {
@@ -104,7 +117,7 @@ impl MemoryDisk {
 
     /// Whether a node has opened its databases on this disk.
     pub(super) fn was_used(&self) -> bool {
-        self.lock().starts > 0
+        self.lock().was_used
     }
 
     /// Creates a new directory for this run's snapshots in transit.
@@ -114,6 +127,7 @@ impl MemoryDisk {
             remove_tree(&disk.scratch.join(format!("start-{}", disk.starts)))?;
         }
         disk.starts += 1;
+        disk.was_used = true;
         let path = disk.scratch.join(format!("start-{}", disk.starts));
         std::fs::create_dir_all(&path).map_err(Error::io("create", &path))?;
         Ok(path)

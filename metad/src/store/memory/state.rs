@@ -1,12 +1,17 @@
 //! The in-memory backend of the state and its snapshots.
 
 use super::MemoryDisk;
+use crate::error::Error;
 use crate::store::StateWrite;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
+
+/// This Raft row stands for a damaged block. Its value is 1 if a checksum covers the block.
+const BAD_BLOCK: &str = "bad block";
 
 /// The state at one instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -22,6 +27,14 @@ impl Image {
     /// Returns one of Raft's own rows.
     pub(in crate::store) fn raft_row(&self, name: &str) -> Option<Bytes> {
         self.raft.get(name).cloned()
+    }
+
+    /// Fails if a block does not match its checksum. `path` names the image in the error.
+    pub(in crate::store) fn verify(&self, path: &Path) -> Result<(), Error> {
+        match self.raft_row(BAD_BLOCK).as_deref() {
+            Some([1]) => Err(Error::damaged(path, "block checksum mismatch")),
+            _ => Ok(()),
+        }
     }
 
     fn apply(&mut self, write: &StateWrite) {
@@ -79,7 +92,7 @@ fn damaged(reason: &str) -> StoreError {
 }
 
 /// The state on a simulated disk, as a crash would leave it.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct StateDisk {
     flushed: Arc<Image>,
     snapshot: Option<Arc<Image>>,
@@ -91,6 +104,30 @@ impl StateDisk {
     /// Unflushed data exists only in the node's handle, so invalidating the handle discards it.
     pub(super) fn crash(&mut self) {
         self.handle += 1;
+    }
+
+    pub(super) fn restore(&mut self, earlier: &Self) {
+        *self = Self {
+            handle: self.handle + 1,
+            ..earlier.clone()
+        };
+    }
+
+    pub(super) fn corrupt(&mut self, is_detectable: bool) {
+        let block = Bytes::from(vec![u8::from(is_detectable)]);
+        Arc::make_mut(&mut self.flushed)
+            .raft
+            .insert(BAD_BLOCK.to_owned(), block);
+    }
+
+    pub(super) fn is_corrupt(&self) -> bool {
+        self.flushed.raft.contains_key(BAD_BLOCK)
+    }
+
+    pub(super) fn is_snapshot_corrupt(&self) -> bool {
+        self.snapshot
+            .as_ref()
+            .is_some_and(|image| image.raft.contains_key(BAD_BLOCK))
     }
 }
 
@@ -154,10 +191,14 @@ impl MemoryState {
 
     /// Makes everything written so far durable.
     pub(in crate::store) fn flush(&self) {
-        let image = self.image();
+        let mut live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
         let mut disk = self.disk.lock();
         if disk.state.handle == self.handle {
-            disk.state.flushed = image;
+            // A flush does not rewrite existing files.
+            if let Some(block) = disk.state.flushed.raft_row(BAD_BLOCK) {
+                Arc::make_mut(&mut live).raft.insert(BAD_BLOCK.to_owned(), block);
+            }
+            disk.state.flushed = Arc::clone(&live);
         }
     }
 }

@@ -114,6 +114,13 @@ impl MemoryDevice {
         })
     }
 
+    /// Cuts a segment off after `bytes`.
+    pub fn truncate(&self, segment: u64, bytes: usize) {
+        if let Some(segment) = lock(&self.state).segments.get_mut(&segment) {
+            segment.bytes.truncate(bytes);
+        }
+    }
+
     fn write(&self, state: &mut State, records: &[Record]) -> Result<DurableBatch, DeviceError> {
         let mut locations = Vec::with_capacity(records.len());
         let mut remaining = state.faults.tear_after.take();
@@ -307,6 +314,11 @@ impl Device for MemoryDevice {
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
         let from = from.unwrap_or_default();
+        {
+            // The index may know segments that a rolled-back device lacks. Their numbers must not be reused.
+            let mut state = lock(&self.state);
+            state.next = state.next.max(from.segment.saturating_add(1));
+        }
         let segments: Vec<u64> = lock(&self.state)
             .segments
             .range(from.segment..)
@@ -352,6 +364,12 @@ impl Device for MemoryDevice {
 
     fn has_segment(&self, segment: u64) -> bool {
         lock(&self.state).segments.contains_key(&segment)
+    }
+
+    fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
+        let state = lock(&self.state);
+        let found = state.segments.get(&segment);
+        found.is_some_and(|found| found.bytes.len() as u64 >= bytes)
     }
 
     fn space(&self) -> Space {
