@@ -141,6 +141,7 @@ pub enum Error {
 
 /// The prefix of RocksDB's error messages for a bad checksum or structure.
 const CORRUPTION: &str = "Corruption";
+const MISSING: &str = "No such file or directory";
 
 /// Whether RocksDB's `message` about a failed read means that a file is damaged, missing or on a bad sector.
 pub(crate) fn is_damage_on_read(message: &str) -> bool {
@@ -150,7 +151,7 @@ pub(crate) fn is_damage_on_read(message: &str) -> bool {
         "Invalid argument: Column famil",
         "Not implemented",
     ];
-    let causes = ["No such file or directory", "Input/output error"];
+    let causes = [MISSING, "Input/output error"];
     kinds.iter().any(|kind| message.starts_with(kind)) || causes.iter().any(|cause| message.contains(cause))
 }
 
@@ -162,11 +163,16 @@ impl Error {
         match self {
             Self::Corrupt { .. } | Self::Damaged { .. } | Self::Quarantined { .. } => true,
             Self::Database {
-                action: "open" | "read" | "read a checkpoint of" | "checkpoint",
+                action: "open" | "read" | "read a checkpoint of",
                 reason,
                 ..
             }
             | Self::Store(StoreError::Failed { reason, .. }) => is_damage_on_read(reason),
+            Self::Database {
+                action: "checkpoint",
+                reason,
+                ..
+            } if reason.contains(MISSING) => true,
             Self::Database { reason, .. } => reason.starts_with(CORRUPTION),
             _ => false,
         }

@@ -17,7 +17,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 Subject::MetadataNode(address.to_owned()),
                 format!("the replica of metadata node {address} is damaged: {damage}"),
                 "Keep it running, and start all other metadata nodes. It is rebuilt automatically once they have a majority without \
-                 it. If all replicas are damaged, restore a backup.",
+                 it, its disk has space for a second replica, and it keeps fewer than three old ones. If all replicas are damaged, \
+                 restore a backup.",
             ));
         }
         if !condition.replaced.is_empty() {

@@ -8,6 +8,7 @@
 use super::core::Core;
 use super::link::ConnectionKind;
 use super::wire::{Addressed, CONDITION, PeerResponse};
+use crate::space::query_file_system;
 use crate::store::{offload, quarantine};
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -160,9 +161,30 @@ impl Core {
                 tracing::warn!(%error, "the damaged replica cannot hand over the leadership");
             }
         }
+        // Members of an earlier release report no condition.
+        if staying.is_empty()
+            && self.leads()
+            && let Err(error) = self.hand_over(None, HAND_OVER_TIMEOUT).await
+        {
+            tracing::debug!(%error, "the damaged replica cannot hand over the leadership");
+        }
         let has_majority = |set: &BTreeSet<u64>| {
             2 * set.iter().filter(|node| staying.contains_key(node)).count() > set.len()
         };
-        has_source && membership.get_joint_config().iter().all(has_majority)
+        has_source
+            && membership.get_joint_config().iter().all(has_majority)
+            && self.can_keep_another_replica().await
+    }
+
+    /// A replica that could not be rebuilt is more useful as a voter.
+    async fn can_keep_another_replica(&self) -> bool {
+        let states = Arc::clone(&self.states);
+        let has_space = move || {
+            let files = states.snapshot().and_then(|snapshot| snapshot.files().ok());
+            let bytes: u64 = files.iter().flatten().map(|(_, bytes)| bytes).sum();
+            query_file_system(states.root()).is_ok_and(|(_, free)| free > bytes)
+        };
+        let has_slot = self.conditions.lock().replaced.len() < quarantine::KEPT_MAX;
+        has_slot && offload(self.states.blocks(), has_space).await.unwrap_or(false)
     }
 }

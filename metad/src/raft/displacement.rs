@@ -5,11 +5,9 @@
 //! The one that the group does not list stops, because they could cast two votes in one term.
 
 use super::core::Core;
-use super::link::{ConnectionKind, Link};
-use super::wire::{PeerInfo, READ_INDEX, ReadIndexRequest};
-use std::time::Duration;
+use super::link::{Link, confirmed_leader};
+use super::wire::PeerInfo;
 
-const CONFIRM_TIMEOUT_MS: u64 = 2000;
 const CLONE: &str = "its data directory is a clone";
 
 /// Whether a replica that was quarantined for `reason` may be rebuilt or recovered. A clone may not, and neither may a replica of a
@@ -28,17 +26,7 @@ pub(super) async fn check(core: &Core, link: &Link, peer: &PeerInfo) {
         return;
     }
     // A deposed leader's membership may be out of date, so only one that is read after a quorum's confirmation counts.
-    let mut target = link.target(*leader, address, ConnectionKind::Other);
-    target.address.clone_from(address);
-    let request = ReadIndexRequest {
-        timeout_ms: CONFIRM_TIMEOUT_MS,
-    };
-    let timeout = Duration::from_millis(CONFIRM_TIMEOUT_MS);
-    if link
-        .call::<_, u64>(*leader, &target, READ_INDEX, request, timeout)
-        .await
-        .is_ok()
-        && let Ok(confirmed) = link.identify(address).await
+    if let Some(confirmed) = confirmed_leader(&link.client, core.me.group, core.me.node, address).await
         && confirmed.node == *leader
         && let Some(reason) = diagnose(core, &confirmed).await
     {

@@ -2,7 +2,10 @@
 
 use super::divergence::Divergence;
 use super::types::TypeConfig;
-use super::wire::{Addressed, IDENTIFY, IdentifyRequest, PeerError, PeerHeader, PeerInfo, PeerResponse};
+use super::wire::{
+    Addressed, IDENTIFY, IdentifyRequest, PeerError, PeerHeader, PeerInfo, PeerResponse, READ_INDEX,
+    ReadIndexRequest,
+};
 use crate::error::Error;
 use crate::store::{Checksums, Identity, NO_CLUSTER};
 use openraft::alias::StoredMembershipOf;
@@ -17,6 +20,7 @@ use ullage_transport::identity::{self, Expect};
 
 /// Timeout for identifying a node whose cluster or address may be wrong.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(3);
+const CONFIRM_TIMEOUT_MS: u64 = 2000;
 
 /// Requests of the same kind share a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -232,10 +236,46 @@ impl Link {
     }
 }
 
-/// Returns the cluster of the node at `address` if that node is a leader. The caller needs no running replica.
-pub(crate) async fn cluster_led_at(client: &Client, group: u64, address: &str) -> Option<u128> {
-    let peer = identify(client, group, address).await.ok()?;
-    (peer.leader?.0 == peer.node).then_some(peer.cluster)
+/// Identifies the node at `address` after a majority has confirmed it as the leader. A leader that was cut off or deposed keeps its
+/// role, so its own claim is not enough. `from` is the ID in the client's certificate, and need not be a member's.
+pub(super) async fn confirmed_leader(
+    client: &Client,
+    group: u64,
+    from: u64,
+    address: &str,
+) -> Option<PeerInfo> {
+    let PeerInfo {
+        node: to, cluster, ..
+    } = identify(client, group, address).await.ok()?;
+    let target = Target {
+        address: address.to_owned(),
+        expect: Expect::Exactly(identity::Identity::Metad(to)),
+        channel: ConnectionKind::Other as u8,
+    };
+    let request = Addressed {
+        head: PeerHeader {
+            cluster,
+            group,
+            from,
+            to,
+        },
+        body: ReadIndexRequest {
+            timeout_ms: CONFIRM_TIMEOUT_MS,
+        },
+    };
+    client
+        .call::<_, PeerResponse<u64>, PeerError>(&target, READ_INDEX, &request, IDENTIFY_TIMEOUT)
+        .await
+        .ok()?;
+    identify(client, group, address)
+        .await
+        .ok()
+        .filter(|peer| peer.node == to)
+}
+
+/// Returns the cluster of the node at `address` if that node is a [`confirmed_leader`].
+pub(crate) async fn cluster_led_at(client: &Client, group: u64, from: u64, address: &str) -> Option<u128> {
+    Some(confirmed_leader(client, group, from, address).await?.cluster)
 }
 
 async fn identify(client: &Client, group: u64, address: &str) -> Result<PeerInfo, Error> {

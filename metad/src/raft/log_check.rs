@@ -5,10 +5,14 @@
 //! is read or scrubbed.
 
 use super::log_store::PurgeMark;
+use super::state_machine::{Position, RAFT_ROWS};
 use super::types::{LogId, Vote, decode, decode_header};
 use crate::error::Error;
-use crate::store::{Budget, DataDirectory, InspectedLog, LogDatabase, LogMark, Mark, Tail};
+use crate::store::{Budget, DataDirectory, InspectedLog, LogDatabase, LogMark, Mark, States, Tail};
+use bytes::Bytes;
 use std::io;
+
+pub(super) const STATE_BEHIND_LOG: &str = "the state is missing, or older than the first entry of the log";
 
 /// The markers and the last entry of a stored log.
 pub(super) struct StoredEnds {
@@ -68,6 +72,19 @@ pub(super) fn check(data: &DataDirectory, budget: &Budget) -> Result<(), Error> 
         };
         return Err(Error::damaged(&data.log_path(), format!("{loss}; {cause}")));
     }
+    if let Some(log) = &inspected.log
+        && let Some(purged) = purge_mark(log)?
+        && data.blocks()
+    {
+        // Opening a state whose MANIFEST is truncated would delete its newer files.
+        let stored = States::inspect(&data.state_path(), budget, RAFT_ROWS)?;
+        if stored
+            .iter()
+            .all(|rows| applied_index(rows) < Some(purged.log_id.index))
+        {
+            return Err(Error::damaged(&data.state_path(), STATE_BEHIND_LOG));
+        }
+    }
     if inspected.tail != Tail::Complete {
         let kept = inspected.keep_wal(data.path())?;
         tracing::warn!(
@@ -117,6 +134,11 @@ fn find_loss(inspected: &InspectedLog, marks: &[Mark]) -> Result<Option<String>,
         }
     }
     Ok(None)
+}
+
+/// Returns the applied index in the [`RAFT_ROWS`] of a state or snapshot.
+pub(super) fn applied_index(rows: &[Option<Bytes>]) -> Option<u64> {
+    Some(decode::<Position>(rows.first()?.as_ref()?).ok()?.log_id.index)
 }
 
 pub(super) fn purge_mark(log: &LogDatabase) -> Result<Option<PurgeMark>, Error> {

@@ -65,7 +65,6 @@ pub use membership::MEMBERS;
 pub use metrics::Metrics;
 pub use peer_api::peer_api;
 pub use respond::ProposalPermit;
-pub(crate) use restore::RECOVERED;
 pub use restore::{RestoreFrom, applied_position};
 pub use restore_ca::RestoreCa;
 pub use runtime::Runtime;

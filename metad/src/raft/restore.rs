@@ -27,7 +27,7 @@ use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, lo
 use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET};
 use crate::clock::wall_ms;
 use crate::error::Error;
-use crate::store::{Budget, Seed, StateSnapshot, States, offload};
+use crate::store::{Budget, RECOVERED, Seed, StateSnapshot, States, offload};
 use openraft::Membership;
 use openraft::alias::SnapshotOf;
 use openraft::impls::BasicNode;
@@ -42,9 +42,6 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
 use ullage_model::namespace::import;
 
-/// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
-/// bootstrapped.
-pub(crate) const RECOVERED: &str = "recovered.ullage-backup";
 /// How often a long restore logs its progress.
 const PROGRESS_LOG_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -74,10 +74,7 @@ pub(super) async fn cover_purged(
         None => SnapshotMeta::default(),
     };
     if applied.max(covered.last_log_id) < purged {
-        return Err(Error::damaged(
-            states.root(),
-            "the state is older than the first entry of the log",
-        ));
+        return Err(Error::damaged(states.root(), super::log_check::STATE_BEHIND_LOG));
     }
     // Raft installs the snapshot if the state is older.
     if purged <= covered.last_log_id {

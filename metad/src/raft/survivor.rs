@@ -11,10 +11,10 @@
 //! to it up to the first missing entry. The result is always a state that the log once had.
 
 use super::digest::DigestPoints;
-use super::log_check::{StoredEnds, corrupt, purge_mark};
+use super::log_check::{StoredEnds, applied_index, corrupt, purge_mark};
 use super::machine::ModelMachine;
 use super::metrics::Metrics;
-use super::state_machine::{Position, RAFT_ROWS, StateMachine};
+use super::state_machine::{RAFT_ROWS, StateMachine};
 use super::types::{LogId, StoredMembership, decode, decode_entry};
 use crate::config::Surroundings;
 use crate::error::Error;
@@ -50,9 +50,7 @@ impl Survivor {
     /// # Errors
     /// Fails on a disk error, or if what is readable contains no cluster.
     pub(crate) async fn read(salvage: &Salvage, surroundings: &Surroundings) -> Result<Self, Error> {
-        let states = Arc::new(salvage.best_state(RAFT_ROWS, |rows| {
-            Some(decode::<Position>(rows.first()?.as_ref()?).ok()?.log_id.index)
-        })?);
+        let states = Arc::new(salvage.best_state(RAFT_ROWS, applied_index)?);
         let state = states.current();
         let metrics = Metrics::new(&Registry::new()).map_err(unreadable)?;
         let digests = Arc::new(DigestPoints::every(super::DIGEST_EVERY_ENTRIES));

@@ -56,7 +56,7 @@ pub(super) async fn run(
     } = environment;
     let cas = ClusterCas::read(&file.cluster_secret_file).map_err(secret_error)?;
     ca_record::load_into(&file.data, &cas)?;
-    let identity = Identity::Metad(random.next_u64());
+    let node = random.next_u64();
     let listener = listen(&*network, "admin_listen", &file.admin_listen).await?;
     let health = Health::new(registry, || {
         Err("this node's replica is damaged, and waits to be rebuilt from the other nodes")
@@ -66,13 +66,15 @@ pub(super) async fn run(
         let mut next_log = Instant::now();
         loop {
             // The wait may outlast a certificate.
-            let credentials = cas.credentials(identity, wall()).map_err(secret_error)?;
+            let credentials = cas
+                .credentials(Identity::Metad(node), wall())
+                .map_err(secret_error)?;
             let client = Client::new(
                 Arc::clone(&network),
                 credentials.with_wall_clock(Arc::clone(&wall)),
                 ClientLimits::default(),
             );
-            let Err(obstacle) = try_replace(file, &client, &reason).await else {
+            let Err(obstacle) = try_replace(file, &client, node, &reason).await else {
                 return Ok(());
             };
             if Instant::now() >= next_log {
@@ -96,8 +98,8 @@ pub(super) async fn run(
 }
 
 /// Returns the obstacle if the replica has to stay for now.
-async fn try_replace(file: &MetadFile, client: &Client, reason: &str) -> Result<(), String> {
-    if !has_leader(file, client).await {
+async fn try_replace(file: &MetadFile, client: &Client, node: u64, reason: &str) -> Result<(), String> {
+    if !has_leader(file, client, node).await {
         return Err("the other metadata nodes have no leader. Start them. If no majority of them is intact, use --recover-alone or \
                     restore a backup, and then move this node's metadata directory away"
             .to_owned());
@@ -110,11 +112,11 @@ async fn try_replace(file: &MetadFile, client: &Client, reason: &str) -> Result<
     Ok(())
 }
 
-/// Whether one of the other peers leads the Raft group that the replica belongs to.
-pub async fn has_leader(file: &MetadFile, client: &Client) -> bool {
+/// Whether one of the other peers leads the Raft group that the replica belongs to. `node` is the ID in the client's certificate.
+pub async fn has_leader(file: &MetadFile, client: &Client, node: u64) -> bool {
     let own = DataDirectory::identity_of(&file.data).map_or(NO_CLUSTER, |identity| identity.cluster);
     let probes: Vec<_> = other_peers(file)
-        .map(|address| cluster_led_at(client, FIRST_GROUP, address))
+        .map(|address| cluster_led_at(client, FIRST_GROUP, node, address))
         .collect();
     let clusters = futures::future::join_all(probes).await;
     clusters

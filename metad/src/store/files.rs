@@ -2,6 +2,7 @@
 //! files.
 
 use crate::error::Error;
+use rustix::io::Errno;
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -43,8 +44,16 @@ pub(super) fn write_temporary(path: &Path, content: &[u8]) -> Result<PathBuf, Er
 
 /// Reads a text file, if it exists. Invalid UTF-8 is replaced, so that the caller's parser reports it as damage.
 pub(super) fn read_text(path: &Path) -> Result<Option<String>, Error> {
+    Ok(read(path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+/// Reads a file, if it exists. An unreadable sector counts as damage.
+pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
     match fs::read(path) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+            Err(Error::damaged(path, error.to_string()))
+        }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::io("read", path)(error)),
     }

@@ -12,7 +12,7 @@
 use super::memory::MemoryDisk;
 use crate::error::Error;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -72,6 +72,16 @@ enum Location {
     Memory(MemoryDisk),
 }
 
+impl Location {
+    fn sync(&self) -> Result<(), Error> {
+        match self {
+            Self::File(path, file) => file.sync_data().map_err(Error::io("sync", path))?,
+            Self::Memory(disk) => disk.sync_high_water(),
+        }
+        Ok(())
+    }
+}
+
 impl HighWater {
     pub(super) fn open(node: u64, path: &Path) -> Result<Self, Error> {
         let mut opened = Self {
@@ -91,13 +101,27 @@ impl HighWater {
     }
 
     /// Keeps another copy in `path`. A mark that an earlier replica has left there is ignored.
+    ///
+    /// # Errors
+    /// [`Error::Damaged`] if a later replica has left one.
     pub(super) fn add_copy(&mut self, path: &Path) -> Result<(), Error> {
-        let own = read(path)?.filter(|(node, _)| *node == self.node);
+        let stored = read(path)?;
+        let own = stored.filter(|(node, _)| *node == self.node);
+        let index = |mark: &Mark| mark.last.map(|last| last.index);
+        if let (None, Some((_, other)), Some(Location::File(inner, _))) = (own, stored, self.copies.first())
+            && self.found.iter().any(|mark| index(mark) < index(&other))
+        {
+            let reason = format!(
+                "it is an older copy: {} shows that another replica has replaced it",
+                path.display()
+            );
+            return Err(Error::damaged(inner.parent().unwrap_or(inner), reason));
+        }
         self.found.extend(own.map(|(_, mark)| mark));
         let file = File::options()
             .create(true)
             .write(true)
-            .truncate(false)
+            .truncate(stored.is_none())
             .open(path);
         let file = file.map_err(Error::io("open", path))?;
         if own.is_none() {
@@ -133,9 +157,15 @@ impl HighWater {
             last,
             committed,
         };
-        self.write(&state.mark, &self.copies)?;
-        // Without any mark, the next start could mistake a torn tail for damage.
-        if is_first { self.sync_copies() } else { Ok(()) }
+        // The outer copy comes first, so that a predecessor's mark is gone before this replica has one.
+        for copy in self.copies.iter().rev() {
+            self.write(&state.mark, [copy])?;
+            // Without any mark, the next start could mistake a torn tail for damage.
+            if is_first {
+                copy.sync()?;
+            }
+        }
+        Ok(())
     }
 
     /// Records that the entries up to `last` are written, but not synced yet.
@@ -184,13 +214,7 @@ impl HighWater {
     }
 
     fn sync_copies(&self) -> Result<(), Error> {
-        for copy in &self.copies {
-            match copy {
-                Location::File(path, file) => file.sync_data().map_err(Error::io("sync", path))?,
-                Location::Memory(disk) => disk.sync_high_water(),
-            }
-        }
-        Ok(())
+        self.copies.iter().try_for_each(Location::sync)
     }
 
     fn write<'a>(&self, mark: &Mark, copies: impl IntoIterator<Item = &'a Location>) -> Result<(), Error> {
@@ -213,13 +237,13 @@ impl HighWater {
 
 /// Returns the mark in `path` with the ID of its node.
 pub(super) fn read(path: &Path) -> Result<Option<(u64, Mark)>, Error> {
-    let bytes = match fs::read(path) {
-        Ok(bytes) => bytes,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Error::io("read", path)(error)),
+    let decoded = match super::files::read(path) {
+        Ok(Some(bytes)) if !bytes.is_empty() => decode(&bytes),
+        Ok(_) => return Ok(None),
+        Err(Error::Damaged { .. }) => None,
+        Err(error) => return Err(error),
     };
-    let decoded = decode(&bytes);
-    if decoded.is_none() && !bytes.is_empty() {
+    if decoded.is_none() {
         tracing::warn!(file = %path.display(), "ignoring a damaged high-water mark of the Raft log; check the disk");
     }
     Ok(decoded)

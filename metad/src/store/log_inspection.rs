@@ -1,7 +1,7 @@
 //! Opens the log database read-only. A normal open rewrites the readable part of the write-ahead log (WAL) and deletes its files,
 //! which would destroy the records after a damaged one and the evidence of the damage.
 
-use super::files::{list, make_directory, remove_tree, sync_directory};
+use super::files::{is_immutable, list, make_directory, remove_tree, sync_directory};
 use super::log::{LogDatabase, log_error};
 use super::log_rocks::RocksLog;
 use super::options::{self, Budget, MARKS_COLUMN};
@@ -41,21 +41,24 @@ impl InspectedLog {
             return Ok(Self::default());
         }
         let mut wal_files = list(path)?;
+        let has_tables = wal_files.iter().any(|file| is_immutable(file));
         wal_files.retain(|file| file.extension().is_some_and(|kind| kind == "log"));
         let failed = |error: rocksdb::Error| log_error("open", format!("{error} (in {})", path.display()));
         let mut options = options::log(budget);
-        if !path.join("CURRENT").exists() {
-            return match wal_files.is_empty() {
+        let is_created = path.join("CURRENT").exists()
+            && DB::list_cf(&options, path)
+                .map_err(failed)?
+                .iter()
+                .any(|name| name == MARKS_COLUMN);
+        if !is_created {
+            let is_empty = |file: &PathBuf| file.metadata().is_ok_and(|found| found.len() == 0);
+            return match !has_tables && wal_files.iter().all(is_empty) {
                 true => Ok(Self::default()),
-                false => Err(Error::damaged(&path.join("CURRENT"), "the file is missing")),
+                false => Err(Error::damaged(
+                    path,
+                    "its file CURRENT is missing, or its MANIFEST is truncated",
+                )),
             };
-        }
-        if !DB::list_cf(&options, path)
-            .map_err(failed)?
-            .iter()
-            .any(|name| name == MARKS_COLUMN)
-        {
-            return Ok(Self::default());
         }
         let mut tail = Tail::Complete;
         let db = loop {

@@ -28,8 +28,8 @@ mod throttled;
 mod verify;
 
 pub use checksums::Checksums;
-pub use directory::{DataDirectory, Identity, NO_CLUSTER};
 pub(crate) use directory::RECOVERED;
+pub use directory::{DataDirectory, Identity, NO_CLUSTER};
 pub(crate) use files::sync_directory;
 pub use high_water::{HighWater, LogMark, Mark};
 pub use incoming::IncomingSnapshot;

@@ -13,6 +13,16 @@ pub(super) struct Pointer {
     pub(super) snapshot: Option<u64>,
 }
 
+impl Pointer {
+    pub(super) fn targets(self, root: &Path) -> impl Iterator<Item = PathBuf> {
+        let snapshot = self.snapshot.map(|number| format!("snapshot-{number}"));
+        snapshot
+            .into_iter()
+            .chain([format!("db-{}", self.state)])
+            .map(|name| root.join(name))
+    }
+}
+
 fn pointer_path(root: &Path) -> PathBuf {
     root.join("pointer")
 }
@@ -106,12 +116,10 @@ pub(super) fn remove_unreferenced(root: &Path, pointer: Pointer) -> Result<u64, 
 
 /// Fails if the pointer names a directory that does not exist. Following a damaged pointer would delete the real state.
 pub(super) fn check_targets(root: &Path, pointer: Pointer) -> Result<(), Error> {
-    let snapshot = pointer.snapshot.map(|number| format!("snapshot-{number}"));
-    let mut names = snapshot.into_iter().chain([format!("db-{}", pointer.state)]);
-    match names.find(|name| !root.join(name).exists()) {
-        Some(name) => Err(Error::damaged(
+    match pointer.targets(root).find(|path| !path.exists()) {
+        Some(path) => Err(Error::damaged(
             &pointer_path(root),
-            format!("it names {}, which is missing", root.join(name).display()),
+            format!("it names {}, which is missing", path.display()),
         )),
         None => Ok(()),
     }

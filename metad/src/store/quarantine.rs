@@ -1,7 +1,7 @@
 //! Quarantines a data directory, and moves its content into a subdirectory so that a new replica can start in its place. The
 //! directory itself cannot be renamed, because it is often a mount point.
 
-use super::directory::{MARKER, lock};
+use super::directory::{MARKER, RECOVERED, lock};
 use super::files::{make_directory, sync_directory, write_temporary};
 use super::high_water;
 use crate::error::Error;
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 const FILE: &str = "quarantine";
 /// A disk that has damaged this many replicas needs an operator rather than another one.
-const KEPT_MAX: u32 = 3;
+pub const KEPT_MAX: usize = 3;
 /// The marker is moved first and the quarantine file last, so that no node starts on the rest after an interruption.
 const REPLICA_ENTRIES: [&str; 6] = [MARKER, high_water::FILE, "grant-key", "raft-log", "state", FILE];
 
@@ -51,14 +51,20 @@ pub fn move_aside(data: &Path, reason: &str) -> Result<PathBuf, Error> {
         let reason = format!("its replica was already rebuilt {KEPT_MAX} times; replace the disk, or delete the subdirectories replaced-N");
         Error::damaged(data, reason)
     })?;
+    // The new replica would found a second group from the result of an abandoned recovery.
+    move_entries(data, &slot, &[RECOVERED])?;
     move_replica(data, &slot)?;
     Ok(slot)
 }
 
 /// Moves the replica in `data` to `target`. The caller must hold the directory's lock.
 pub(super) fn move_replica(data: &Path, target: &Path) -> Result<(), Error> {
+    move_entries(data, target, &REPLICA_ENTRIES)
+}
+
+fn move_entries(data: &Path, target: &Path, names: &[&str]) -> Result<(), Error> {
     make_directory(target)?;
-    for name in REPLICA_ENTRIES {
+    for name in names {
         let from = data.join(name);
         if from.exists() {
             fs::rename(&from, target.join(name)).map_err(Error::io("move", &from))?;

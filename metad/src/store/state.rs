@@ -123,8 +123,9 @@ impl StateDatabase {
         names: &[&'static str],
     ) -> Result<Vec<Option<Bytes>>, Error> {
         let columns = options::raft_columns(budget);
-        let db = DB::open_cf_descriptors_read_only(&options::state(budget), path, columns, false)
-            .map_err(|error| state_error("read a checkpoint of", error))?;
+        let db = DB::open_cf_descriptors_read_only(&options::state(budget), path, columns, false).map_err(
+            |error| state_error("read a checkpoint of", format!("{error} (in {})", path.display())),
+        )?;
         let family = db
             .cf_handle(RAFT_COLUMN)
             .ok_or_else(|| state_error("read a checkpoint of", "the Raft column family is missing"))?;

@@ -211,10 +211,19 @@ impl States {
     }
 
     /// Reads the Raft `rows` of the state and the snapshot in `root`, without changing any file.
-    pub(crate) fn inspect(root: &Path, budget: &Budget, rows: &[&'static str]) -> Result<Vec<Vec<Option<Bytes>>>, Error> {
-        let Some(pointer) = read_pointer(root)? else { return Ok(Vec::new()) };
+    pub(crate) fn inspect(
+        root: &Path,
+        budget: &Budget,
+        rows: &[&'static str],
+    ) -> Result<Vec<Vec<Option<Bytes>>>, Error> {
+        let Some(pointer) = read_pointer(root)? else {
+            return Ok(Vec::new());
+        };
         check_targets(root, pointer)?;
-        pointer.targets(root).map(|path| StateDatabase::read_checkpoint_rows(&path, budget, rows)).collect()
+        pointer
+            .targets(root)
+            .map(|path| StateDatabase::read_checkpoint_rows(&path, budget, rows))
+            .collect()
     }
 
     /// Opens the state on a simulated disk. Directories are used only to send and receive snapshots.

@@ -121,7 +121,15 @@ async fn older_or_missing_metadata_directory_is_refused() -> anyhow::Result<()> 
     ensure_stops(&mut store, &metad.join("raft-log")).await?;
     put_back(&newer, &metad)?;
     store.restart().await?;
-    read(&store.s3()?, 0..4).await
+    read(&store.s3()?, 0..4).await?;
+
+    // A recovery gives the replica a new ID.
+    store.stop().await?;
+    copy(&metad, &older)?;
+    accept_loss(&mut store, "No log entry").await?;
+    store.kill()?;
+    put_back(&older, &metad)?;
+    ensure_stops(&mut store, &metad).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

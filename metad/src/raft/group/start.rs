@@ -223,9 +223,14 @@ async fn open_stores(
     budget: &Budget,
     steps: &Steps,
 ) -> Result<(LogDatabase, States), Error> {
+    let check = {
+        let (data, budget) = (Arc::clone(data), budget.clone());
+        move || log_check::check(&data, &budget)
+    };
+    offload(data.blocks(), check).await??;
     let open_log = {
         let (data, budget, steps) = (Arc::clone(data), budget.clone(), steps.clone());
-        move || log_check::check(&data, &budget).and_then(|()| data.open_log(&budget, steps))
+        move || data.open_log(&budget, steps)
     };
     let open_states = {
         let (data, budget, steps) = (Arc::clone(data), budget.clone(), steps.clone());

@@ -312,6 +312,8 @@ fn leader_that_lost_its_log_tail_in_a_power_failure_can_still_add_members() {
     nodes[leader_index].put_with_retry("in the log", "x");
     let log = world.path(nodes[leader_index].number).join("raft-log");
     let synced = world.root_dir.path().join("synced");
+    let mark = log.with_file_name("high-water");
+    let synced_mark = std::fs::read(&mark).unwrap();
     copy(&log, &synced);
     nodes[leader_index].put_with_retry("in the state", "x");
     let crashed = nodes.remove(leader_index);
@@ -320,6 +322,7 @@ fn leader_that_lost_its_log_tail_in_a_power_failure_can_still_add_members() {
     crashed.shut_down();
     std::fs::remove_dir_all(&log).unwrap();
     std::fs::rename(&synced, &log).unwrap();
+    std::fs::write(mark, synced_mark).unwrap();
 
     let restarted = world.start(number, &peers[number], &peers);
     restarted.ready();
