@@ -28,7 +28,7 @@ SCRIPTS := integration/scripts
 TOOLS := $(CURDIR)/target/test-tools
 LINT_TOOLS := $(CURDIR)/target/lint-tools
 # The previous release, with which this version must interoperate. integration/tests/released has a directory for each release's commit.
-RELEASED := 18f8af2
+RELEASED := 816675d
 # The stores in docs/reference/benchmarks.md.
 PEERS := minio-server=2025.01.20 seaweedfs=4.18 garage=2.2.0
 
@@ -41,7 +41,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
+.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -95,6 +95,10 @@ test-image: ## Start a store from the image's files, and write and read an objec
 test-upgrade: build-needs ## Test a rolling upgrade from the previous release, and a rollback, under load (not in CI).
 	$(CARGO) build $(FLAGS) --bins
 	released=$$($(SCRIPTS)/released-binary.sh $(RELEASED)) && ULLAGE_RELEASED_BIN=$$released target/release/upgrade-test
+
+test-damage: build-needs ## Damage real data directories at random, and check that nothing is lost silently (ROUNDS=500; SEEDS='7 12' replays rounds; not in CI).
+	$(CARGO) build $(FLAGS) --bin ullage --bin damage-test
+	$(if $(ROUNDS),ULLAGE_TEST_DAMAGE_ROUNDS=$(ROUNDS)) target/release/damage-test $(SEEDS)
 
 test-install: build-needs ## Test the `cargo install --git` command of docs/getting-started/install.md on the last commit (not in CI).
 	$(SCRIPTS)/test-install.sh

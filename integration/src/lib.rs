@@ -14,7 +14,7 @@
 //! - [`traffic`] generates seeded load, [`history`] records the acknowledged operations, and [`validate`]
 //!   checks the store against that record.
 //! - [`faults`] injects disk and process faults. [`process`] and [`syscalls`] observe disks and processes
-//!   from outside.
+//!   from outside. [`damage`] corrupts data directories at random.
 //! - [`clients`] runs third-party tools such as aws, boto3 and rclone. [`trees`] creates directory trees for
 //!   them to store.
 //! - [`admin_json`] runs `ullage admin` and calls the admin API. [`layout`] is the only module that knows the
@@ -30,6 +30,7 @@ pub mod cluster;
 pub mod content;
 pub mod credentials;
 pub mod daemon;
+pub mod damage;
 pub mod faults;
 pub mod history;
 pub mod http1;

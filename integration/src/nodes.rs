@@ -6,7 +6,7 @@ use crate::daemon::{Daemon, output_within, ready_deadline, ullage};
 use crate::s3::S3;
 use crate::settle;
 use anyhow::{Context as _, ensure};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use tempfile::TempDir;
@@ -17,6 +17,8 @@ const PEERS: u8 = 3;
 pub const NODE_PORT: u16 = 19310;
 const S3_PORT: u16 = 19000;
 const ADMIN_PORT: u16 = 19001;
+const RESERVATION_PORT: u16 = 19002;
+const RESERVATION_ATTEMPTS: usize = 20;
 
 /// One process with a gateway.
 pub struct Machine {
@@ -49,6 +51,7 @@ pub struct Nodes {
     pub secret_file: PathBuf,
     pub credentials: Credentials,
     subnet: [u8; 2],
+    _subnet_reservation: TcpListener,
     directory: TempDir,
 }
 
@@ -71,6 +74,7 @@ impl Nodes {
                 .map(str::to_owned)
                 .with_context(|| format!("the secret file lacks {prefix}"))
         };
+        let (subnet, reservation) = reserve_subnet()?;
         let mut nodes = Self {
             machines: Vec::new(),
             credentials: Credentials {
@@ -78,7 +82,8 @@ impl Nodes {
                 secret_key: value("root_secret_key = ")?,
             },
             secret_file,
-            subnet: [rand::random_range(240..=250), rand::random()],
+            subnet,
+            _subnet_reservation: reservation,
             directory,
         };
         for _ in 0..count {
@@ -116,7 +121,7 @@ impl Nodes {
         self.add(arguments)
     }
 
-    fn add(&mut self, arguments: Vec<String>) -> anyhow::Result<&mut Machine> {
+    pub(crate) fn add(&mut self, arguments: Vec<String>) -> anyhow::Result<&mut Machine> {
         let number = u8::try_from(self.machines.len() + 1)?;
         let (ip, name) = (self.ip(number), format!("node-{number}"));
         let data = self.directory().join(&name);
@@ -188,4 +193,14 @@ impl Nodes {
             self.credentials.clone(),
         )
     }
+}
+
+/// Selects a loopback subnet that no concurrent cluster uses. It stays reserved while the listener is open.
+fn reserve_subnet() -> anyhow::Result<([u8; 2], TcpListener)> {
+    let reserved = (0..RESERVATION_ATTEMPTS).find_map(|_| {
+        let subnet = [rand::random_range(240..=250), rand::random()];
+        let address = (Ipv4Addr::new(127, subnet[0], subnet[1], 254), RESERVATION_PORT);
+        Some((subnet, TcpListener::bind(address).ok()?))
+    });
+    reserved.context("no loopback subnet is free")
 }

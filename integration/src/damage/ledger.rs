@@ -1,0 +1,167 @@
+//! The writes and deletes that a store has acknowledged, and their comparison with what it serves.
+
+use super::copies::Copies;
+use super::outcome::Violation;
+use crate::admin_json::Admin;
+use crate::content::Content;
+use crate::daemon::ready_deadline;
+use crate::history::{History, Outcome, State};
+use crate::http1::Body;
+use crate::s3::{Request, Response, S3, elements};
+use crate::seed::generator;
+use crate::settle;
+use anyhow::{Context as _, ensure};
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use ullage_admin_api::fat::GetFatObject;
+
+pub(super) const BUCKET: &str = "ledger";
+const KEYS: u32 = 20;
+const BATCH_OPERATIONS: u32 = 14;
+/// Stored in the version's row, inline in a blob file, and in chunks of one or several frames.
+const LENGTHS: [u64; 6] = [100, 3000, 5000, 9000, 34_000, 70_000];
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct Ledger {
+    random: StdRng,
+    history: History,
+    /// The chunks of each object that was written before the fault.
+    chunks: BTreeMap<String, Vec<String>>,
+}
+
+impl Ledger {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            random: generator(seed, 3),
+            history: History::default(),
+            chunks: BTreeMap::new(),
+        }
+    }
+
+    /// Writes, overwrites and deletes objects in an undamaged store, which may still be electing a leader.
+    pub(super) async fn write_batch(&mut self, s3: &S3) -> anyhow::Result<()> {
+        for _ in 0..BATCH_OPERATIONS {
+            let key = format!("key-{}", self.random.random_range(0..KEYS));
+            let length = LENGTHS[self.random.random_range(0..LENGTHS.len())];
+            let exists = self.history.allowed(&key).confirmed != State::Absent;
+            let state = if exists && self.random.random() {
+                State::Absent
+            } else {
+                State::Holds(Content::new(self.random.random(), &key, length))
+            };
+            settle::until(ready_deadline(), async || match state {
+                State::Absent => s3.delete(BUCKET, &key).await,
+                State::Holds(content) => s3.put(BUCKET, &key, Body::Content(content)).await,
+            })
+            .await?;
+            self.history.record(&key, state, Outcome::Acknowledged);
+        }
+        Ok(())
+    }
+
+    /// Writes an inline and a chunked object to a damaged store. Repeating this with the same `prefix` writes the same data.
+    pub(super) async fn write_new(&mut self, s3: &S3, prefix: &str) -> anyhow::Result<()> {
+        for length in [200, 6000] {
+            let key = format!("{prefix}-{length}");
+            let content = Content::new(0, &key, length);
+            let state = State::Holds(content);
+            if self.history.allowed(&key).confirmed != state {
+                self.history.record(&key, state, Outcome::Unknown);
+                send(s3, &Request::object("PUT", BUCKET, &key), Body::Content(content))
+                    .await?
+                    .expect(200)?;
+                self.history.record(&key, state, Outcome::Acknowledged);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn record_chunks(&mut self, admin: &Admin) -> anyhow::Result<()> {
+        for (key, _) in self
+            .history
+            .keys()
+            .filter(|(_, it)| it.confirmed != State::Absent)
+        {
+            let request = GetFatObject {
+                bucket: BUCKET.to_owned(),
+                key: key.to_owned(),
+                version: None,
+                at: None,
+            };
+            let object = settle::until(ready_deadline(), async || admin.call(&request).await).await?;
+            let chunks = object.chunks.into_iter().map(|it| it.chunk);
+            self.chunks.insert(key.to_owned(), chunks.collect());
+        }
+        Ok(())
+    }
+
+    pub(super) fn chunks(&self) -> impl Iterator<Item = &String> {
+        self.chunks.values().flatten()
+    }
+
+    /// Returns whether the fault has destroyed every copy of a chunk.
+    pub(super) fn has_destroyed_chunk(&self, survivors: &Copies) -> bool {
+        self.chunks().any(|chunk| survivors.of(chunk) == 0)
+    }
+
+    /// Lists the bucket and reads every key. The error is a [`Violation`] if a response is wrong rather than missing.
+    pub(super) async fn check(&self, s3: &S3, survivors: &Copies) -> anyhow::Result<()> {
+        let listing = send(s3, &Request::object("GET", BUCKET, ""), Body::Empty).await?;
+        ensure!(
+            listing.status() != 404,
+            Violation::Lost.with("the bucket does not exist")
+        );
+        let listed = elements(&listing.expect(200)?.body, "Key");
+        for key in &listed {
+            let allowed = self.history.allowed(key);
+            ensure!(
+                allowed.confirmed != State::Absent || !allowed.in_doubt.is_empty(),
+                Violation::WrongData.with(format!("{key} is listed, but was deleted or never written"))
+            );
+        }
+        for (key, allowed) in self.history.keys() {
+            ensure!(
+                allowed.permits(State::Absent) || listed.iter().any(|it| it == key),
+                Violation::Lost.with(format!("{key} is not listed"))
+            );
+            let may_fail = match self.chunks.get(key) {
+                Some(chunks) => chunks.iter().any(|chunk| survivors.of(chunk) == 0),
+                None => self.has_destroyed_chunk(survivors),
+            };
+            match self.read(s3, key).await {
+                Err(error) if may_fail && !error.is::<Violation>() => {}
+                result => result?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, s3: &S3, key: &str) -> anyhow::Result<()> {
+        let allowed = self.history.allowed(key);
+        let response = send(s3, &Request::object("GET", BUCKET, key), Body::Empty).await?;
+        if response.status() == 404 {
+            ensure!(
+                allowed.permits(State::Absent),
+                Violation::Lost.with(format!("{key} returns 404"))
+            );
+            return Ok(());
+        }
+        let body = response.expect(200)?.body;
+        let mut states = allowed.in_doubt.iter().chain([&allowed.confirmed]);
+        ensure!(
+            states.any(|state| matches!(state, State::Holds(content) if content.to_vec() == body)),
+            Violation::WrongData.with(format!(
+                "{key} returns {} bytes instead of {allowed:?}",
+                body.len()
+            ))
+        );
+        Ok(())
+    }
+}
+
+async fn send(s3: &S3, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
+    let response = tokio::time::timeout(REQUEST_TIMEOUT, s3.send(request, body)).await;
+    response.with_context(|| format!("{} /{BUCKET}/{}", request.method, request.key))?
+}
