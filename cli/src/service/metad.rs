@@ -67,7 +67,10 @@ pub async fn serve(
             data: None,
             surroundings: surroundings.clone(),
             backup: backup.clone(),
-            registry: process_metrics::registry("metad")?,
+            registry: process_metrics::registry("metad").map_err(|error| Error::Setting {
+                key: "metrics",
+                reason: error.to_string(),
+            })?,
         })
     };
     let result = server::run(&settings, &environment, stop).await;

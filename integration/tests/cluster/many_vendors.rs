@@ -19,7 +19,7 @@ use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
 use ullage_model::signature::{PublicKey, Signature};
-use ullage_protocol::agent::{Heartbeat, Heartbeat5, HeartbeatReply};
+use ullage_protocol::agent::{Heartbeat, Heartbeat5, Heartbeat7, HeartbeatReply};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
 use ullage_protocol::metad::{
     EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
@@ -242,7 +242,10 @@ async fn leader_sends_each_caller_only_what_it_needs() -> anyhow::Result<()> {
     assert!((90..=112).contains(&reply.interval_ms), "{reply:?}");
     assert_eq!(reply.directory.context("no directory")?.vendors, []);
     let released: HeartbeatReply = vendor
-        .call(routes::HEARTBEAT, &Heartbeat5::from(&heartbeat))
+        .call(
+            routes::HEARTBEAT,
+            &Heartbeat5::from(&Heartbeat7::from(&heartbeat)),
+        )
         .await?;
     assert_eq!(released.interval_ms, 10);
     assert_eq!(
