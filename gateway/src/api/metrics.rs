@@ -66,7 +66,7 @@ impl ServerMetrics {
     /// Fails if `registry` already has metrics with these names.
     pub fn new(
         registry: &Registry,
-        connections_max: usize,
+        connections_max: &[(&str, usize)],
         operations: &[&'static str],
     ) -> prometheus::Result<Self> {
         let connections = prometheus::IntGaugeVec::new(
@@ -136,10 +136,10 @@ impl ServerMetrics {
             ),
             &["listener"],
         )?;
-        for listener in ["s3", "admin"] {
+        for &(listener, limit) in connections_max {
             connection_limits
                 .with_label_values(&[listener])
-                .set(i64::try_from(connections_max).unwrap_or(i64::MAX));
+                .set(i64::try_from(limit).unwrap_or(i64::MAX));
         }
         registry.register(Box::new(connection_limits))?;
         registry.register(Box::new(metrics.cancelled.clone()))?;
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn each_operation_has_one_cached_handle_and_is_counted_by_status() {
-        let metrics = ServerMetrics::new(&Registry::new(), 1, &operation_names()).unwrap();
+        let metrics = ServerMetrics::new(&Registry::new(), &[], &operation_names()).unwrap();
         assert_eq!(metrics.operations.len(), operation_names().len());
         metrics.record_response(Some("GetObject"), StatusCode::OK, Duration::from_millis(1));
         metrics.record_response(Some("GetObject"), StatusCode::IM_A_TEAPOT, Duration::ZERO);

@@ -1,10 +1,8 @@
-//! Limits of the listeners: connection counts, header sizes and timeouts.
+//! Limits of the listeners: header sizes and timeouts.
 
 use std::time::Duration;
 use ullage_s3_protocol::limits::{HEADER_BYTES_MAX, TARGET_BYTES_MAX};
 
-/// The maximum number of concurrent connections per listener. Further ones wait in the kernel's accept queue.
-pub const CONNECTIONS_MAX: usize = 8192;
 /// The maximum size of a request line and its headers. This exceeds the S3 protocol layer's own limits on the
 /// target and the headers, so that a slightly oversized request still gets an S3 error response.
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;

@@ -4,8 +4,7 @@
 use super::connection::WriteTimeoutStream;
 use super::graceful_shutdown::ShutdownSignals;
 use super::limits::{
-    ACCEPT_RETRY_DELAY, CONNECTION_BUFFER_BYTES, CONNECTIONS_MAX, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT,
-    TLS_HANDSHAKE_TIMEOUT,
+    ACCEPT_RETRY_DELAY, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT, TLS_HANDSHAKE_TIMEOUT,
 };
 use crate::api::context::Api;
 use crate::proxies::{Peer, TrustedProxies};
@@ -37,6 +36,7 @@ pub(super) struct ListenerOptions {
     /// The proxies whose `X-Forwarded-*` headers are trusted.
     pub(super) proxies: Arc<TrustedProxies>,
     pub(super) signals: ShutdownSignals,
+    pub(super) connections_max: usize,
 }
 
 /// Serves `listener` until shutdown has closed it and the last request has finished or been aborted.
@@ -46,7 +46,7 @@ pub(super) async fn serve<A: Api>(
     connections: IntGauge,
     options: ListenerOptions,
 ) {
-    let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let slots = Arc::new(Semaphore::new(options.connections_max));
     let tasks = TaskTracker::new();
     let ShutdownSignals { closing, abort, .. } = options.signals.clone();
     loop {

@@ -3,6 +3,7 @@
 
 mod certificate;
 mod connection;
+mod connection_limits;
 mod graceful_shutdown;
 mod limits;
 pub(crate) mod listener;
@@ -26,6 +27,7 @@ use crate::oidc_files::OidcFiles;
 use crate::workers::context::WorkerContext;
 use crate::workers::reports::{self, Reports};
 use crate::workers::{import, outbox};
+use connection_limits::ConnectionLimits;
 use futures::future::BoxFuture;
 use graceful_shutdown::ShutdownSignals;
 use listener::ListenerOptions;
@@ -114,9 +116,10 @@ pub fn run(
     shutdown: CancellationToken,
 ) -> BoxFuture<'static, prometheus::Result<()>> {
     Box::pin(async move {
+        let limits = ConnectionLimits::of_process();
         let metrics = Arc::new(ServerMetrics::new(
             &parts.registry,
-            limits::CONNECTIONS_MAX,
+            &[("s3", limits.s3), ("admin", limits.admin)],
             &operation_names(),
         )?);
         if let Some(tls) = &settings.tls {
@@ -163,6 +166,7 @@ pub fn run(
             tls: settings.tls.clone(),
             proxies: Arc::new(settings.config.trusted_proxies),
             signals: signals.clone(),
+            connections_max: limits.s3,
         };
         let admin_signals = ShutdownSignals {
             abort: signals.abort.clone(),
@@ -172,6 +176,7 @@ pub fn run(
             tls: None,
             proxies: Arc::clone(&options.proxies),
             signals: admin_signals.clone(),
+            connections_max: limits.admin,
         };
         let serving = async {
             let s3 = async {

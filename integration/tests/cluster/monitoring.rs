@@ -140,7 +140,14 @@ fn check_gateway(page: &str) -> anyhow::Result<()> {
         "way=\"upload\"",
         (256 * MIB) as f64,
     )?;
-    check_metric(page, "ullage_gateway_connections_max", "listener=\"s3\"", 8192.0)
+    let files = rustix::process::getrlimit(rustix::process::Resource::Nofile).maximum;
+    let limit = ((files.unwrap_or(u64::MAX) - 256) / 2).min(8192);
+    check_metric(
+        page,
+        "ullage_gateway_connections_max",
+        "listener=\"s3\"",
+        limit as f64,
+    )
 }
 
 /// Checks and returns the per-bucket metrics page, which every gateway serves.

@@ -1,4 +1,4 @@
-//! Findings about the state of vendors and their devices. They come from the FAT, so a leader change does not
+//! Findings about the state of vendors. They come from the FAT, so a leader change does not
 //! affect them. The exception is a stale or dead vendor that sends heartbeats, which only the current leader
 //! knows.
 
@@ -6,7 +6,6 @@ use super::Inputs;
 use super::text::duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
-use ullage_model::fat::rows::DeviceState;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
@@ -37,7 +36,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 next_step,
             ));
         } else if row.state == VendorState::Healthy {
-            devices(row, findings);
+            super::devices::check(row, &inputs.leadership.soft.faults(row.vendor), findings);
         } else if plan.declared_lost || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
             let own = lost_after::get(inputs.rows, (row, &plan), timeouts, now)?;
@@ -64,7 +63,7 @@ fn reconnecting(row: &VendorRow) -> Finding {
     )
 }
 
-fn vendor_finding(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
+pub(super) fn vendor_finding(row: &VendorRow, code: Code, predicate: &str, next_step: String) -> Finding {
     let subject = Subject::Vendor(row.vendor, row.name.clone());
     Finding::new(
         code,
@@ -143,23 +142,6 @@ fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) 
             Code::VendorNotAudited,
             "does not respond to storage audits",
             next_step,
-        ));
-    }
-}
-
-fn devices(row: &VendorRow, findings: &mut Vec<Finding>) {
-    for device in &row.devices {
-        let state = match device.state {
-            DeviceState::Healthy => continue,
-            DeviceState::ReadOnly => "accepts no writes",
-            DeviceState::Gone => "is missing or unresponsive",
-        };
-        findings.push(Finding::new(
-            Code::DeviceFailed,
-            Subject::Device(row.vendor, row.name.clone(), device.device),
-            format!("device {} of vendor {} {state}", device.device.0, row.name),
-            "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
-             another path and send the agent SIGHUP.",
         ));
     }
 }

@@ -1,9 +1,9 @@
 //! Approves vendor shutdowns, so that no two failure zones are offline at the same time.
 //!
 //! A vendor that receives SIGTERM first requests the leader's approval. It must wait while a vendor of
-//! another zone is offline or has been approved, and while any chunk is on its last copy or has no spare
-//! shard. The only vendor of a cluster, or a vendor in a cluster without gateways, is approved
-//! immediately.
+//! another zone is offline, has been approved or has copies on an offline device, and while any chunk is on
+//! its last copy or has no spare shard. The only vendor of a cluster, or a vendor in a cluster without
+//! gateways, is approved immediately.
 //!
 //! This state is not replicated and is lost when the leader changes. An approval expires if the vendor does
 //! not shut down.
@@ -38,6 +38,8 @@ pub struct Neighbour {
     pub zone: Option<(String, String)>,
     /// The vendor has sent no recent heartbeat, or does not serve reads yet.
     pub is_unresponsive: bool,
+    /// The vendor cannot read some copies that the FAT counts as good.
+    pub has_unreadable_copies: bool,
 }
 
 /// The inputs of the decision on a shutdown request.
@@ -101,10 +103,16 @@ impl ShutdownApprovals {
             .others
             .iter()
             .find(|other| is_offline(other) && !is_same_zone(other));
+        let impaired = request
+            .others
+            .iter()
+            .find(|other| other.has_unreadable_copies && !is_same_zone(other));
         let reason = if request.others.is_empty() || !request.has_gateways {
             None
         } else if let Some(offline) = offline {
             Some(format!("{} is offline", offline.name))
+        } else if let Some(impaired) = impaired {
+            Some(format!("{} cannot read some of its copies", impaired.name))
         } else if request.last_copies > 0 {
             Some(format!(
                 "{} chunks have no spare copy or shard and are being repaired",
@@ -148,6 +156,7 @@ mod tests {
             name: format!("v{number}"),
             zone: (!zone.is_empty()).then(|| (String::new(), zone.to_owned())),
             is_unresponsive: false,
+            has_unreadable_copies: false,
         }
     }
 

@@ -52,7 +52,9 @@ impl Metad {
         let neighbour = |row: &VendorRow| {
             let last_seen = leadership.soft.vendor(row.vendor);
             let zone = placement::zone(row).filter(|_| by_zone);
+            let faults = leadership.soft.faults(row.vendor);
             Neighbour {
+                has_unreadable_copies: faults.offline_copies > 0 || faults.index_damage.is_some(),
                 vendor: row.vendor,
                 name: row.name.clone(),
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),

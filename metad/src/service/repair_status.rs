@@ -9,7 +9,7 @@ use std::time::Duration;
 use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{Health, VendorPlan};
+use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
@@ -72,7 +72,12 @@ impl Metad {
         let read = || -> Result<RepairStatusReply, StoreError> {
             let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
             let (mut vendors, mut quarantine_holders) = (Vec::new(), Vec::new());
+            let mut offline_copies = 0_u64;
             for row in query::vendor_rows(&rows)? {
+                if row.state == VendorState::Healthy {
+                    offline_copies =
+                        offline_copies.saturating_add(leadership.soft.faults(row.vendor).offline_copies);
+                }
                 if leadership.may_hold_quarantined(&rows, &row)? {
                     quarantine_holders.push(row.vendor);
                 }
@@ -87,7 +92,7 @@ impl Metad {
                 None => self.evaluate_health(leadership, &rows)?,
             };
             Ok(RepairStatusReply {
-                chunks: (level >= REPAIR_LEVEL).then_some(counts),
+                chunks: (level >= REPAIR_LEVEL).then(|| without_copies(counts, offline_copies)),
                 scanning: query::placement_scan(&rows)?.is_some(),
                 vendors: vendors.into_iter().map(vendor_status).collect(),
                 moves: leadership.moves.done(),
@@ -110,6 +115,19 @@ impl Metad {
             return Err(self.not_leader().into());
         }
         Ok(reply)
+    }
+}
+
+/// Counts one more chunk as under-replicated for each of the `offline` copies. This is an upper bound, because
+/// the FAT does not record the device of a copy, and two of them may belong to one chunk.
+fn without_copies(counts: ChunkCounts, offline: u64) -> ChunkCounts {
+    let full = offline.min(counts.full);
+    let misplaced = (offline - full).min(counts.misplaced);
+    ChunkCounts {
+        full: counts.full - full,
+        misplaced: counts.misplaced - misplaced,
+        degraded: counts.degraded + full + misplaced,
+        ..counts
     }
 }
 

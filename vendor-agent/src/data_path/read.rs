@@ -214,7 +214,7 @@ impl Reader {
     }
 
     /// Rereads every piece of a copy from disk and verifies it. Returns the payload bytes read, which are
-    /// fewer than the pieces have if a device is offline.
+    /// fewer than the pieces have if a device is offline or temporarily unavailable.
     ///
     /// # Errors
     /// The faulty device, and whether the copy is lost (`true`) or damaged (`false`).
@@ -236,7 +236,7 @@ impl Reader {
                     Ok(_) => bytes += window.bytes() as u64,
                     Err(WindowError::Damaged) => return Err((row.device, false)),
                     // The state of the data on an offline device is unknown.
-                    Err(WindowError::Device(DeviceError::Gone { .. })) => {
+                    Err(WindowError::Device(DeviceError::Gone { .. } | DeviceError::Shortage { .. })) => {
                         return Ok(bytes);
                     }
                     Err(WindowError::Device(_)) => return Err((row.device, true)),
@@ -295,7 +295,10 @@ impl CopyRead {
                     // Compaction may have moved the copy, or a deletion order may have removed it.
                     self.entry = self.reader.find_live_copy(self.copy).await?;
                     if self.window() == Some(window) {
-                        if let WindowError::Device(error @ DeviceError::Gone { .. }) = error {
+                        if let WindowError::Device(
+                            error @ (DeviceError::Gone { .. } | DeviceError::Shortage { .. }),
+                        ) = error
+                        {
                             // The device may return soon. If it does not, its copies are reported lost
                             // together.
                             return Err(ChunkRejection::Devices(error.to_string()));

@@ -3,9 +3,12 @@
 //! small batches, each after the previous one has been acknowledged. The metadata service decides what
 //! happens to them.
 //!
-//! A device may be offline for `lost_after_s` before anything is reported. Reads use other copies in the
-//! meantime, so a mount that returns in time costs nothing. The reported devices are recorded in the data
-//! directory, so that a device which returns after a restart is also reported found.
+//! A configured device may be offline for `lost_after_s` before its copies are reported, so a mount that returns
+//! in time causes no repair. In the meantime heartbeats carry their number, so that the leader shows them as
+//! missing and delays shutdowns. The copies of a device that was removed from the settings are reported at once.
+//!
+//! The reported devices are recorded in the data directory, so that a device which returns after a restart is also
+//! reported found. A restart repeats the report of a loss, because it may have interrupted that report.
 
 use crate::data_path::read::Reader;
 use crate::error::AgentError;
@@ -13,7 +16,7 @@ use crate::membership::Membership;
 use crate::storage::Storage;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
-use crate::sync::lock;
+use crate::sync::{Shared, lock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,9 +37,51 @@ pub(crate) struct LostDevices {
     pub(super) reader: Arc<Reader>,
     /// How long a device must be offline before its copies are reported lost.
     pub(super) lost_after: Duration,
+    pub(super) state: Shared<State>,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    /// The offline devices whose copies the leader has all acknowledged as lost.
+    acknowledged: BTreeSet<DeviceId>,
+    /// The other offline devices at the last count.
+    counted: BTreeSet<DeviceId>,
+    /// The number of unreported copies on `counted`.
+    copies: u64,
+    /// The number of the last request passed to [`LostDevices::search_all`].
+    search_request: u64,
+    is_search_due: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verification {
+    Intact,
+    /// The copy is damaged, deleted or partly offline.
+    NotFound,
+    /// The read was inconclusive and must be repeated.
+    Unavailable,
 }
 
 impl LostDevices {
+    /// Returns the number of copies on offline devices that the FAT may still count as good.
+    pub(crate) fn offline_copies(&self) -> u64 {
+        let gone = self.storage.devices.gone();
+        let state = lock(&self.state);
+        if gone.is_subset(&state.acknowledged) {
+            0
+        } else {
+            state.copies.max(1)
+        }
+    }
+
+    /// Reports every intact copy as found, once for each scrub `request` of the operator. This recovers copies
+    /// that were reported lost individually, after read errors that turned out to be temporary.
+    pub(crate) fn search_all(&self, request: u64) {
+        let mut state = lock(&self.state);
+        state.is_search_due |= state.search_request != request;
+        state.search_request = request;
+    }
+
     /// Reports the copies of every device that goes offline or returns, until it is dropped.
     pub(crate) async fn run(&self) {
         let mut offline_since: BTreeMap<DeviceId, Instant> = BTreeMap::new();
@@ -45,6 +90,9 @@ impl LostDevices {
             let Ok(gone) = self.storage.gone_devices().await else {
                 return;
             };
+            lock(&self.state)
+                .acknowledged
+                .retain(|device| gone.contains(device));
             offline_since.retain(|device, _| gone.contains(device));
             for device in &gone {
                 offline_since.entry(*device).or_insert_with(Instant::now);
@@ -52,41 +100,72 @@ impl LostDevices {
             if !self.membership.is_ready() {
                 continue;
             }
-            let reported = lock(&self.storage.data_dir).lost_devices();
-            let lost: BTreeSet<DeviceId> = offline_since
-                .iter()
-                .filter(|(device, since)| since.elapsed() >= self.lost_after && !reported.contains(device))
-                .map(|(device, _)| *device)
-                .collect();
-            if !lost.is_empty()
-                && let Err(error) = self.report_lost(&lost).await
-            {
+            if let Err(error) = self.handle_offline(&gone, &offline_since).await {
                 tracing::warn!(%error, "cannot report the copies on offline devices as lost");
             }
-            let back: BTreeSet<DeviceId> = reported.difference(&gone).copied().collect();
-            if !back.is_empty()
-                && let Err(error) = self.report_found(&back).await
-            {
+            if let Err(error) = self.handle_returned(&gone, &offline_since).await {
                 tracing::warn!(%error, "cannot report the copies on devices that are back online");
             }
         }
     }
 
+    async fn handle_offline(
+        &self,
+        gone: &BTreeSet<DeviceId>,
+        offline_since: &BTreeMap<DeviceId, Instant>,
+    ) -> Result<(), AgentError> {
+        let unreported = gone - &lock(&self.state).acknowledged;
+        if unreported != lock(&self.state).counted {
+            let mut copies = 0;
+            let mut after = None;
+            while !unreported.is_empty()
+                && let Some(page) = self.page_of(&unreported, &mut after).await?
+            {
+                copies += page.len() as u64;
+            }
+            let mut state = lock(&self.state);
+            state.counted = unreported;
+            state.copies = copies;
+        }
+        let lost = self.due(offline_since);
+        if lost.is_empty() {
+            return Ok(());
+        }
+        self.report_lost(&lost).await
+    }
+
+    /// Returns the offline devices whose copies must be reported lost now.
+    fn due(&self, offline_since: &BTreeMap<DeviceId, Instant>) -> BTreeSet<DeviceId> {
+        let due = offline_since.iter().filter(|(device, since)| {
+            let is_removed = self.storage.devices.class_of(**device).is_none();
+            is_removed || since.elapsed() >= self.lost_after
+        });
+        let due: BTreeSet<DeviceId> = due.map(|(device, _)| *device).collect();
+        &due - &lock(&self.state).acknowledged
+    }
+
     async fn report_lost(&self, lost: &BTreeSet<DeviceId>) -> Result<(), AgentError> {
         // Record the devices before reporting, because the report must be retracted if they return.
         self.save_lost_devices(lost, &BTreeSet::new()).await?;
+        let damage = &self.storage.damage;
         let mut copies = 0u64;
         let mut after = None;
-        loop {
-            let page = self.page_of(lost, &mut after).await?;
-            let Some(page) = page else { break };
+        let mut last = None;
+        while let Some(page) = self.page_of(lost, &mut after).await? {
             for entry in page {
-                while !self.storage.damage.try_queue_damaged(entry.copy, true, LOST_MAX) {
+                while !damage.try_queue_damaged(entry.copy, true, LOST_MAX) {
                     sleep(POLL_INTERVAL).await;
                 }
+                last = Some(entry.copy);
                 copies += 1;
+                let mut state = lock(&self.state);
+                state.copies = state.copies.saturating_sub(1);
             }
         }
+        while last.is_some_and(|copy| damage.is_pending(copy)) {
+            sleep(POLL_INTERVAL).await;
+        }
+        lock(&self.state).acknowledged.extend(lost);
         tracing::error!(
             devices = names(lost),
             copies,
@@ -95,29 +174,57 @@ impl LostDevices {
         Ok(())
     }
 
-    async fn report_found(&self, back: &BTreeSet<DeviceId>) -> Result<(), AgentError> {
+    async fn handle_returned(
+        &self,
+        gone: &BTreeSet<DeviceId>,
+        offline_since: &BTreeMap<DeviceId, Instant>,
+    ) -> Result<(), AgentError> {
+        let offline = self.storage.devices.offline();
+        let indexed = self.storage.blocking(|storage| storage.fat.devices()).await?;
+        // If the index was rebuilt while a device was offline, the comparison with the FAT reports its copies lost.
+        let mut to_verify = &offline - &indexed;
+        if std::mem::take(&mut lock(&self.state).is_search_due) {
+            to_verify.extend(indexed);
+        }
+        let recorded = lock(&self.storage.data_dir).lost_devices();
+        if !to_verify.is_subset(&recorded) {
+            self.save_lost_devices(&to_verify, &BTreeSet::new()).await?;
+        }
+        let back = &recorded - &(gone | &offline);
+        if back.is_empty() {
+            return Ok(());
+        }
+        // Verifying a disk takes hours, and must not delay the report of another failure.
+        let is_interrupted =
+            || !self.storage.devices.gone().is_subset(gone) || !self.due(offline_since).is_empty();
+        self.report_found(&back, is_interrupted).await
+    }
+
+    /// If this is interrupted, the devices stay recorded as lost and the next round starts again.
+    async fn report_found(
+        &self,
+        back: &BTreeSet<DeviceId>,
+        is_interrupted: impl Fn() -> bool,
+    ) -> Result<(), AgentError> {
         let mut copies = 0u64;
         let mut after = None;
-        loop {
-            let page = self.page_of(back, &mut after).await?;
-            let Some(page) = page else { break };
+        while let Some(page) = self.page_of(back, &mut after).await? {
             for entry in page {
-                let bytes = match self.reader.verify_copy(&entry).await {
-                    Ok(bytes) if self.is_online(&entry) => bytes,
-                    // The copy is offline again, or still partly offline. It stays lost until all of it is
-                    // back.
-                    Ok(_) => continue,
-                    Err((device, lost)) => {
-                        self.storage.damage.record_read_failure(device, entry.copy, lost);
-                        continue;
+                let outcome = loop {
+                    match self.verify(&entry).await? {
+                        _ if is_interrupted() => return Ok(()),
+                        Verification::Unavailable => sleep(POLL_INTERVAL).await,
+                        outcome => break outcome,
                     }
                 };
-                while self.storage.damage.recovered_count() >= LOST_MAX {
-                    sleep(POLL_INTERVAL).await;
+                if outcome == Verification::Intact {
+                    while self.storage.damage.recovered_count() >= LOST_MAX {
+                        sleep(POLL_INTERVAL).await;
+                    }
+                    self.storage.damage.record_recovered(entry.copy);
+                    copies += 1;
+                    sleep(Duration::from_secs_f64(entry.bytes() as f64 / VERIFY_RATE)).await;
                 }
-                self.storage.damage.record_recovered(entry.copy);
-                copies += 1;
-                sleep(Duration::from_secs_f64(bytes as f64 / VERIFY_RATE)).await;
             }
         }
         while self.storage.damage.recovered_count() > 0 {
@@ -130,6 +237,51 @@ impl LostDevices {
             "devices are back online; their copies were verified and reported as found"
         );
         Ok(())
+    }
+
+    async fn verify(&self, listed: &CopyEntry) -> Result<Verification, AgentError> {
+        // The copy may have been moved or deleted since it was listed.
+        let Some(entry) = self
+            .storage
+            .find(listed.copy)
+            .await?
+            .filter(CopyEntry::is_complete)
+        else {
+            return Ok(Verification::NotFound);
+        };
+        let gone = self.storage.devices.gone();
+        let offline: BTreeSet<DeviceId> = entry
+            .pieces
+            .iter()
+            .map(|(_, piece)| piece.device)
+            .filter(|device| gone.contains(device))
+            .collect();
+        if !offline.is_empty() {
+            // The copy stays lost until these devices are back too, however soon that is.
+            self.save_lost_devices(&offline, &BTreeSet::new()).await?;
+            return Ok(Verification::NotFound);
+        }
+        let headers = entry
+            .pieces
+            .iter()
+            .map(|(first, piece)| piece.header(entry.copy, *first));
+        let payload_bytes: u64 = headers.map(|header| header.payload_bytes()).sum();
+        let (device, lost) = match self.reader.verify_copy(&entry).await {
+            Ok(bytes) if bytes < payload_bytes => return Ok(Verification::Unavailable),
+            Ok(_) => return Ok(Verification::Intact),
+            Err(failure) => failure,
+        };
+        match self
+            .storage
+            .find(entry.copy)
+            .await?
+            .filter(CopyEntry::is_complete)
+        {
+            Some(current) if current.pieces != entry.pieces => return Ok(Verification::Unavailable),
+            Some(_) => self.storage.damage.record_read_failure(device, entry.copy, lost),
+            None => {}
+        }
+        Ok(Verification::NotFound)
     }
 
     /// Returns the next page of copies that have pieces on `devices` and are not being deleted, or `None`
@@ -147,13 +299,6 @@ impl LostDevices {
             entry.tombstones.is_empty() && piece_devices.any(|device_id| devices.contains(&device_id))
         });
         Ok(Some(page))
-    }
-
-    /// Whether the copy is complete and all of its devices are online.
-    fn is_online(&self, entry: &CopyEntry) -> bool {
-        let gone = self.storage.devices.gone();
-        let mut piece_devices = entry.pieces.iter().map(|(_, piece)| piece.device);
-        entry.is_complete() && piece_devices.all(|device_id| !gone.contains(&device_id))
     }
 
     async fn save_lost_devices(

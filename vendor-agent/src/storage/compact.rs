@@ -160,6 +160,14 @@ impl Compactor {
                 if state.pinned.contains(&info.segment) {
                     continue;
                 }
+                if !rows.contains_key(&info.segment)
+                    && info.allocated > 0
+                    && self.is_unreadable(info.segment)?
+                {
+                    tracing::error!(device = %self.device.id(), segment = info.segment, "segment has no readable records and will not be removed");
+                    state.pinned.insert(info.segment);
+                    continue;
+                }
                 let row = rows.get(&info.segment).copied().unwrap_or_default();
                 if row.live == 0 && row.control == 0 && info.segment < indexed {
                     self.remove(state, info.segment)?;
@@ -185,6 +193,14 @@ impl Compactor {
             self.device.release(&dead)?;
         }
         Ok(())
+    }
+
+    fn is_unreadable(&self, segment: u64) -> Result<bool, DeviceError> {
+        match self.device.scan_segment(segment, &mut |_| Ok(())) {
+            Ok(summary) => Ok(summary.records == 0),
+            Err(DeviceError::Read { .. }) => Ok(true),
+            Err(error) => Err(error),
+        }
     }
 
     /// Flushes the index after each sealed segment, because startup replays everything written since the last
@@ -249,6 +265,9 @@ impl Compactor {
             compactor_state.pinned.insert(segment);
             return Ok(());
         }
+        let has_tombstones = records
+            .iter()
+            .any(|(_, body)| matches!(body, ScannedBody::Deleted(_)));
         let mut moved = Vec::new();
         let mut bytes = 0;
         let mut dead = Vec::new();
@@ -298,6 +317,10 @@ impl Compactor {
             tracing::error!(device = %self.device.id(), segment, live, "segment has live pieces that the scan did not find and will not be removed");
             compactor_state.pinned.insert(segment);
             return Ok(());
+        }
+        if has_tombstones {
+            // A replay cannot repeat deletions whose tombstones are gone, and their copies would appear to be lost.
+            self.fat.flush();
         }
         self.remove(compactor_state, segment)
     }

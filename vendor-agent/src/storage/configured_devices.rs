@@ -30,8 +30,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct ConfiguredDevice {
     config: DeviceConfig,
     id: DeviceId,
-    /// The last error from reopening the device, so that each error is logged only once.
-    last_error: Option<String>,
 }
 
 impl ConfiguredDevice {
@@ -43,6 +41,7 @@ impl ConfiguredDevice {
         fat: &Arc<LocalFat>,
         metrics: &Arc<Metrics>,
     ) -> Result<(Vec<Self>, Vec<DeviceToStart>), AgentError> {
+        data_dir.reserve_device_ids(fat.devices());
         let opened = open_devices(&config.name, &config.device, data_dir, mounts)?;
         let both = config.device.iter().zip(&opened);
         let all: Vec<Self> = both
@@ -60,11 +59,7 @@ impl ConfiguredDevice {
     }
 
     fn new(config: DeviceConfig, id: DeviceId) -> Self {
-        Self {
-            config,
-            id,
-            last_error: None,
-        }
+        Self { config, id }
     }
 }
 
@@ -113,20 +108,24 @@ impl ConfiguredDevices {
                     .join_workers(self.storage.devices.retire(known.id))
                     .await,
             );
-            // A device whose settings have only changed stays registered until it is reopened.
-            if devices.iter().all(|config| config.path != known.config.path) {
-                self.storage.devices.forget(known.id);
-            }
         }
-        for config in devices {
-            if active.iter().any(|known| known.config == config) {
+        for config in &devices {
+            if active.iter().any(|known| known.config == *config) {
                 continue;
             }
             let taken = active.iter().map(|known| known.id).collect();
             match self.open_device(config.clone(), taken).await {
-                Ok(id) => active.push(ConfiguredDevice::new(config, id)),
+                Ok(id) => active.push(ConfiguredDevice::new(config.clone(), id)),
                 Err(error) if outcome.is_ok() => outcome = Err(error),
                 Err(error) => tracing::error!(path = %config.path.display(), %error, "cannot add device"),
+            }
+        }
+        // This comes last, because the copies of a forgotten device are reported lost at once, and the device may
+        // only have moved to another path.
+        for known in changed {
+            let is_listed = devices.iter().any(|config| config.path == known.config.path);
+            if !is_listed && active.iter().all(|other| other.id != known.id) {
+                self.storage.devices.forget(known.id);
             }
         }
         ConfiguredDevice::export_paths(&active, &self.storage.metrics);
@@ -142,7 +141,7 @@ impl ConfiguredDevices {
             sleep(POLL_INTERVAL).await;
             self.recover_index().await;
             // Lock before the check, so that its result is still valid when it is acted on.
-            let mut configured = self.configured.lock().await;
+            let configured = self.configured.lock().await;
             let result = self.storage.device_reports().await;
             let Ok(reports) = result else { return };
             let states: Vec<(DeviceId, DeviceState)> = reports
@@ -153,25 +152,21 @@ impl ConfiguredDevices {
                 self.storage.report.notify_one();
             }
             before = states;
-            for known in configured.iter_mut() {
+            for known in configured.iter() {
                 let gone = (known.id, DeviceState::Gone);
                 if !before.contains(&gone) {
                     continue;
                 }
                 match self.reopen(known).await {
-                    Ok(is_online) => {
-                        if is_online {
-                            on_return();
-                        }
-                        known.last_error = None;
-                    }
-                    // The device is still missing, which was logged when it went offline.
-                    Err(AgentError::Device(DeviceError::Gone { .. }) | AgentError::Unresponsive(_)) => {}
+                    Ok(true) => on_return(),
+                    Ok(false) => {}
                     Err(error) => {
-                        let error = error.to_string();
-                        if known.last_error.as_ref() != Some(&error) {
+                        let error = match error {
+                            AgentError::Device(DeviceError::Gone { reason, .. }) => reason,
+                            other => other.to_string(),
+                        };
+                        if self.storage.devices.set_offline_cause(known.id, &error) {
                             tracing::warn!(device = %known.id, error, "cannot reopen offline device");
-                            known.last_error = Some(error);
                         }
                     }
                 }
@@ -194,7 +189,8 @@ impl ConfiguredDevices {
     async fn reopen(&self, known: &ConfiguredDevice) -> Result<bool, AgentError> {
         let mounts = self.mounts.clone();
         let (path, id) = (known.config.path.clone(), known.id);
-        if self.storage.devices.is_hung(id) {
+        // Close its files first, because the operator cannot unmount a failed disk while any are open.
+        if self.storage.devices.get(id).is_ok() {
             self.storage.join_workers(self.storage.devices.retire(id)).await?;
         }
         if self.storage.devices.is_blocked(id) {
@@ -206,7 +202,6 @@ impl ConfiguredDevices {
             mounts.run(&path, move || data_dir::check_device(&checked, &expected))
         };
         self.storage.blocking(check_marker).await??;
-        self.storage.join_workers(self.storage.devices.retire(id)).await?;
         self.open_device(known.config.clone(), Vec::new()).await?;
         let is_online = self.storage.devices.get(id).is_ok();
         if is_online {

@@ -67,6 +67,8 @@ impl Damage {
         if damaged.len() >= limit {
             return damaged.contains_key(&copy);
         }
+        // The leader applies the recovered copies of a heartbeat last, which would undo this report.
+        lock(&self.recovered).remove(&copy);
         if damaged.insert(copy, lost).is_none() {
             self.metrics.damaged_copies.inc();
             self.report.notify_one();

@@ -21,6 +21,7 @@ use std::sync::{Arc, Weak};
 use tokio::sync::Notify;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::DeviceId;
+use ullage_model::units::format_bytes;
 use ullage_protocol::disks::DiskReport;
 
 /// A device and its workers, from when it is added until it is removed or its settings change.
@@ -81,6 +82,8 @@ pub struct Devices {
     round_robin: AtomicUsize,
     spaces: Shared<BTreeMap<DeviceId, Space>>,
     retired: Shared<BTreeMap<DeviceId, RetiredDevice>>,
+    /// Why each offline device could not be reopened at the last attempt.
+    offline_causes: Shared<BTreeMap<DeviceId, String>>,
     parts: DeviceParts,
 }
 
@@ -170,6 +173,7 @@ impl Devices {
             round_robin: AtomicUsize::new(0),
             spaces: Shared::default(),
             retired: Shared::default(),
+            offline_causes: Shared::default(),
             parts,
         };
         // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
@@ -204,6 +208,8 @@ impl Devices {
 
     fn open(&self, device: Arc<dyn Device>) -> Result<Arc<OpenDevice>, AgentError> {
         let parts = &self.parts;
+        parts.fat.check_segments(&*device);
+        lock(&self.offline_causes).remove(&device.id());
         let monitor = Monitor::new(Arc::clone(&device), parts.workers)?;
         let (device_writer, writer_worker) = DeviceWriter::start(
             Arc::clone(&device),
@@ -513,6 +519,38 @@ impl Devices {
         DiskReport {
             devices: self.slots().iter().filter_map(disk).collect(),
         }
+    }
+
+    /// Records why the device `id` cannot be reopened. Returns whether the cause has changed.
+    pub(crate) fn set_offline_cause(&self, id: DeviceId, cause: &str) -> bool {
+        lock(&self.offline_causes).insert(id, cause.to_owned()).as_deref() != Some(cause)
+    }
+
+    /// Returns why the device `id` was offline or accepted no writes at the last poll.
+    pub(crate) fn fault_cause(&self, id: DeviceId) -> Option<String> {
+        let Ok(opened) = self.get(id) else {
+            let cause = lock(&self.offline_causes).get(&id).cloned();
+            return Some(cause.unwrap_or_else(|| "it cannot be opened".to_owned()));
+        };
+        let space = lock(&self.spaces).get(&id)?.clone();
+        match space.fault {
+            Some(Fault::Gone(cause) | Fault::Poisoned(cause)) => Some(cause),
+            Some(Fault::Full) => Some(format!(
+                "writes fail with \"No space left on device\" or exceed a quota, and `df` shows {} free",
+                format_bytes(space.file_system_free)
+            )),
+            None if self.parts.fat.is_degraded() => {
+                Some("the index in the vendor's data directory cannot be written".to_owned())
+            }
+            None => opened.writer.index_failure(),
+        }
+    }
+
+    /// See [`Device::recent_shortage`].
+    pub(crate) fn recent_shortage(&self) -> Option<String> {
+        self.slots()
+            .iter()
+            .find_map(|slot| slot.opened.as_ref()?.device.recent_shortage())
     }
 
     /// Polls a device immediately after a failure, so that nothing more is sent to it.

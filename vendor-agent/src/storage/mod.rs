@@ -35,9 +35,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU16;
 use tokio::sync::{Notify, oneshot};
-use ullage_model::fat::rows::DeviceReport;
+use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::chunk::ChunkRejection;
+use ullage_protocol::device_faults::{DeviceFault, DeviceFaultReport};
 use worker::Worker;
 use writer::WriteJob;
 
@@ -118,6 +119,28 @@ impl Storage {
     /// See [`Devices::reports`].
     pub(crate) async fn device_reports(self: &Arc<Self>) -> Result<Vec<DeviceReport>, AgentError> {
         self.blocking(|storage| storage.devices.reports()).await
+    }
+
+    /// Returns the faults for a heartbeat that reports `devices`. May block.
+    pub(crate) fn faults(&self, devices: &[DeviceReport], offline_copies: u64) -> DeviceFaultReport {
+        let fault = |report: &DeviceReport| {
+            let paths = lock(&self.data_dir).device_paths();
+            let (device, path) = paths.into_iter().find(|(id, _)| *id == report.device)?;
+            Some(DeviceFault {
+                device,
+                path: path.display().to_string(),
+                cause: self.devices.fault_cause(device)?,
+            })
+        };
+        let failed = devices
+            .iter()
+            .filter(|report| report.state != DeviceState::Healthy);
+        DeviceFaultReport {
+            devices: failed.filter_map(fault).collect(),
+            offline_copies,
+            shortage: self.devices.recent_shortage(),
+            index_damage: self.fat.damage(),
+        }
     }
 
     /// See [`Devices::gone`].

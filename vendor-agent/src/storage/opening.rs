@@ -11,6 +11,7 @@ use crate::storage::device::directory::{DirectoryDevice, DirectoryOptions};
 use crate::storage::device::files::hex_of;
 use crate::storage::device::key_copy;
 use crate::storage::device::key_copy::{Identity, KeyCopy};
+use crate::storage::device::marker_copy;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
 use crate::storage::local_fat::LocalFat;
@@ -32,7 +33,8 @@ pub(crate) fn choose_identity(
     seed: impl FnOnce() -> [u8; 32],
 ) -> Result<Identity, AgentError> {
     let paths = || config.device.iter().map(|device| device.path.as_path());
-    for marker in read_markers(&config.device, &Mounts::default()) {
+    let mounts = Mounts::default();
+    for marker in read_markers(&config.device, &|device| read_marker(device, &mounts)) {
         if let Err(error @ AgentError::Unresponsive(_)) = marker {
             return Err(error);
         }
@@ -55,9 +57,12 @@ pub(crate) fn read_marker(config: &DeviceConfig, mounts: &Mounts) -> MarkerResul
 }
 
 /// Reads all markers in parallel, so that several hung mounts delay startup only once.
-fn read_markers(configs: &[DeviceConfig], mounts: &Mounts) -> Vec<MarkerResult> {
+fn read_markers(
+    configs: &[DeviceConfig],
+    read: &(dyn Fn(&DeviceConfig) -> MarkerResult + Sync),
+) -> Vec<MarkerResult> {
     std::thread::scope(|scope| {
-        let start = |config| scope.spawn(move || read_marker(config, mounts));
+        let start = |config| scope.spawn(move || read(config));
         let readers: Vec<_> = configs.iter().map(start).collect();
         let results = readers.into_iter().map(std::thread::ScopedJoinHandle::join);
         results
@@ -74,8 +79,17 @@ pub(crate) fn open_devices(
     data_dir: &mut DataDir,
     mounts: &Mounts,
 ) -> Result<Vec<DeviceToStart>, AgentError> {
+    let markers = read_markers(configs, &|config| {
+        let path = config.path.clone();
+        let vendor_key = hex_of(data_dir.key().verifying_key().as_bytes());
+        let known = data_dir.known_device(&path);
+        mounts.run(&config.path, move || {
+            marker_copy::read_or_restore(&path, &vendor_key, known)
+        })
+    });
+    data_dir.reserve_device_ids(markers.iter().flatten().flatten().map(|marker| marker.device));
     let mut devices: Vec<DeviceToStart> = Vec::new();
-    for (config, found) in configs.iter().zip(read_markers(configs, mounts)) {
+    for (config, found) in configs.iter().zip(markers) {
         let taken: Vec<DeviceId> = devices.iter().map(|start| start.id).collect();
         devices.push(identify(name, config, found, data_dir, &taken)?.open(mounts)?);
     }
@@ -142,10 +156,13 @@ impl IdentifiedDevice {
         } = self;
         let (id, path, class) = (marker.device, config.path.clone(), config.class.clone());
         let open = move || {
-            let opened = open_directory(&config, marker, is_new)?;
+            let opened = open_directory(&config, marker.clone(), is_new)?;
             // A device that is full or read-only can still serve reads.
-            if let Err(error) = key_copy.store(&config.path) {
-                tracing::warn!(device = %id, %error, "cannot store a copy of the vendor's key on the device");
+            if let Err(error) = key_copy
+                .store(&config.path)
+                .and_then(|()| marker_copy::store(&config.path, &marker))
+            {
+                tracing::warn!(device = %id, %error, "cannot store a copy of the vendor's key or of the marker on the device");
             }
             Ok(Arc::new(opened) as Arc<dyn Device>)
         };

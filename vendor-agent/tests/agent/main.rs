@@ -9,6 +9,7 @@
 
 mod compaction;
 mod crash;
+mod damaged_files;
 mod device_faults;
 mod devices;
 mod full_devices;

@@ -105,7 +105,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn history_keeps_only_the_last_hour() {
-        let metrics = ServerMetrics::new(&prometheus::Registry::new(), 1, &[]).unwrap();
+        let metrics = ServerMetrics::new(&prometheus::Registry::new(), &[], &[]).unwrap();
         let sampler = Sampler::new(Arc::new(metrics), Arc::new(SystemClock::default()));
         tokio::spawn(Arc::clone(&sampler).run());
         tokio::time::sleep(Duration::from_secs(7205)).await;

@@ -144,7 +144,7 @@ fn written_bytes(device: &Path) -> anyhow::Result<u64> {
     Ok(blocks * BLOCK_BYTES)
 }
 
-async fn wait_for_devices(store: &Fixture, states: &[&str]) -> anyhow::Result<()> {
+pub(super) async fn wait_for_devices(store: &Fixture, states: &[&str]) -> anyhow::Result<()> {
     let expected = || states.iter().copied();
     store
         .wait_for_vendor(VENDOR, |row| {
@@ -157,12 +157,12 @@ async fn wait_for_devices(store: &Fixture, states: &[&str]) -> anyhow::Result<()
         .with_context(|| format!("expected devices that are {states:?}"))
 }
 
-fn reload_devices(store: &Fixture, paths: &[&Path]) -> anyhow::Result<()> {
+pub(super) fn reload_devices(store: &Fixture, paths: &[&Path]) -> anyhow::Result<()> {
     set_devices(&store.cluster.agents[0], paths)?;
     store.cluster.agents[0].daemon.signal(Signal::HUP)
 }
 
-fn set_devices(agent: &Node, paths: &[&Path]) -> anyhow::Result<()> {
+pub(super) fn set_devices(agent: &Node, paths: &[&Path]) -> anyhow::Result<()> {
     let settings = std::fs::read_to_string(agent.settings())?;
     let general = settings.split("[[device]]").take(1).map(str::to_owned);
     let devices = paths

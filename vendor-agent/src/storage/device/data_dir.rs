@@ -515,7 +515,8 @@ pub(crate) fn check_device(path: &Path, marker: &DeviceMarker) -> Result<(), Age
         Some(found) => {
             check_marker(path, &found, marker)?;
             let file = path.join(DEVICE_MARKER);
-            super::probe::read_medium(&file).map_err(AgentError::file("read", &file))
+            super::marker_copy::read_either(path, super::probe::read_medium)
+                .map_err(AgentError::file("read", &file))
         }
         None => Err(crate::error::DeviceError::Gone {
             device: marker.device,

@@ -83,6 +83,14 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
     matches!(Errno::from_io_error(error), Some(Errno::NOSPC | Errno::DQUOT))
 }
 
+/// Returns whether `error` means that the process or the machine is out of file descriptors or memory.
+pub(super) fn is_shortage(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS)
+    )
+}
+
 /// Returns whether `error` concerns the connection to the mount's server rather than the stored data.
 pub(super) fn is_disconnected(error: &io::Error) -> bool {
     matches!(
@@ -102,7 +110,16 @@ pub(super) fn is_disconnected(error: &io::Error) -> bool {
 /// Makes the entries of a directory durable. Some network file systems reject the call with `EINVAL`, because
 /// the server commits each change to a directory before it responds.
 pub(super) fn sync_entries(directory: &Path) -> io::Result<()> {
-    match ullage_transport::fsync::directory(directory) {
+    ignore_unsupported(ullage_transport::fsync::directory(directory))
+}
+
+/// Like [`sync_entries`], but needs no new file descriptor.
+pub(super) fn sync_open_directory(directory: &File) -> io::Result<()> {
+    ignore_unsupported(directory.sync_all())
+}
+
+fn ignore_unsupported(synced: io::Result<()>) -> io::Result<()> {
+    match synced {
         Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),
         synced => synced,
     }

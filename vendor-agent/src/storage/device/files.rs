@@ -36,6 +36,49 @@ pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, A
         })
 }
 
+/// Like [`read_json`], but the error for a damaged file ends with `next_step`.
+pub(super) fn read_essential<T: DeserializeOwned>(
+    path: &Path,
+    next_step: &str,
+) -> Result<Option<T>, AgentError> {
+    read_json(path).map_err(|error| match error {
+        AgentError::Foreign { reason, .. } => damaged(path, &reason, next_step),
+        other => other,
+    })
+}
+
+/// Like [`read_json`], but returns `fallback` for a damaged file.
+pub(super) fn read_or_rebuild<T: DeserializeOwned>(
+    path: &Path,
+    fallback: T,
+) -> Result<Option<T>, AgentError> {
+    match read_json(path) {
+        Err(error @ AgentError::Foreign { .. }) => {
+            tracing::warn!(%error, "rebuilding a damaged file from the devices");
+            keep_evidence(path);
+            Ok(Some(fallback))
+        }
+        read => read,
+    }
+}
+
+pub(super) fn damaged(path: &Path, cause: &str, next_step: &str) -> AgentError {
+    AgentError::Foreign {
+        path: path.to_owned(),
+        reason: format!("it is damaged ({cause}). {next_step}"),
+    }
+}
+
+/// Copies a file that is about to be replaced to `NAME.damaged`. A full disk must not prevent the repair, so a
+/// failure is only logged.
+pub(super) fn keep_evidence(path: &Path) {
+    if let Err(error) = std::fs::copy(path, path.with_extension("damaged"))
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot keep a copy of a damaged file");
+    }
+}
+
 /// Durably writes a JSON document.
 pub(super) fn write_json<T: Serialize>(path: &Path, value: &T) -> Result<(), AgentError> {
     let text = serde_json::to_vec_pretty(value).map_err(|error| AgentError::Foreign {

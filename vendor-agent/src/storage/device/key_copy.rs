@@ -124,7 +124,7 @@ pub(crate) fn recover_identity<'a>(
 ) -> Result<Option<Identity>, AgentError> {
     let mut empty = None;
     let mut first: Option<(&Path, String)> = None;
-    let mut found: Option<KeyCopy> = None;
+    let mut found: Result<Option<KeyCopy>, AgentError> = Ok(None);
     for path in paths {
         let Some(marker) = read_json::<DeviceMarker>(&path.join(DEVICE_MARKER))? else {
             empty = empty.or(Some(path));
@@ -144,14 +144,17 @@ pub(crate) fn recover_identity<'a>(
             Some(_) => {}
             None => first = Some((path, marker.vendor_key.clone())),
         }
-        if found.is_none() {
-            found = read_key_copy(path, &marker)?;
+        // A damaged copy is an error only if no other device has an intact one.
+        if !matches!(found, Ok(Some(_)))
+            && let Some(copy) = read_key_copy(path, &marker).transpose()
+        {
+            found = copy.map(Some);
         }
     }
     let Some((device, key)) = first else {
         return Ok(None);
     };
-    let Some(copy) = found else {
+    let Some(copy) = found? else {
         return Err(foreign(
             device,
             format!(

@@ -99,7 +99,7 @@ pub fn walk(
     let mut at = from.next_multiple_of(RECORD_ALIGN);
     loop {
         let mut probe = read_record(source, segment, at, payloads)?;
-        if matches!(probe, RecordProbe::Nothing) && !at.is_multiple_of(BLOCK_BYTES) {
+        if matches!(probe, RecordProbe::Nothing) && is_padding(source, at)? {
             // The next record may be a block-aligned one that follows padding.
             probe = read_record(source, segment, at.next_multiple_of(BLOCK_BYTES), payloads)?;
         }
@@ -120,6 +120,13 @@ pub fn walk(
             RecordProbe::Nothing => return Ok(summary),
         }
     }
+}
+
+/// Returns whether `at` is inside a block whose remaining bytes are zeros. Any other bytes are a damaged header,
+/// which intact records may follow in the same block.
+fn is_padding(source: &dyn Source, at: u64) -> Result<bool, DeviceError> {
+    let mut rest = vec![0; usize::try_from(at.next_multiple_of(BLOCK_BYTES) - at).unwrap_or_default()];
+    Ok(source.read_at(at, &mut rest)? > 0 && rest.iter().all(|byte| *byte == 0))
 }
 
 fn read_record(

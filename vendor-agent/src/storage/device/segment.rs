@@ -267,12 +267,14 @@ pub(super) struct FileSource<'a> {
     pub(super) device: DeviceId,
     pub(super) segment: u64,
     pub(super) file: &'a File,
+    /// Reads that start at or after this offset return nothing.
+    pub(super) end: u64,
 }
 
 impl Source for FileSource<'_> {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<usize, DeviceError> {
         let mut read = 0;
-        while read < buffer.len() {
+        while offset < self.end && read < buffer.len() {
             match self.file.read_at(&mut buffer[read..], offset + read as u64) {
                 Ok(0) => break,
                 Ok(bytes) => read += bytes,

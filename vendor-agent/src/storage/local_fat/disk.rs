@@ -12,12 +12,12 @@
 
 use super::LookupError;
 use crate::error::AgentError;
-use rocksdb::{DB, ErrorKind, Options, ReadOptions, WriteBatch};
+use rocksdb::{DB, DBRawIterator, ErrorKind, Options, ReadOptions, WriteBatch};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
+use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::{Duration, Instant};
 
 /// Rows by key; `None` deletes a row.
@@ -41,6 +41,8 @@ pub(super) struct Disk {
     state: RwLock<State>,
     degraded: AtomicBool,
     overlay_bytes: AtomicUsize,
+    /// The first error that showed damage after the database was opened.
+    damage: OnceLock<String>,
 }
 
 struct State {
@@ -83,6 +85,7 @@ impl Disk {
             state: RwLock::new(state),
             degraded: AtomicBool::new(!writable),
             overlay_bytes: AtomicUsize::new(0),
+            damage: OnceLock::new(),
         })
     }
 
@@ -102,7 +105,18 @@ impl Disk {
         self.overlay_bytes.load(Ordering::Relaxed) > OVERLAY_BYTES_MAX / 2
     }
 
+    pub(super) fn damage(&self) -> Option<String> {
+        self.damage.get().cloned()
+    }
+
+    fn record_damage(&self, error: &rocksdb::Error) {
+        if error.kind() == ErrorKind::Corruption && self.damage.set(error.to_string()).is_ok() {
+            tracing::error!(path = %self.path.display(), %error, "the local FAT index is corrupt; restart the vendor to rebuild it");
+        }
+    }
+
     fn degrade(&self, error: &rocksdb::Error) {
+        self.record_damage(error);
         if !self.degraded.swap(true, Ordering::AcqRel) {
             log_degraded(&self.path, error);
         }
@@ -112,7 +126,7 @@ impl Disk {
         let state = self.shared();
         match (state.overlay.get(key), &state.db) {
             (Some(row), _) => Ok(row.clone()),
-            (None, Some(db)) => Ok(db.get(key)?),
+            (None, Some(db)) => Ok(db.get(key).inspect_err(|error| self.record_damage(error))?),
             (None, None) => Ok(None),
         }
     }
@@ -151,7 +165,7 @@ impl Disk {
                     stored.next();
                 }
             }
-            stored.status()?;
+            stored.status().inspect_err(|error| self.record_damage(error))?;
         }
         for (key, row) in changes {
             if let Some(row) = row
@@ -266,14 +280,7 @@ fn close(db: DB) {
 
 /// Returns the changes that turn the rows of `stored` into those of `current`. Reads both completely.
 fn difference(current: &DB, stored: &DB) -> Result<Changes, rocksdb::Error> {
-    let [mut new, mut old] = [current, stored].map(|db| {
-        let mut options = ReadOptions::default();
-        options.set_total_order_seek(true);
-        options.fill_cache(false);
-        let mut rows = db.raw_iterator_opt(options);
-        rows.seek_to_first();
-        rows
-    });
+    let [mut new, mut old] = [current, stored].map(all_rows);
     let mut changes = Changes::new();
     loop {
         // A failed iterator looks the same as an exhausted one.
@@ -307,13 +314,50 @@ fn open(path: &Path, options: &Options, writable: bool) -> Result<Option<DB>, Ag
         false if path.join("CURRENT").exists() => DB::open_for_read_only(options, path, false).map(Some),
         false => Ok(None),
     };
-    match attempt() {
-        Err(error) if error.kind() == ErrorKind::Corruption => {
-            tracing::warn!(path = %path.display(), %error, "the local FAT index is corrupt; rebuilding it");
-            std::fs::remove_dir_all(path).map_err(AgentError::file("remove", path))?;
+    match attempt().and_then(|db| db.map(verify).transpose()) {
+        Err(error) if is_damage(&error) => {
+            let evidence = path.with_extension("damaged");
+            tracing::warn!(path = %path.display(), moved_to = %evidence.display(), %error, "the local FAT index is corrupt; rebuilding it");
+            if evidence.exists() {
+                std::fs::remove_dir_all(&evidence).map_err(AgentError::file("remove", &evidence))?;
+            }
+            std::fs::rename(path, &evidence).map_err(AgentError::file("rename", path))?;
             Ok(attempt()?)
         }
         opened => Ok(opened?),
+    }
+}
+
+/// Reads every row, because opening a database does not verify the checksums of its data blocks.
+fn verify(db: DB) -> Result<DB, rocksdb::Error> {
+    let mut rows = all_rows(&db);
+    while rows.valid() {
+        rows.next();
+    }
+    rows.status()?;
+    drop(rows);
+    Ok(db)
+}
+
+fn all_rows(db: &DB) -> DBRawIterator<'_> {
+    let mut options = ReadOptions::default();
+    options.set_total_order_seek(true);
+    options.fill_cache(false);
+    let mut rows = db.raw_iterator_opt(options);
+    rows.seek_to_first();
+    rows
+}
+
+/// Returns whether opening failed because of the database's files, and not for lack of a resource or a permission.
+fn is_damage(error: &rocksdb::Error) -> bool {
+    match error.kind() {
+        ErrorKind::Corruption
+        | ErrorKind::NotFound
+        | ErrorKind::InvalidArgument
+        | ErrorKind::NotSupported => true,
+        _ => ["No such file", "Input/output error"]
+            .iter()
+            .any(|cause| error.to_string().contains(cause)),
     }
 }
 

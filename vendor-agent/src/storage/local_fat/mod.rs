@@ -18,7 +18,7 @@ pub use store::{IndexBackend, MemoryIndex};
 
 use crate::error::AgentError;
 use crate::storage::device::record::ClosedState;
-use crate::storage::device::scan::ScanSummary;
+use crate::storage::device::scan::{ScanSummary, ScannedBody};
 use crate::storage::device::{Device, Position, Wait};
 use crate::sync::{Shared, lock};
 use disk::Disk;
@@ -28,6 +28,7 @@ use rows::{
     parse_copy_key, segment_key,
 };
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
 use std::path::Path;
 use store::{Batch, Store, Walk};
 use ullage_model::codec::decode;
@@ -210,6 +211,9 @@ impl LocalFat {
     pub fn replay(&self, device: &dyn Device) -> Result<ScanSummary, AgentError> {
         let id = device.id();
         let from = self.position(id)?;
+        if let Some(indexed) = from {
+            self.replay_unknown_segments(device, indexed)?;
+        }
         let mut failed = None;
         let scanned = device.scan(from, &mut |found| {
             let location = found.location;
@@ -234,6 +238,48 @@ impl LocalFat {
             lock(&self.damaged_devices).insert(id);
         }
         Ok(summary)
+    }
+
+    /// Indexes the segments before `indexed` that were missing when the index was built. Compaction would
+    /// otherwise remove them as empty.
+    fn replay_unknown_segments(&self, device: &dyn Device, indexed: Position) -> Result<(), AgentError> {
+        let known = self.segment_rows(device.id());
+        let segments = device.segments().into_iter().map(|info| info.segment);
+        for segment in segments.filter(|segment| *segment < indexed.segment && !known.contains_key(segment)) {
+            let mut records = Vec::new();
+            let scanned = device.scan_segment(segment, &mut |found| {
+                // The index must keep the newest record of closed leases.
+                if !matches!(found.body, ScannedBody::Closed(_)) {
+                    records.push((found.location, IndexUpdate::from_scan(found.body)));
+                }
+                Ok(())
+            });
+            match scanned {
+                Ok(_) => drop(self.apply(device.id(), &records, indexed)?),
+                // The compactor keeps such a segment.
+                Err(error @ crate::error::DeviceError::Read { .. }) => {
+                    tracing::error!(%error, "cannot index a segment")
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Marks `device` as damaged if a segment with pieces is missing or too short for them. All devices must have
+    /// been replayed, because one may have tombstones for another.
+    pub(crate) fn check_segments(&self, device: &dyn Device) {
+        let mut rows = self.segment_rows(device.id()).into_iter();
+        let missing = rows.find(|(segment, row)| row.live > 0 && !device.has_segment_of(*segment, row.live));
+        if let Some((segment, _)) = missing {
+            tracing::error!(device = %device.id(), "segments/{segment:016x}.seg is missing or truncated; scrubbing the device to find the lost copies");
+            lock(&self.damaged_devices).insert(device.id());
+        }
+    }
+
+    /// Returns the error if the index has turned out to be damaged since it was opened.
+    pub(crate) fn damage(&self) -> Option<String> {
+        self.rows.disk()?.damage()
     }
 
     /// Returns the devices on which a replay has found damaged records since the last call.
@@ -396,8 +442,15 @@ impl LocalFat {
     #[must_use]
     pub fn devices(&self) -> BTreeSet<DeviceId> {
         let rows = lock(&self.segments);
-        let needed = rows.iter().filter(|(_, row)| row.live > 0);
-        needed.map(|((device, _), _)| *device).collect()
+        let mut devices = BTreeSet::new();
+        let mut from = Bound::Unbounded;
+        // A large disk has over 100,000 segments, so the rest of each device is skipped.
+        while let Some(((device, _), _)) = rows.range((from, Bound::Unbounded)).find(|(_, row)| row.live > 0)
+        {
+            devices.insert(*device);
+            from = Bound::Excluded((*device, u64::MAX));
+        }
+        devices
     }
 
     /// Returns the total size of the pieces on `device`.

@@ -1,43 +1,78 @@
-//! Classifies the I/O errors of a directory device: it is full, accepts no more writes, or is offline.
+//! Classifies the I/O errors of a directory device: it is full, accepts no more writes, or is offline, or the process
+//! is temporarily short of file descriptors or memory.
+//!
+//! A bad sector and an unplugged disk both return `EIO`. Reading the marker from the disk distinguishes them.
 
 use super::DirectoryDevice;
 use super::roll::ActiveSegment;
 use crate::error::DeviceError;
-use crate::storage::device::file_system::{is_disconnected, is_out_of_space};
-use crate::storage::device::{Fault, WritePurpose, data_dir, segment};
+use crate::storage::device::file_system::{is_disconnected, is_out_of_space, is_shortage};
+use crate::storage::device::{Fault, WritePurpose, probe, segment};
 use crate::sync::lock;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
+use std::time::{Duration, Instant};
+
+/// How long a shortage is reported after it last occurred.
+pub(super) const SHORTAGE_TTL: Duration = Duration::from_secs(60);
 
 impl DirectoryDevice {
+    /// Classifies the failure of an operation that may have changed the device's files.
     pub(super) fn io_fault(&self, action: &str, error: &io::Error) -> DeviceError {
-        let mut fault = lock(&self.fault);
         let reason = format!("cannot {action}: {error}");
-        let gone =
-            error.kind() == io::ErrorKind::NotFound || self.is_unreachable(error) || !self.is_in_place();
-        match &*fault {
-            Some(Fault::Poisoned(_) | Fault::Gone(_)) => {}
-            _ if gone => *fault = Some(Fault::Gone(reason.clone())),
-            _ => *fault = Some(Fault::Poisoned(reason.clone())),
+        if is_shortage(error) {
+            self.record_shortage(error);
+            // The state of the files is unknown, but the disk is sound. An offline device is reopened and replayed.
+            return self.set_offline(reason);
         }
-        tracing::error!(device = %self.id, path = %self.options.path.display(), reason, "device failed");
-        if gone {
-            DeviceError::Gone {
-                device: self.id,
-                reason,
-            }
+        if error.kind() == io::ErrorKind::NotFound || self.is_unreachable(error) {
+            return self.set_offline(reason);
+        }
+        self.set_poisoned(reason)
+    }
+
+    /// Classifies the failure of an operation that has changed nothing, and can therefore be retried.
+    pub(super) fn preparation_fault(&self, action: &str, error: &io::Error) -> DeviceError {
+        if is_shortage(error) {
+            self.record_shortage(error)
         } else {
-            DeviceError::Poisoned {
-                device: self.id,
-                reason,
-            }
+            self.io_fault(action, error)
         }
     }
 
-    pub(super) fn is_in_place(&self) -> bool {
-        std::fs::metadata(self.options.path.join(data_dir::DEVICE_MARKER))
-            .is_ok_and(|found| (found.dev(), found.ino()) == self.marker_inode)
-            && self.segments_path.is_dir()
+    pub(super) fn record_shortage(&self, error: &io::Error) -> DeviceError {
+        let reason = error.to_string();
+        let previous = lock(&self.shortage).replace((Instant::now(), reason.clone()));
+        if previous.is_none_or(|(at, _)| at.elapsed() >= SHORTAGE_TTL) {
+            tracing::warn!(device = %self.id, reason, "out of file descriptors or memory; requests may fail until some are free");
+        }
+        DeviceError::Shortage {
+            device: self.id,
+            reason,
+        }
+    }
+
+    pub(super) fn set_offline(&self, reason: String) -> DeviceError {
+        let mut fault = lock(&self.fault);
+        if !matches!(*fault, Some(Fault::Gone(_))) {
+            tracing::error!(device = %self.id, path = %self.path().display(), "device is offline: {reason}");
+            *fault = Some(Fault::Gone(reason.clone()));
+        }
+        DeviceError::Gone {
+            device: self.id,
+            reason,
+        }
+    }
+
+    pub(super) fn set_poisoned(&self, reason: String) -> DeviceError {
+        let mut fault = lock(&self.fault);
+        if matches!(*fault, None | Some(Fault::Full)) {
+            tracing::error!(device = %self.id, path = %self.path().display(), reason, "device failed");
+            *fault = Some(Fault::Poisoned(reason.clone()));
+        }
+        DeviceError::Poisoned {
+            device: self.id,
+            reason,
+        }
     }
 
     pub(super) fn check_writable(&self, purpose: WritePurpose) -> Result<(), DeviceError> {
@@ -65,22 +100,23 @@ impl DirectoryDevice {
         DeviceError::Full { device: self.id }
     }
 
-    /// Returns whether `error` came from a network mount that has lost its server.
+    /// Returns whether `error` came from a network mount that has lost its server, or from a disk that has
+    /// failed as a whole.
     fn is_unreachable(&self, error: &io::Error) -> bool {
-        self.file_system.is_remote()
-            && (is_disconnected(error) || rustix::fs::statvfs(&self.segments_path).is_err())
+        let has_lost_server = self.file_system.is_remote()
+            && (is_disconnected(error) || rustix::fs::statvfs(&self.segments_path).is_err());
+        has_lost_server || self.offline_reason(probe::read_medium).is_some()
     }
 
-    /// Classifies a failed read. A lost connection is no evidence of damage.
+    /// Classifies a failed read. Neither a shortage nor an unreachable device is evidence of damage.
     pub(super) fn read_fault(&self, segment: u64, error: &io::Error) -> DeviceError {
+        if is_shortage(error) {
+            return self.record_shortage(error);
+        }
         let reason = error.to_string();
         if self.is_unreachable(error) {
             // Reopening the device replaces stale file handles.
-            *lock(&self.fault) = Some(Fault::Gone(reason.clone()));
-            return DeviceError::Gone {
-                device: self.id,
-                reason,
-            };
+            return self.set_offline(reason);
         }
         DeviceError::Read {
             device: self.id,
@@ -101,7 +137,9 @@ impl DirectoryDevice {
     /// Discards a batch that ran out of space in a segment that is not preallocated, which NFS reports only
     /// at the sync. The batch counts as failed, and the file is truncated to its durable length, so that no
     /// later sync can make those pages appear durable.
-    pub(super) fn discard_batch(&self, active: &ActiveSegment) -> DeviceError {
+    pub(super) fn discard_batch(&self, active: &mut ActiveSegment) -> DeviceError {
+        // New pieces go to the next segment, which a union file system may create on a disk that has space.
+        active.bytes = active.bytes.min(active.at + self.reserved_tail());
         let file = &active.output.file;
         match file.set_len(active.at).and_then(|()| segment::drop_cached(file)) {
             Ok(()) => self.set_full(),

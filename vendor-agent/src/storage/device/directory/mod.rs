@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `ullage-device` | marker: format, device id, and the public key of the vendor that owns it; written and synced once |
+//! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s |
 //! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
@@ -15,14 +16,16 @@
 //! then is its successor renamed into place, so after a power failure at any point, all segments except the
 //! newest are complete. Segment ids only increase. Without `fallocate`, a segment grows as it is written.
 
+mod checks;
 mod fault;
 mod reserve;
 mod roll;
 mod wipe;
 
 use super::direct::StagingBuffer;
-use super::file_system::{FileSystem, is_out_of_space, sync_entries};
+use super::file_system::{FileSystem, is_out_of_space, sync_open_directory};
 use super::owner_space::{OwnerGuard, OwnerSpace};
+use super::probe::BlockDevice;
 use super::reclaim::Reclaim;
 use super::record::{HEADER_BYTES, Record, RecordBody, is_aligned, record_span};
 use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, walk};
@@ -36,20 +39,27 @@ use crate::storage::device::data_dir::DeviceMarker;
 use crate::storage::device::files::sync_directory;
 use crate::sync::{Shared, lock};
 use bytes::Bytes;
+use checks::LastCheck;
 use roll::ActiveSegment;
+use rustix::fs::StatVfsMountFlags;
 use rustix::io::{Errno, ReadWriteFlags};
+use rustix::process::{Resource, getrlimit};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, IoSliceMut};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::SEGMENT_BYTES;
 
 /// The maximum number of files kept open for reading, per device.
-const OPEN_FILES_MAX: usize = 512;
+const OPEN_FILES_MAX: u64 = 512;
+/// Each device also keeps at most one in this many of the process's file descriptors.
+const OPEN_FILES_SHARE: u64 = 128;
 /// The minimum size of a preallocated segment on a nearly full file system.
 const SEGMENT_BYTES_MIN: u64 = 1024 * 1024;
 
@@ -103,12 +113,19 @@ pub struct DirectoryDevice {
     write_rate: Shared<WriteRate>,
     files: Shared<HashMap<u64, Arc<File>>>,
     fault: Shared<Option<Fault>>,
+    /// The time and the error of the last shortage of file descriptors or memory.
+    shortage: Shared<Option<(Instant, String)>>,
+    block_device: Option<BlockDevice>,
+    last_marker_read: LastCheck,
+    last_trial_write: LastCheck,
 }
 
 #[derive(Default)]
 struct SegmentTable {
     /// The bytes that each segment occupies. The active segment counts with its full preallocated size.
     allocated: BTreeMap<u64, u64>,
+    /// The length of each segment file when the device was opened.
+    initial_lengths: BTreeMap<u64, u64>,
     active: Option<u64>,
     next: u64,
     /// The newest segment at startup, whose tail may not have been synced.
@@ -172,6 +189,10 @@ impl DirectoryDevice {
             write_rate: Shared::default(),
             files: Shared::default(),
             fault: Shared::default(),
+            shortage: Shared::default(),
+            block_device: BlockDevice::of(metadata.dev()),
+            last_marker_read: LastCheck::default(),
+            last_trial_write: LastCheck::default(),
             options,
         };
         device.load()?;
@@ -206,6 +227,7 @@ impl DirectoryDevice {
             if let Some(segment) = segment::parse_name(name) {
                 let metadata = std::fs::metadata(&path).map_err(AgentError::file("stat", &path))?;
                 table.allocated.insert(segment, self.reclaim.allocated(&metadata));
+                table.initial_lengths.insert(segment, metadata.len());
             } else if name.ends_with(".tmp") {
                 std::fs::remove_file(&path).map_err(AgentError::file("remove", &path))?;
             }
@@ -221,8 +243,9 @@ impl DirectoryDevice {
     }
 
     fn cache_file(&self, segment: u64, file: &Arc<File>) {
+        let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
         let mut files = lock(&self.files);
-        if files.len() >= OPEN_FILES_MAX {
+        if files.len() as u64 >= OPEN_FILES_MAX.min(descriptors / OPEN_FILES_SHARE) {
             // Evict an arbitrary half. A file that is needed again costs only one `open`.
             let mut keep = false;
             files.retain(|_, _| {
@@ -238,21 +261,12 @@ impl DirectoryDevice {
             return Ok(Arc::clone(file));
         }
         let path = self.segments_path.join(segment::file_name(segment));
-        let file = File::options()
-            .read(true)
-            .write(true)
-            .open(&path)
-            .map_err(|error| {
-                if self.is_in_place() {
-                    self.read_fault(segment, &error)
-                } else {
-                    DeviceError::Gone {
-                        device: self.id,
-                        reason: error.to_string(),
-                    }
-                }
-            })?;
-        let file = Arc::new(file);
+        let opened = match File::options().read(true).write(true).open(&path) {
+            // A file system that became read-only after an error still has the data.
+            Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => File::open(&path),
+            opened => opened,
+        };
+        let file = Arc::new(opened.map_err(|error| self.read_fault(segment, &error))?);
         self.cache_file(segment, &file);
         Ok(file)
     }
@@ -334,10 +348,29 @@ impl DirectoryDevice {
         })
     }
 
+    /// Returns how many bytes of records are missing just before `indexed`, because its segment was truncated or
+    /// replaced with an older version.
+    fn missing_bytes(&self, indexed: Position) -> Result<u64, DeviceError> {
+        let Some(length) = lock(&self.table).initial_lengths.get(&indexed.segment).copied() else {
+            return Ok(0);
+        };
+        match self.scan_file(
+            indexed.segment,
+            0..indexed.offset,
+            PayloadCheck::Trusted,
+            &mut |_| Ok(()),
+        ) {
+            Ok(found) => Ok(indexed.offset.saturating_sub(found.end.min(length))),
+            // A bad sector must not keep the whole device offline. The scrub finds the copies that it affects.
+            Err(DeviceError::Read { .. }) => Ok(indexed.offset),
+            Err(error) => Err(error),
+        }
+    }
+
     fn scan_file(
         &self,
         segment: u64,
-        from: u64,
+        range: Range<u64>,
         payloads: PayloadCheck,
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
@@ -347,9 +380,10 @@ impl DirectoryDevice {
                 device: self.id,
                 segment,
                 file: &file,
+                end: range.end,
             },
             segment,
-            from,
+            range.start,
             payloads,
             each,
         )
@@ -396,10 +430,9 @@ impl Device for DirectoryDevice {
                     .map_err(|error| self.read_fault(segment, &error));
             }
         };
-        segment::read(&file, offset, into, flags).map_err(|error| match (wait, error) {
-            (Wait::Never, Errno::AGAIN | Errno::OPNOTSUPP | Errno::IO) => {
-                DeviceError::WouldWait { device: self.id }
-            }
+        segment::read(&file, offset, into, flags).map_err(|error| match wait {
+            // Classifying the error reads from the disk, so the caller must repeat the read where it may block.
+            Wait::Never => DeviceError::WouldWait { device: self.id },
             _ => self.read_fault(segment, &error.into()),
         })
     }
@@ -454,7 +487,10 @@ impl Device for DirectoryDevice {
             let segments: Vec<u64> = table.allocated.range(from.segment..).map(|(id, _)| *id).collect();
             (segments, table.unsynced)
         };
-        let mut summary = ScanSummary::default();
+        let mut summary = ScanSummary {
+            damaged_bytes: self.missing_bytes(from)?,
+            ..ScanSummary::default()
+        };
         for segment in segments {
             let start = if segment == from.segment { from.offset } else { 0 };
             let payloads = if unsynced == Some(segment) {
@@ -464,7 +500,7 @@ impl Device for DirectoryDevice {
             } else {
                 PayloadCheck::Trusted
             };
-            let found = self.scan_file(segment, start, payloads, each)?;
+            let found = self.scan_file(segment, start..u64::MAX, payloads, each)?;
             if unsynced == Some(segment) {
                 // The records that were found may be only in the page cache. Seal the segment, because they
                 // count as durable from now on.
@@ -484,13 +520,14 @@ impl Device for DirectoryDevice {
         segment: u64,
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
-        self.scan_file(segment, 0, PayloadCheck::Trusted, each)
+        self.scan_file(segment, 0..u64::MAX, PayloadCheck::Trusted, each)
     }
 
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
         let path = self.segments_path.join(segment::file_name(segment));
         lock(&self.files).remove(&segment);
-        let removed = std::fs::remove_file(&path).and_then(|()| sync_entries(&self.segments_path));
+        let directory = self.open_directory()?;
+        let removed = std::fs::remove_file(&path).and_then(|()| sync_open_directory(&directory));
         removed.map_err(|error| self.io_fault("remove a segment file", &error))?;
         lock(&self.table).allocated.remove(&segment);
         Ok(())
@@ -513,10 +550,26 @@ impl Device for DirectoryDevice {
         lock(&self.table).allocated.contains_key(&segment)
     }
 
+    fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
+        let length = lock(&self.table).initial_lengths.get(&segment).copied();
+        self.has_segment(segment) && length.is_none_or(|length| length >= bytes)
+    }
+
+    fn recent_shortage(&self) -> Option<String> {
+        let (at, error) = lock(&self.shortage).clone()?;
+        (at.elapsed() < fault::SHORTAGE_TTL).then_some(error)
+    }
+
     fn space(&self) -> Space {
         let allocated = lock(&self.table).allocated.values().sum();
-        let mut fault = lock(&self.fault);
-        let free = match rustix::fs::statvfs(&self.segments_path) {
+        let found = rustix::fs::statvfs(&self.segments_path);
+        if found
+            .as_ref()
+            .is_ok_and(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))
+        {
+            self.set_poisoned("its file system was remounted read-only".to_owned());
+        }
+        let free = match found {
             // ramfs and some FUSE file systems report no size: only `capacity` limits the device.
             Ok(found) if found.f_blocks == 0 => self.capacity().saturating_sub(allocated),
             Ok(found) => {
@@ -525,35 +578,27 @@ impl Device for DirectoryDevice {
                 found.f_bavail * found.f_frsize
             }
             Err(error) if self.file_system.is_remote() => {
-                *fault = Some(Fault::Gone(format!("cannot query its file system: {error}")));
+                self.set_offline(format!("cannot query its file system: {error}"));
                 0
             }
             Err(_) => 0,
         };
-        if !matches!(*fault, Some(Fault::Gone(_))) && !self.is_in_place() {
-            tracing::error!(device = %self.id, path = %self.options.path.display(), "device is offline: its directory was unmounted, removed or replaced");
-            *fault = Some(Fault::Gone(
-                "its directory was unmounted, removed or replaced".to_owned(),
-            ));
-        }
-        let has_space = free > 2 * self.options.segment_bytes;
-        if *fault == Some(Fault::Full) && has_space {
-            tracing::info!(device = %self.id, path = %self.options.path.display(), "device has free space again");
-            *fault = None;
-        }
+        self.check_online();
+        self.check_full(free);
+        let fault = lock(&self.fault).clone();
         Space {
             capacity: self.capacity(),
             uses_whole_file_system: self.options.capacity == 0,
             file_system_free: free,
             allocated,
             share: self.marker_inode.0,
-            owner: match *fault {
+            owner: match fault {
                 Some(Fault::Gone(_)) => OwnerSpace::default(),
                 _ => self
                     .owner
                     .observe(self.path(), self.file_system_bytes.load(Ordering::Relaxed), free),
             },
-            fault: fault.clone(),
+            fault,
         }
     }
 

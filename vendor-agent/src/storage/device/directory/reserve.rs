@@ -63,6 +63,7 @@ impl DirectoryDevice {
             .segments_path
             .join(segment::file_name(segment))
             .with_extension("tmp");
+        let directory = self.open_directory()?;
         let take = || -> io::Result<(u64, File)> {
             std::fs::rename(self.reserve_path(), &path)?;
             // A crash must not leave the segment's records under the old name.
@@ -86,6 +87,10 @@ impl DirectoryDevice {
             bytes,
             at: 0,
         };
-        Ok(Some(PreparedSegment { path, active }))
+        Ok(Some(PreparedSegment {
+            path,
+            directory,
+            active,
+        }))
     }
 }

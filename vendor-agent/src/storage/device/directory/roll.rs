@@ -4,7 +4,7 @@
 use super::{DirectoryDevice, SEGMENT_BYTES_MIN};
 use crate::error::DeviceError;
 use crate::storage::device::WritePurpose;
-use crate::storage::device::file_system::sync_entries;
+use crate::storage::device::file_system::sync_open_directory;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::segment;
 use crate::storage::device::segment::{Batch, WritableSegment};
@@ -16,6 +16,8 @@ use std::path::PathBuf;
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {
     pub(super) path: PathBuf,
+    /// Opened in advance, so that a shortage of descriptors cannot interrupt the rollover.
+    pub(super) directory: File,
     pub(super) active: ActiveSegment,
 }
 
@@ -64,7 +66,9 @@ impl DirectoryDevice {
             return Err(DeviceError::Full { device: self.id });
         }
         let allowed = self.owner.allows(&self.segments_path, bytes);
-        if !allowed.map_err(|error| self.io_fault("read the free space of the file system", &error))? {
+        if !allowed
+            .map_err(|error| self.preparation_fault("read the free space of the file system", &error))?
+        {
             if purpose == WritePurpose::Store {
                 return Err(DeviceError::Full { device: self.id });
             }
@@ -75,6 +79,7 @@ impl DirectoryDevice {
             .segments_path
             .join(segment::file_name(segment))
             .with_extension("tmp");
+        let directory = self.open_directory()?;
         let to = loop {
             let preallocated = if self.file_system.preallocates { bytes } else { 0 };
             match segment::create(&path, preallocated, self.reclaim) {
@@ -86,7 +91,7 @@ impl DirectoryDevice {
                         bytes = (bytes / 2).max(min_bytes);
                     }
                     Some(Errno::NOSPC | Errno::DQUOT) => return Err(self.set_full()),
-                    _ => return Err(self.io_fault("create a segment file", &error)),
+                    _ => return Err(self.preparation_fault("create a segment file", &error)),
                 },
             }
         };
@@ -99,14 +104,28 @@ impl DirectoryDevice {
             bytes,
             at: 0,
         };
-        Ok(PreparedSegment { path, active })
+        Ok(PreparedSegment {
+            path,
+            directory,
+            active,
+        })
+    }
+
+    /// Opens the directory of the segments, in order to sync it after a change.
+    pub(super) fn open_directory(&self) -> Result<File, DeviceError> {
+        File::open(&self.segments_path)
+            .map_err(|error| self.preparation_fault("open the segment directory", &error))
     }
 
     /// Durably renames a prepared segment into place.
     fn open_segment(&self, prepared: PreparedSegment) -> Result<ActiveSegment, DeviceError> {
-        let PreparedSegment { path, active } = prepared;
-        let renamed = std::fs::rename(&path, path.with_extension("seg"))
-            .and_then(|()| sync_entries(&self.segments_path));
+        let PreparedSegment {
+            path,
+            directory,
+            active,
+        } = prepared;
+        let renamed =
+            std::fs::rename(&path, path.with_extension("seg")).and_then(|()| sync_open_directory(&directory));
         renamed.map_err(|error| self.io_fault("rename a segment file", &error))?;
         self.cache_file(active.segment, &active.output.file);
         let allocated = if self.file_system.preallocates {

@@ -23,7 +23,7 @@ impl DirectoryDevice {
     pub(super) fn overwrite(&self, segment: u64, copies: &BTreeSet<CopyId>) -> Result<(), DeviceError> {
         self.check_writable(WritePurpose::Maintenance)?;
         let mut records = Vec::new();
-        self.scan_file(segment, 0, PayloadCheck::Trusted, &mut |found| {
+        self.scan_file(segment, 0..u64::MAX, PayloadCheck::Trusted, &mut |found| {
             if matches!(&found.body, ScannedBody::Piece(piece) if copies.contains(&piece.copy)) {
                 records.push(found.location);
             }

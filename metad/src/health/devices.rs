@@ -1,0 +1,75 @@
+//! Findings about the storage of an online vendor. The FAT has the state of each device, and the vendor's last
+//! heartbeat adds the path and the cause.
+
+use super::vendors::vendor_finding;
+use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorRow};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_protocol::device_faults::DeviceFaultReport;
+
+pub(super) fn check(row: &VendorRow, faults: &DeviceFaultReport, findings: &mut Vec<Finding>) {
+    findings.extend(
+        row.devices
+            .iter()
+            .filter_map(|device| failed(row, device, faults)),
+    );
+    let mut add = |code, predicate: String, next_step: &str| {
+        findings.push(vendor_finding(row, code, &predicate, next_step.to_owned()));
+    };
+    if faults.offline_copies > 0 {
+        let noun = if faults.offline_copies == 1 {
+            "copy"
+        } else {
+            "copies"
+        };
+        add(
+            Code::DataUnderReplicated,
+            format!(
+                "has {} {noun} on offline or removed devices",
+                faults.offline_copies
+            ),
+            "Bring the devices back, and take no other vendor offline. Repair starts after the agent's \
+             `lost_after_s`, or when a device is removed from its settings.",
+        );
+    }
+    if let Some(error) = &faults.shortage {
+        add(
+            Code::VendorResourceShortage,
+            format!("ran out of file descriptors or memory in the last minute: {error}"),
+            "It recovers automatically. If this recurs, raise its limit on open files to 65536 (`LimitNOFILE` or \
+             `ulimit -Hn`), or give it more memory.",
+        );
+    }
+    if let Some(error) = &faults.index_damage {
+        add(
+            Code::VendorIndexDamaged,
+            format!("has a damaged index: {error}"),
+            "Check the disk of its `data` directory, and restart it. It then rebuilds the index from its devices.",
+        );
+    }
+}
+
+fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) -> Option<Finding> {
+    let state = match device.state {
+        DeviceState::Healthy => return None,
+        DeviceState::ReadOnly => "accepts no writes",
+        DeviceState::Gone => "is missing or unresponsive",
+    };
+    let machine = match row.characteristics.address.rsplit_once(':') {
+        Some((host, _)) if !row.characteristics.is_outbound_only() => format!(" on {host}"),
+        _ => String::new(),
+    };
+    let fault = faults.devices.iter().find(|fault| fault.device == device.device);
+    let detail = fault.map_or_else(String::new, |fault| {
+        format!(" ({}{machine}): {}", fault.path, fault.cause)
+    });
+    Some(Finding::new(
+        Code::DeviceFailed,
+        Subject::Device(row.vendor, row.name.clone(), device.device),
+        format!(
+            "device {} of vendor {} {state}{detail}",
+            device.device.0, row.name
+        ),
+        "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
+         another path and send the agent SIGHUP.",
+    ))
+}
