@@ -1,13 +1,16 @@
 //! The whole-cluster scenario: three metadata nodes, several vendors, and two gateways with their clients. They
 //! are started and killed like real processes.
 
+mod storage_checks;
+
+pub use storage_checks::ListedCopy;
+
 use crate::driver::Scenario;
 use crate::gateway::{self, GatewayHost};
 use crate::history::History;
 use crate::metad::{self, MetadHost};
 use crate::plan::{GATEWAYS, Host, METADS, Plan};
 use crate::progress::{Milestone, Progress};
-use crate::raft::disk_of;
 use crate::register::all_rows;
 use crate::stripes;
 use crate::vendor::{self, VendorHost};
@@ -22,8 +25,8 @@ use ullage_model::invariants;
 use ullage_model::store::Read;
 
 pub struct ClusterScenario {
-    metads: Vec<MetadHost>,
-    vendors: Vec<VendorHost>,
+    pub metads: Vec<MetadHost>,
+    pub vendors: Vec<VendorHost>,
     gateways: Vec<GatewayHost>,
     progress: Progress,
     plan: Arc<Plan>,
@@ -35,7 +38,7 @@ impl ClusterScenario {
     /// Creates an empty cluster whose files are stored in `scratch`.
     pub fn new(plan: &Plan, progress: &Progress, history: &History, scratch: &Path) -> Self {
         let plan = Arc::new(plan.clone());
-        let metads = (0..METADS).map(|number| MetadHost::new(number, &plan, disk_of(&plan, number, scratch)));
+        let metads = (0..METADS).map(|number| MetadHost::new(number, &plan, scratch));
         let vendors =
             (0..plan.shape.vendors()).map(|number| VendorHost::new(number, &plan, progress, scratch));
         let gateways =
@@ -54,7 +57,7 @@ impl ClusterScenario {
     }
 
     /// Returns the node that leads in the highest term, with its number.
-    fn leading_metad(&self) -> Option<(usize, Arc<Metad>)> {
+    pub fn leading_metad(&self) -> Option<(usize, Arc<Metad>)> {
         let running = self
             .metads
             .iter()
@@ -114,7 +117,7 @@ impl Scenario for ClusterScenario {
 
     fn on_crash(&mut self, host: Host) {
         match host {
-            Host::Metad(number) => self.metads[number].disk.crash(),
+            Host::Metad(number) => self.metads[number].crash(),
             Host::Vendor(number) => self.vendors[number].crash(),
             // A gateway has no persistent state.
             Host::Gateway(_) => {}
@@ -134,6 +137,9 @@ impl Scenario for ClusterScenario {
     }
 
     fn check_safety(&self) -> anyhow::Result<()> {
+        if self.plan.storage.is_some() {
+            self.check_damage_is_contained()?;
+        }
         match self
             .plan
             .erasure
@@ -180,6 +186,9 @@ impl Scenario for ClusterScenario {
 
     fn verify(&mut self) -> anyhow::Result<()> {
         self.check_idle()?;
+        if self.plan.storage.is_some() {
+            self.check_healed()?;
+        }
         let mut states = Vec::new();
         for host in &self.metads {
             let number = host.number;

@@ -1,6 +1,7 @@
 //! Drives a run: advances simulated time, injects and clears faults on schedule, and enforces a timeout on
-//! each phase. The driver knows nothing about the services.
+//! each phase. Only [`incidents`] depends on the services.
 
+mod incidents;
 mod interruptions;
 
 use crate::history::History;
@@ -103,6 +104,10 @@ impl<S: Scenario> Driver<'_, S> {
     /// Runs the simulation to completion. An error states what failed and at which simulated time.
     pub fn run(&mut self) -> anyhow::Result<()> {
         let result = self.run_phases();
+        self.with_state(result)
+    }
+
+    fn with_state(&self, result: anyhow::Result<()>) -> anyhow::Result<()> {
         result.with_context(|| {
             format!(
                 "at {:.3} s, {:?}\n{}recent failures:\n  {}",
@@ -123,19 +128,28 @@ impl<S: Scenario> Driver<'_, S> {
         if let Some(plan) = self.plan.erasure.clone() {
             self.run_interruptions(&plan)?;
         }
+        self.check_recovery(faults_began)
+    }
+
+    fn check_recovery(&mut self, faults_began: Duration) -> anyhow::Result<()> {
         self.progress.enter(Phase::Healed);
         self.run_until("the cluster has recovered", S::has_recovered)?;
         self.progress.enter(Phase::Reading);
         self.run_until("every key has been read", S::has_read_all_keys)?;
         // Up to this point, vendors may still have been reconnecting.
         monitor::discard_errors(|error| expected::is_unreachable_chunk(&self.plan, faults_began, error));
-        if let Err((key, violation)) = self.history.check() {
-            bail!("{key} is not linearizable: {violation}");
-        }
+        self.check_history()?;
         self.progress.enter(Phase::Quiet);
         self.run_for(QUIET_MS)?;
         // Replicas may still be catching up.
         self.retry(S::verify)
+    }
+
+    fn check_history(&self) -> anyhow::Result<()> {
+        if let Err((key, violation)) = self.history.check() {
+            bail!("{key} is not linearizable: {violation}");
+        }
+        Ok(())
     }
 
     /// Repeats `check` every second until it succeeds or the phase times out.

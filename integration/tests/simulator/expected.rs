@@ -37,9 +37,37 @@ pub fn is_unreachable_chunk(plan: &Plan, faults_began: Duration, error: &LoggedE
     };
     let unreachable = (0..plan.shape.vendors()).filter(|&vendor| {
         let mut events = plan.events.iter().filter(in_effect);
-        plan.liar() == Some(vendor) || events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
+        let is_damaged = plan
+            .storage
+            .is_some_and(|storage| storage.damaged_vendor == Some(vendor));
+        is_damaged
+            || plan.liar() == Some(vendor)
+            || events.any(|event| cuts_off(plan, &event.fault, gateway, vendor))
     });
     error.text.contains("no copy of a chunk can be read") && unreachable.count() >= UNREACHABLE_MIN
+}
+
+/// Returns whether `error` is the report of metadata node `number` about its own damage.
+pub fn is_damaged_replica(number: usize, error: &LoggedError) -> bool {
+    // openraft logs each message that arrives between the quarantine and the node's shutdown.
+    let reports = [" is damaged: ", "error: raft stopped"];
+    error.host == Host::Metad(number).to_string() && reports.iter().any(|report| error.text.contains(report))
+}
+
+/// Returns whether `error` is the report of vendor `number` about its damaged segments.
+pub fn is_damaged_device(number: usize, error: &LoggedError) -> bool {
+    let reports = [
+        "damaged bytes between",
+        "is missing or truncated",
+        "live pieces that the scan did not find",
+    ];
+    error.host == Host::Vendor(number).to_string() && reports.iter().any(|report| error.text.contains(report))
+}
+
+/// Returns whether a rollback explains `error`. Older metadata lists chunks that have been deleted since.
+pub fn follows_rollback(error: &LoggedError) -> bool {
+    error.text.contains("the metadata was rolled back")
+        || error.text.contains("no copy of a chunk can be read")
 }
 
 fn cuts_off(plan: &Plan, fault: &Fault, gateway: Host, number: usize) -> bool {

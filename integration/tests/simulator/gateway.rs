@@ -9,7 +9,7 @@ use crate::plan::{GATEWAYS, Host, Plan, sub_generator};
 use crate::progress::{Milestone, Phase, Progress};
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, SeededRandomness};
-use crate::traffic::{BUCKET, CLASS, Client, ROOT, body_of, fresh_large_value};
+use crate::traffic::{BUCKET, CLASS, Client, ROOT, body_of, fresh_canary, fresh_large_value};
 use crate::vendor::token_path;
 use anyhow::Context;
 use prometheus::Registry;
@@ -44,6 +44,8 @@ const VENDOR_PORT: u16 = 9330;
 const CLIENTS: usize = 3;
 /// With erasure coding, each gateway first stores this many large objects, which no client overwrites.
 const LASTING_OBJECTS: usize = 4;
+/// The number of canaries that each gateway stores.
+const CANARIES: usize = 3;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The memory for request bodies, in bytes.
 const UPLOAD_MEMORY: u64 = 64 << 20;
@@ -162,6 +164,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
                         tokio::spawn(client(&host, &store, &mut random).run(Arc::clone(&stop)));
                     }
                 }
+                store_canaries(&host, &checker).await;
                 if host.progress.phase() == Phase::Healed {
                     check_write_and_read(&host, &store, &checker, Milestone::Recovered(host.number)).await;
                 }
@@ -233,6 +236,24 @@ async fn store_lasting_objects(host: &GatewayHost, checker: &Client) {
         }
     }
     host.progress.reach(stored);
+}
+
+async fn store_canaries(host: &GatewayHost, checker: &Client) {
+    let done = Milestone::StoredCanaries(host.number);
+    if !host.progress.reached(Milestone::CanariesRequested) || host.progress.reached(done) {
+        return;
+    }
+    let Some(bucket) = bucket(host, &checker.store).await else {
+        return;
+    };
+    for _ in 0..CANARIES {
+        // A retry uses new keys, because it must not overwrite a canary.
+        let value = fresh_canary(&host.history);
+        if !write(host, checker, &bucket, &format!("canary-{value}"), value).await {
+            return;
+        }
+    }
+    host.progress.reach(done);
 }
 
 /// Acts as the operator: invites the vendors, waits for them to join, and creates the bucket.

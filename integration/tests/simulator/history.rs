@@ -147,6 +147,15 @@ impl History {
         counts
     }
 
+    /// Returns an operation that was invoked after `instant` and has got its result.
+    pub fn served_since(&self, instant: u64) -> Option<Operation> {
+        let record = self.record();
+        let mut operations = record.keys.values().flatten();
+        operations
+            .find(|it| it.invoked > instant && it.completed != u64::MAX)
+            .copied()
+    }
+
     /// Checks each key separately, and returns the first one whose history is not linearizable.
     pub fn check(&self) -> Result<(), (String, Violation)> {
         let record = self.record();

@@ -48,6 +48,7 @@ mod watched_device;
 use cluster::ClusterScenario;
 use driver::Driver;
 use history::History;
+use plan::storage::{INCIDENTS, Incident, ReplicaDamage};
 use plan::{Defect, Plan, Shape};
 use progress::Progress;
 use raft::RaftScenario;
@@ -68,6 +69,8 @@ const ERASURE_SEEDS: u64 = 9;
 const REPLAYED_SEEDS: u64 = 6;
 /// The same for erasure coding, whose runs are longer. One of the two has a dishonest vendor.
 const REPLAYED_ERASURE_SEEDS: u64 = 2;
+/// The same for storage faults.
+const REPLAYED_STORAGE_SEEDS: u64 = 1;
 /// The limit on the real time that one seed takes. Most need a few seconds, but CI runs them at the lowest
 /// priority.
 const SEED_TIME_LIMIT: Duration = Duration::from_secs(900);
@@ -80,7 +83,7 @@ fn one_seed() {
     let seed = process::number(process::SEED).expect("ULLAGE_SIM_SEED must be set");
     let shape = std::env::var(process::SHAPE).ok();
     let shape = shape.as_deref().map_or(Some(Shape::Cluster), Shape::from_name);
-    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure or raft");
+    let shape = shape.expect("ULLAGE_SIM_SHAPE must be cluster, erasure, storage or raft");
     let defect = std::env::var(process::DEFECT).ok();
     let defect =
         defect.map(|name| Defect::from_name(&name).expect("ULLAGE_SIM_DEFECT must name a known defect"));
@@ -155,9 +158,13 @@ fn run(plan: &Plan, scratch: &Path, verbose: bool) -> anyhow::Result<String> {
             let scenario = RaftScenario::new(plan, &progress, &history, scratch);
             Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
         }
-        Shape::Cluster | Shape::Erasure => {
+        Shape::Cluster | Shape::Erasure | Shape::Storage => {
             let scenario = ClusterScenario::new(plan, &progress, &history, scratch);
-            Driver::new(plan.clone(), progress, history.clone(), scenario, verbose).run()?;
+            let mut driver = Driver::new(plan.clone(), progress, history.clone(), scenario, verbose);
+            match plan.storage {
+                Some(storage) => driver.run_incident(storage)?,
+                None => driver.run()?,
+            }
         }
     }
     let (completed, open, reads) = history.counts();
@@ -203,6 +210,12 @@ fn erasure_seeds() {
     assert_seeds_pass(Shape::Erasure, ERASURE_SEEDS, REPLAYED_ERASURE_SEEDS);
 }
 
+/// After damage to its storage, a cluster heals itself or stops. It keeps the evidence and erases no chunk.
+#[test]
+fn storage_seeds() {
+    assert_seeds_pass(Shape::Storage, INCIDENTS.len() as u64, REPLAYED_STORAGE_SEEDS);
+}
+
 #[test]
 fn erasure_seeds_crash_every_kind_of_host_at_every_step() {
     let plans = (1..=ERASURE_SEEDS).map(|seed| Plan::generate(Shape::Erasure, seed, None));
@@ -235,5 +248,61 @@ fn detects_disks_that_fake_syncs() {
     assert!(
         found,
         "no seed detected that acknowledged writes were not durable"
+    );
+}
+
+/// Checks that `defect` causes `violation`. [`storage_seeds`] is the control: it runs the same seed without the defect.
+fn assert_detected(defect: &str, incident: Incident, violation: &str) {
+    let result = process::run(Shape::Storage, incident.seed(), Some(defect), false);
+    assert!(
+        !result.passed && result.output.contains(violation),
+        "{}={defect} did not cause {violation:?}:\n{}",
+        process::DEFECT,
+        result.output
+    );
+}
+
+#[test]
+fn detects_silent_truncation_of_the_log() {
+    assert_detected(
+        "silent-truncation",
+        Incident::LaggingPeer(ReplicaDamage::TruncatedLog),
+        "the leader lacks committed entries",
+    );
+}
+
+#[test]
+fn detects_a_replica_that_rejoins_with_its_old_id() {
+    assert_detected(
+        "rejoins-with-old-id",
+        Incident::LaggingPeer(ReplicaDamage::TruncatedLog),
+        "the leader lacks committed entries",
+    );
+}
+
+#[test]
+fn detects_unverified_snapshots() {
+    assert_detected(
+        "unverified-snapshots",
+        Incident::CorruptSnapshot,
+        "a damaged snapshot was installed",
+    );
+}
+
+#[test]
+fn detects_vendors_that_forget_their_witness() {
+    assert_detected(
+        "forgets-witness",
+        Incident::ClusterRollback,
+        "serves requests without its latest metadata",
+    );
+}
+
+#[test]
+fn detects_the_erasure_of_unlisted_copies() {
+    assert_detected(
+        "erases-unlisted-copies",
+        Incident::UnwitnessedRollback,
+        "a committed copy is erased",
     );
 }

@@ -1,37 +1,68 @@
 //! A simulated metadata node: `ullage_metad::server` on a simulated disk.
 
+mod damage;
+
 use crate::network::SimulatedNetwork;
-use crate::plan::{Host, Plan, sub_generator};
-use crate::raft::{PORT, cluster_ca, metad_addresses};
+use crate::plan::{Defect, Host, Plan, sub_generator};
+use crate::raft::{PORT, cluster_ca, disk_of, metad_addresses};
 use crate::time::{HostClock, wall_clock};
 use prometheus::Registry;
 use rand::RngCore;
-use std::path::PathBuf;
+use std::convert::Infallible;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+use tokio::time::sleep;
+use ullage_metad::Error;
 use ullage_metad::config::{MetadFile, RaftSection, VendorsSection};
 use ullage_metad::node::Metad;
-use ullage_metad::server::{Environment, Node};
-use ullage_metad::store::{Budget, DataDirectory, MemoryDisk};
+use ullage_metad::server::{Environment, Node, rebuild};
+use ullage_metad::store::{Budget, DataDirectory, MemoryDisk, quarantine};
+use ullage_model::command::Command;
+use ullage_protocol::members::MembersRequest;
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::Credentials;
+use ullage_transport::identity::Identity;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state that a metadata node needs for each start. It survives crashes.
 #[derive(Clone)]
 pub struct MetadHost {
     pub number: usize,
     pub disk: MemoryDisk,
+    data: PathBuf,
     plan: Arc<Plan>,
+    voters: Arc<Mutex<Vec<u64>>>,
     running: Arc<Mutex<Weak<Metad>>>,
     starts: Arc<Mutex<u64>>,
 }
 
 impl MetadHost {
-    pub fn new(number: usize, plan: &Arc<Plan>, disk: MemoryDisk) -> Self {
+    pub fn new(number: usize, plan: &Arc<Plan>, scratch: &Path) -> Self {
         Self {
             number,
-            disk,
+            disk: disk_of(plan, number, scratch),
+            data: scratch.join(Host::Metad(number).to_string()).join("data"),
+            voters: Arc::default(),
             plan: Arc::clone(plan),
             running: Arc::default(),
             starts: Arc::default(),
         }
+    }
+
+    /// Discards data that was not durable. Runs with storage faults distinguish a killed process from a power cut.
+    pub fn crash(&self) {
+        if self.plan.storage.is_some() && !self.plan.silent_crashes {
+            self.disk.write_back();
+        }
+        self.disk.crash();
+    }
+
+    /// Returns the voters that the node has last listed, in a run with storage faults.
+    pub fn voters(&self) -> Vec<u64> {
+        self.voters.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns the node if it is running.
@@ -50,14 +81,82 @@ pub fn count_start(starts: &Mutex<u64>) -> u64 {
     *starts
 }
 
-/// Runs the node until it is killed.
+/// Runs the node until it is killed. Like `server::run`, it replaces a damaged replica once the others have a leader.
 pub async fn run(host: MetadHost) -> anyhow::Result<()> {
+    let file = settings(&host);
+    let ca = Arc::new(cluster_ca()?);
+    loop {
+        let Err(error) = run_replica(&host, &file, Arc::clone(&ca).into()).await;
+        let reason = rebuild::reason(&file, error)?;
+        tracing::error!(reason, "the replica waits to be rebuilt");
+        let wall = wall_clock();
+        let credentials = Credentials::issued_by(&ca, Identity::Metad(0), wall())?.with_wall_clock(wall);
+        let client = Client::new(
+            Arc::new(SimulatedNetwork::default()),
+            credentials,
+            ClientLimits::default(),
+        );
+        loop {
+            sleep(POLL_INTERVAL).await;
+            if rebuild::has_leader(&file, &client, 0).await {
+                match quarantine::move_aside(&host.data, &reason) {
+                    Ok(_) => break,
+                    Err(error) => tracing::warn!(%error, "cannot move the replica aside"),
+                }
+            }
+        }
+        host.disk.clear();
+    }
+}
+
+async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Result<Infallible, Error> {
     let start = count_start(&host.starts);
     let mut random = sub_generator(host.plan.seed, 1_000 * (host.number as u64 + 1) + start);
     let data = DataDirectory::open_member_in_memory(&host.disk, 0, &mut |bytes| random.fill_bytes(bytes))?;
+    let environment = Environment {
+        network: Arc::new(SimulatedNetwork::default()),
+        clock: Arc::new(HostClock::starting(
+            host.plan.drift_permille(Host::Metad(host.number)),
+        )),
+        wall: wall_clock(),
+        backup: None,
+        surroundings: Default::default(),
+        raft_seed: Some(random.next_u64()),
+        random: Box::new(random),
+        budget: Some(Budget::new(1 << 20, 1 << 20)),
+        data: Some(data),
+        registry: Registry::new(),
+    };
+    let node = Node::start_with_ca(file, cas, environment).await?;
+    *host.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
+    loop {
+        sleep(POLL_INTERVAL).await;
+        if let Some(reason) = node.metad().failure() {
+            node.stop().await;
+            return Err(Error::Stopped { reason });
+        }
+        if host.plan.storage.is_some()
+            && let Ok(reply) = node.metad().members(MembersRequest::List).await
+        {
+            let voters = reply.members.iter().filter(|member| member.voter);
+            *host.voters.lock().unwrap_or_else(PoisonError::into_inner) =
+                voters.map(|member| member.node).collect();
+        }
+        if host.plan.defect == Some(Defect::ErasesUnlistedCopies)
+            && let Err(error) = node
+                .metad()
+                .operate(Command::EndQuarantine { forced: true })
+                .await
+        {
+            tracing::debug!(?error, "only the leader can end the quarantine");
+        }
+    }
+}
+
+fn settings(host: &MetadHost) -> MetadFile {
     let addresses = metad_addresses();
-    let file = MetadFile {
-        data: data.path().to_path_buf(),
+    MetadFile {
+        data: host.data.clone(),
         listen: format!("0.0.0.0:{PORT}"),
         advertise: Some(addresses[host.number].clone()),
         admin_listen: format!("0.0.0.0:{}", PORT + 1),
@@ -83,22 +182,5 @@ pub async fn run(host: MetadHost) -> anyhow::Result<()> {
             lost_after_ms: Some(8_000),
             ..VendorsSection::default()
         },
-    };
-    let environment = Environment {
-        network: Arc::new(SimulatedNetwork::default()),
-        clock: Arc::new(HostClock::starting(
-            host.plan.drift_permille(Host::Metad(host.number)),
-        )),
-        wall: wall_clock(),
-        backup: None,
-        surroundings: Default::default(),
-        raft_seed: Some(random.next_u64()),
-        random: Box::new(random),
-        budget: Some(Budget::new(1 << 20, 1 << 20)),
-        data: Some(data),
-        registry: Registry::new(),
-    };
-    let node = Node::start_with_ca(&file, Arc::new(cluster_ca()?).into(), environment).await?;
-    *host.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
-    std::future::pending().await
+    }
 }

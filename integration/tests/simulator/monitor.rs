@@ -59,6 +59,10 @@ pub fn discard_errors(expected: impl Fn(&LoggedError) -> bool) {
     CAPTURED.with_borrow_mut(|captured| captured.errors.retain(|error| !expected(error)));
 }
 
+pub fn has_error(matches: impl Fn(&LoggedError) -> bool) -> bool {
+    CAPTURED.with_borrow(|captured| captured.errors.iter().any(matches))
+}
+
 /// Takes the data that this thread's subscriber has collected.
 pub fn take_captured() -> CapturedEvents {
     CAPTURED.take()

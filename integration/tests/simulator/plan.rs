@@ -1,12 +1,14 @@
 //! The plan of a run: which faults occur and when. Everything is derived from the seed.
 
 pub mod erasure;
+pub mod storage;
 
 use erasure::{ErasurePlan, Layout};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 use std::fmt;
+use storage::StoragePlan;
 
 pub const METADS: usize = 3;
 pub const GATEWAYS: usize = 2;
@@ -41,13 +43,15 @@ pub enum Shape {
     Cluster,
     /// All services, with more vendors and a class that changes between erasure coding and copies.
     Erasure,
+    /// All services, with storage that is corrupted, truncated or rolled back.
+    Storage,
 }
 
 impl Shape {
     pub fn vendors(self) -> usize {
         match self {
             Self::Raft => 0,
-            Self::Cluster => 4,
+            Self::Cluster | Self::Storage => 4,
             Self::Erasure => 7,
         }
     }
@@ -58,7 +62,7 @@ impl Shape {
         let gateways = (0..GATEWAYS).map(Host::Gateway);
         match self {
             Self::Raft => metads.collect(),
-            Self::Cluster | Self::Erasure => metads.chain(vendors).chain(gateways).collect(),
+            Self::Cluster | Self::Erasure | Self::Storage => metads.chain(vendors).chain(gateways).collect(),
         }
     }
 
@@ -68,6 +72,7 @@ impl Shape {
             Self::Raft => "raft",
             Self::Cluster => "cluster",
             Self::Erasure => "erasure",
+            Self::Storage => "storage",
         }
     }
 
@@ -77,6 +82,7 @@ impl Shape {
             "raft" => Some(Self::Raft),
             "cluster" => Some(Self::Cluster),
             "erasure" => Some(Self::Erasure),
+            "storage" => Some(Self::Storage),
             _ => None,
         }
     }
@@ -119,6 +125,16 @@ pub struct Event {
 pub enum Defect {
     /// The metadata nodes' disks acknowledge a sync without making the data durable.
     DisksLie,
+    /// There is no high-water mark, so a shortened log is taken for the result of a power cut.
+    SilentTruncation,
+    /// A damaged replica is emptied, but keeps its node ID and therefore its vote.
+    RejoinsWithOldId,
+    /// The verification of a snapshot finds no damage.
+    UnverifiedSnapshots,
+    /// A restarted vendor has forgotten which metadata it has seen.
+    ForgetsWitness,
+    /// Copies that the FAT does not list are erased without the operator's approval.
+    ErasesUnlistedCopies,
 }
 
 impl Defect {
@@ -126,6 +142,11 @@ impl Defect {
     pub fn from_name(name: &str) -> Option<Self> {
         match name {
             "disks-lie" => Some(Self::DisksLie),
+            "silent-truncation" => Some(Self::SilentTruncation),
+            "rejoins-with-old-id" => Some(Self::RejoinsWithOldId),
+            "unverified-snapshots" => Some(Self::UnverifiedSnapshots),
+            "forgets-witness" => Some(Self::ForgetsWitness),
+            "erases-unlisted-copies" => Some(Self::ErasesUnlistedCopies),
             _ => None,
         }
     }
@@ -179,6 +200,7 @@ pub struct Plan {
     /// One entry for each vendor.
     pub connectivity: Vec<Connectivity>,
     pub erasure: Option<ErasurePlan>,
+    pub storage: Option<StoragePlan>,
     pub defect: Option<Defect>,
 }
 
@@ -214,6 +236,7 @@ impl Plan {
             small_vendor: None,
             connectivity: connectivity(shape, &mut sub_generator(seed, 2)),
             erasure: None,
+            storage: None,
             defect,
         };
         if shape == Shape::Cluster {
@@ -228,6 +251,9 @@ impl Plan {
             plan.erasure = Some(erasure);
             // Every version would be converted four times, which makes a run much longer.
             plan.versioned = false;
+        }
+        if shape == Shape::Storage {
+            plan.add_incident();
         }
         plan.events.sort_by_key(|event| event.at_ms);
         plan

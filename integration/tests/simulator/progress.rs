@@ -30,6 +30,10 @@ pub enum Milestone {
     Prepared,
     /// A gateway has stored the large objects of a run with erasure coding.
     StoredLastingObjects(usize),
+    /// The driver is about to damage storage.
+    CanariesRequested,
+    /// A gateway has stored the objects that the damage will affect.
+    StoredCanaries(usize),
     /// A gateway has written its first object to vendors and read it back.
     Ready(usize),
     /// A gateway has written and read an object after all faults were cleared.
@@ -73,6 +77,14 @@ impl Progress {
     /// Returns whether all gateways have reached the milestone.
     pub fn all_reached(&self, milestone: impl Fn(usize) -> Milestone) -> bool {
         (0..GATEWAYS).all(|gateway| self.reached(milestone(gateway)))
+    }
+
+    /// Makes every gateway store new canaries.
+    pub fn request_canaries(&self) {
+        self.inner()
+            .marks
+            .retain(|mark| !matches!(mark, Milestone::StoredCanaries(_)));
+        self.reach(Milestone::CanariesRequested);
     }
 
     /// Makes the operator change the class to `layout`.

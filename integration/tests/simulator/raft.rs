@@ -63,8 +63,9 @@ pub fn disk_of(plan: &Plan, number: usize, scratch: &Path) -> MemoryDisk {
         flush_one_in: plan.flush_one_in,
         unsynced_batches_on_sync: match plan.defect {
             Some(Defect::DisksLie) => 12,
-            None => 0,
+            _ => 0,
         },
+        lacks_checksums: plan.defect == Some(Defect::UnverifiedSnapshots),
     };
     let seed = sub_generator(plan.seed, 100 + number as u64).next_u64();
     MemoryDisk::new(seed, behaviour, scratch.join(Host::Metad(number).to_string()))
@@ -125,7 +126,12 @@ impl Scenario for RaftScenario {
 
     fn on_crash(&mut self, host: Host) {
         if let Host::Metad(number) = host {
-            self.hosts[number].disk.crash();
+            let MemberHost { disk, plan, .. } = &self.hosts[number];
+            disk.crash();
+            if plan.defect == Some(Defect::DisksLie) {
+                // Such a disk fakes the syncs of the mark too.
+                disk.lose_high_water();
+            }
         }
     }
 

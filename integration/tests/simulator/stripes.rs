@@ -71,7 +71,7 @@ pub fn check_idle(rows: &impl Read, layout: Layout, down: &[usize]) -> anyhow::R
     Ok(())
 }
 
-fn live_chunks(rows: &impl Read) -> anyhow::Result<Vec<StoredChunk>> {
+pub fn live_chunks(rows: &impl Read) -> anyhow::Result<Vec<StoredChunk>> {
     let mut decoded = Vec::new();
     rows.scan(
         Column::Chunks,

@@ -37,6 +37,9 @@ pub const CLASS: &str = "STANDARD";
 const KEYS: u64 = 8;
 /// A chunk must be larger than this to be split into shards.
 const STRIPE_BYTES_MIN: u64 = 128 << 10;
+/// The length of a canary. No other body has it, so it identifies the canaries' chunks in the FAT.
+pub const CANARY_BYTES: u64 = 65_000;
+const FIRST_CANARY: Value = 1 << 40;
 /// How long a client waits for a response.
 const TIMEOUT: Duration = Duration::from_secs(25);
 /// The user that all clients act as.
@@ -97,6 +100,7 @@ pub fn body_of(value: Value) -> Bytes {
 fn length_of(value: Value) -> (u64, u64) {
     let mut state = value;
     let length = match crate::entropy::mix(&mut state) % 10 {
+        _ if value >= FIRST_CANARY => CANARY_BYTES,
         0 => 0,
         1..5 => 1 + crate::entropy::mix(&mut state) % 4_096,
         5..9 => 4_097 + crate::entropy::mix(&mut state) % 60_000,
@@ -113,6 +117,10 @@ pub fn fresh_large_value(history: &History) -> Value {
             return value;
         }
     }
+}
+
+pub fn fresh_canary(history: &History) -> Value {
+    FIRST_CANARY + history.fresh_value()
 }
 
 /// A request body that arrives in fragments, as it would from a socket.

@@ -1,5 +1,7 @@
 //! A simulated vendor: the `ullage_vendor_agent` service with in-memory devices and an in-memory index.
 
+mod damage;
+
 use crate::metad::count_start;
 use crate::network::SimulatedNetwork;
 use crate::plan::{Host, Plan, sub_generator};
@@ -10,7 +12,7 @@ use crate::watched_device::WatchedDevice;
 use prometheus::Registry;
 use rand::RngCore;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use ullage_model::ids::DeviceId;
@@ -32,7 +34,7 @@ pub struct VendorHost {
     plan: Arc<Plan>,
     progress: Progress,
     data: PathBuf,
-    index: MemoryIndex,
+    index: Arc<Mutex<MemoryIndex>>,
     devices: Arc<Mutex<Vec<Arc<MemoryDevice>>>>,
     starts: Arc<Mutex<u64>>,
 }
@@ -57,7 +59,7 @@ impl VendorHost {
             plan: Arc::clone(plan),
             progress: progress.clone(),
             data: scratch.join(Host::Vendor(number).to_string()),
-            index: MemoryIndex::default(),
+            index: Arc::default(),
             devices: Arc::new(Mutex::new(devices.collect())),
             starts: Arc::default(),
         }
@@ -65,7 +67,7 @@ impl VendorHost {
 
     /// Permanently removes the vendor's first device.
     pub fn lose_device(&self) {
-        let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut devices = self.devices();
         if devices.len() > 1 {
             devices.remove(0);
         }
@@ -73,11 +75,20 @@ impl VendorHost {
 
     /// Discards all data that was not durable.
     pub fn crash(&self) {
-        self.index.crash();
-        let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
-        for device in devices.iter_mut() {
+        if !self.plan.storage.is_some_and(|storage| storage.flushes_index) {
+            self.index().crash();
+        }
+        for device in self.devices().iter_mut() {
             *device = Arc::new(device.restarted());
         }
+    }
+
+    fn index(&self) -> MemoryIndex {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn devices(&self) -> MutexGuard<'_, Vec<Arc<MemoryDevice>>> {
+        self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,11 +105,7 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
         host.plan.seed,
         100_000 * (host.number as u64 + 1) + start,
     ));
-    let devices = host
-        .devices
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .clone();
+    let devices = host.devices().clone();
     let devices = devices.into_iter().map(|inner| {
         let device = WatchedDevice {
             inner,
@@ -117,7 +124,8 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
         join_token_file: Some(token),
         zone: name.clone(),
         outbound_only: connectivity.outbound_only,
-        scrub_rate: 0,
+        scrub_rate: if host.plan.storage.is_some() { 16 << 20 } else { 0 },
+        scrub_pause_s: 15,
         lost_after_s: 2,
         ..Config::new(host.data.clone(), name, Vec::new())
     };
@@ -136,7 +144,7 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
             seed
         }),
         registry: Registry::new(),
-        index: IndexBackend::InMemory(host.index.clone()),
+        index: IndexBackend::InMemory(host.index()),
         devices: Some(devices.collect()),
         workers: Workers::Tasks {
             flush: Duration::from_millis(host.plan.sync_ms.1),

@@ -109,6 +109,10 @@ impl Device for WatchedDevice {
         self.inner.has_segment(segment)
     }
 
+    fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
+        self.inner.has_segment_of(segment, bytes)
+    }
+
     fn space(&self) -> Space {
         self.inner.space()
     }
