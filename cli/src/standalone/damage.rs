@@ -6,6 +6,7 @@ use crate::service::recover;
 use std::path::Path;
 use ullage_metad::Error;
 use ullage_metad::config::Surroundings;
+use ullage_metad::node::Metad;
 use ullage_metad::store::quarantine;
 
 /// Describes the rest of the store in `root` to its metadata service. Vendors are created only after the metadata.
@@ -21,6 +22,17 @@ pub(super) fn accept_loss(root: &Path) -> anyhow::Result<()> {
     recover::accept(&root.join("metad"), &surroundings(root), None)?;
     println!("Start the store again without --accept-loss.");
     Ok(())
+}
+
+/// Returns the damage that the metadata service has found, if any, in place of the startup `error` that it has caused.
+pub(super) fn blame_metadata(metad: &Metad, error: anyhow::Error) -> anyhow::Error {
+    metad.damage().map_or(error, |reason| {
+        Error::Corrupt {
+            database: "metadata",
+            reason,
+        }
+        .into()
+    })
 }
 
 /// Replaces `error` with the cause and the next steps if the store has failed because its metadata is damaged.

@@ -80,6 +80,7 @@ impl Services {
         let registry = process_metrics::registry("standalone")?;
         let memory = IndexMemory::new(DATABASE_MEMORY);
         let metad = start_metad(settings, layout, &memory, &registry).await?;
+        let explain = |error| super::damage::blame_metadata(&metad, error);
 
         let mut tasks = JoinSet::new();
         let stop_agents = watch::Sender::new(false);
@@ -93,7 +94,11 @@ impl Services {
                 stop_agents.subscribe(),
             ));
             // Agents register one at a time, so that v2 gets vendor ID 2.
-            wait_until(&mut tasks, || Ok(agent.vendor().is_some() || link.is_removed())).await?;
+            wait_until(&metad, &mut tasks, || {
+                Ok(agent.vendor().is_some() || link.is_removed())
+            })
+            .await
+            .map_err(explain)?;
         }
         let all_ready = || {
             Ok(!metad.awaits_first_level()?
@@ -101,9 +106,11 @@ impl Services {
                     .iter()
                     .all(|(agent, link)| agent.is_ready() || link.is_removed()))
         };
-        wait_until(&mut tasks, all_ready).await?;
+        wait_until(&metad, &mut tasks, all_ready).await.map_err(explain)?;
 
-        let store = start_store(settings, kek, &metad, &agents, &registry).await?;
+        let store = start_store(settings, kek, &metad, &agents, &registry)
+            .await
+            .map_err(explain)?;
         if metad.bootstrapped_cluster() {
             set_first_shards(settings, &store).await?;
         }
@@ -351,11 +358,15 @@ fn random_seed() -> [u8; 32] {
 /// Polls `is_done` during startup. This waits for the vendors and, in a new store, for the format level,
 /// which the very first request may need.
 async fn wait_until(
+    metad: &Metad,
     tasks: &mut JoinSet<anyhow::Result<()>>,
     is_done: impl Fn() -> anyhow::Result<bool>,
 ) -> anyhow::Result<()> {
     let deadline = Instant::now() + AGENTS_READY_TIMEOUT;
     while !is_done()? {
+        if let Some(reason) = metad.failure() {
+            bail!("the metadata service has stopped: {reason}");
+        }
         if let Some(ended) = tasks.try_join_next() {
             ended.context("a vendor agent panicked")??;
             bail!("a vendor agent exited during startup");

@@ -192,6 +192,12 @@ impl Metad {
         self.group.status().failure
     }
 
+    /// Returns the damage that this node has found in its databases, even if it has not stopped yet.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        self.group.damage()
+    }
+
     /// The readiness check: the node is live and knows a leader, which may be itself.
     #[must_use]
     pub fn is_ready(&self) -> bool {

@@ -72,8 +72,10 @@ pub(super) async fn run(core: Arc<Core>) {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
         if let Some(reason) = core.states.current().corruption() {
-            core.health
-                .record_damage(format!("the state database is corrupt: {reason}"));
+            core.health.record_damage(format!(
+                "the state database in {} is corrupt: {reason}",
+                core.states.root().display()
+            ));
         }
         let others = if core.leads() {
             core.poll_others().await
@@ -95,6 +97,14 @@ pub(super) async fn run(core: Arc<Core>) {
 }
 
 impl super::Group {
+    pub(crate) fn damage(&self) -> Option<String> {
+        let health = &self.core().health;
+        health
+            .reason()
+            .or(health.damage())
+            .or(self.state().corruption().map(str::to_owned))
+    }
+
     /// Returns this node's condition and, on the leader, those of the members that respond.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let core = self.core();

@@ -74,7 +74,7 @@ pub(super) fn state(path: &Path, pace: &mut Pace) -> Result<(), Error> {
     options.set_use_direct_reads(
         pace.background.is_some() && rustix::fs::open(path.join("CURRENT"), direct, Mode::empty()).is_ok(),
     );
-    let failed = |error| state_error("read", error);
+    let failed = |error: rocksdb::Error| state_error("read", format!("{error} (in {})", path.display()));
     let db = DB::open_cf_descriptors_read_only(&options, path, options::state_columns(&budget), false)
         .map_err(failed)?;
     for family in column_names().filter_map(|name| db.cf_handle(name)) {

@@ -21,8 +21,9 @@ fn key(number: u32) -> String {
     format!("{number:03}-object-{number:03}-object-{number:03}")
 }
 
+/// Object 0 is stored inline.
 fn content(number: u32) -> Content {
-    Content::new(1, &key(number), 10_000)
+    Content::new(1, &key(number), if number == 0 { 3000 } else { 10_000 })
 }
 
 async fn write(s3: &S3, numbers: Range<u32>) -> anyhow::Result<()> {
@@ -63,6 +64,16 @@ fn damage_record(directory: &Path, extension: &str, number: u32) -> anyhow::Resu
         found.with_context(|| format!("no {extension} file in {directory:?} contains {name}"))?;
     faults::flip_bit(&path, offset as u64, 0)?;
     Ok(path)
+}
+
+/// Flips a bit in the body of object 0. Compaction does not read it, so only a scrub finds the damage.
+fn damage_inline_object(metad: &Path) -> anyhow::Result<PathBuf> {
+    let file = files(&metad.join("state"), "blob")
+        .into_iter()
+        .next()
+        .context("no blob file")?;
+    faults::flip_bit(&file, 1500, 0)?;
+    Ok(file)
 }
 
 fn copy(from: &Path, to: &Path) -> anyhow::Result<()> {

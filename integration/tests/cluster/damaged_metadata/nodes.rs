@@ -1,6 +1,6 @@
 //! Three nodes heal a damaged replica from the intact ones, and never continue with less than was acknowledged.
 
-use super::{BUCKET, damage_record, put_back, read, write};
+use super::{BUCKET, damage_inline_object, damage_record, put_back, read, write};
 use crate::nodes::wait_for_log;
 use anyhow::{Context as _, ensure};
 use std::fs;
@@ -78,13 +78,13 @@ async fn node_with_a_damaged_log_does_not_elect_a_lagging_one() -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn replica_with_a_damaged_table_votes_until_a_lost_one_is_replaced() -> anyhow::Result<()> {
+async fn replica_with_a_damaged_row_votes_until_a_lost_one_is_replaced() -> anyhow::Result<()> {
     let [damaged, lost, intact] = [0, 1, 2];
     let mut nodes = start().await?;
     let old = member(&nodes, damaged)?;
     write(&nodes.s3(damaged), 0..20).await?;
     nodes.machines[damaged].daemon.stop().await?;
-    damage_record(&nodes.machines[damaged].data.join("metad/state"), "sst", 5)?;
+    damage_inline_object(&nodes.machines[damaged].data.join("metad"))?;
     nodes.machines[lost].daemon.kill()?;
     fs::remove_dir_all(nodes.machines[lost].data.join("metad"))?;
     nodes.machines[damaged].spawn()?;

@@ -1,6 +1,6 @@
 //! A store with one replica stops, keeps the evidence, and continues only when the operator accepts the loss.
 
-use super::{BUCKET, copy, damage_record, files, key, put_back, read, write};
+use super::{BUCKET, copy, damage_inline_object, damage_record, files, key, put_back, read, write};
 use anyhow::{Context as _, ensure};
 use std::fs;
 use std::path::Path;
@@ -64,7 +64,7 @@ async fn flipped_bit_in_the_log_stops_the_store_until_the_loss_is_accepted() -> 
     })
     .await?;
     ensure!(
-        admin.local_fat(&admin.vendors()?[0].vendor)?.len() == 100,
+        admin.local_fat(&admin.vendors()?[0].vendor)?.len() == 99,
         "copies were erased"
     );
     let s3 = store.s3()?;
@@ -133,15 +133,24 @@ async fn older_or_missing_metadata_directory_is_refused() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scrub_finds_a_damaged_table_and_the_log_rebuilds_it() -> anyhow::Result<()> {
-    let mut store = store_with(20).await?;
-    store.s3()?.delete(BUCKET, &key(19)).await?;
-    store.stop().await?;
-    let file = damage_record(&layout::metad(store.data()).join("state"), "sst", 10)?;
-    ensure_stops(&mut store, &file).await?;
-    accept_loss(&mut store, "No log entry").await?;
-    store.s3()?.get(BUCKET, &key(19)).await?.expect(404)?;
-    read(&store.s3()?, 0..19).await
+async fn damaged_state_is_found_without_requests_and_rebuilt_from_the_log() -> anyhow::Result<()> {
+    for damage in [damage_inline_object, |metad: &Path| {
+        damage_record(&metad.join("state"), "sst", 10)
+    }] {
+        let mut store = store_with(20).await?;
+        store.s3()?.delete(BUCKET, &key(19)).await?;
+        store.stop().await?;
+        let file = damage(&layout::metad(store.data()))?;
+        // RocksDB does not name a blob file in its error.
+        let directory = file
+            .parent()
+            .filter(|_| file.extension().is_some_and(|kind| kind == "blob"));
+        ensure_stops(&mut store, directory.unwrap_or(&file)).await?;
+        accept_loss(&mut store, "No log entry").await?;
+        store.s3()?.get(BUCKET, &key(19)).await?.expect(404)?;
+        read(&store.s3()?, 0..19).await?;
+    }
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
