@@ -49,7 +49,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 Subject::Vendor(row.vendor, name.clone()),
                 format!("vendor {name} has quarantined committed copies that the metadata does not list ({})", witness.unknown_copies),
                 "Either the metadata or the vendor's disk has returned to an older state. If objects are missing, follow \
-                 docs/operating/metadata-rollback.md. Otherwise run `ullage admin vendor delete-quarantined --yes`.",
+                 docs/operating/metadata-rollback.md. Otherwise run `ullage admin vendor delete-quarantined`, which applies \
+                 to all vendors and also ends the quarantine after a restore.",
             ));
         }
     }
@@ -61,7 +62,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "vendors keep {} of unfinished writes from before a restart or a change of leader",
                 format_bytes(leftover_bytes)
             ),
-            "No action is needed. They are deleted after six hours, or when space is short.",
+            "They are deleted after six hours, or when space is short. If objects are missing, follow \
+             docs/operating/metadata-rollback.md before then.",
         ));
     }
     Ok(())

@@ -67,12 +67,14 @@ fn backups(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resul
             "Check that `ullage admin backup PLACE --follow` is running, and read its log. If you have stopped it permanently, \
              run `ullage admin backup stop-monitoring`.",
         ));
-    } else if progress.failing {
+    }
+    if progress.failing {
         findings.push(Finding::new(
             Code::BackupFailing,
             Subject::Cluster,
-            "the continuous backup cannot take a full backup or delete expired files, so it keeps growing",
-            "The log of `ullage admin backup PLACE --follow` has the cause. It retries automatically.",
+            "the continuous backup cannot take a full backup or delete expired files, or has found that the metadata was rolled back",
+            "The log of `ullage admin backup PLACE --follow` has the cause. It retries automatically, but a rollback needs \
+             the steps in docs/operating/metadata-rollback.md.",
         ));
     }
     if lag_ms > BACKUP_OLD_MS {

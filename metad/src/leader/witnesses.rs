@@ -23,6 +23,7 @@ pub(crate) struct Witnesses {
 pub(crate) struct VendorWitness {
     /// It presents a position that this history lacks, with the signature of an unknown metadata node.
     pub(crate) disputes: bool,
+    pub(crate) has_position: bool,
     pub(crate) unknown_copies: u64,
     pub(crate) leftover_bytes: u64,
 }

@@ -327,6 +327,10 @@ impl Metad {
         let state = self.reads.linearizable().await?;
         self.admitted_vendor(request.vendor)?;
         let mut reply = query::evaluate_copies(&state.snapshot(), &request).map_err(unavailable)?;
+        if reply.verdicts.contains(&CopyVerdict::Delete) {
+            // An agent of an older release deletes on this verdict alone.
+            self.wait_for_witnesses().await?;
+        }
         if self.rollback().map_err(unavailable)?.is_some() {
             for verdict in &mut reply.verdicts {
                 if *verdict == CopyVerdict::Delete {

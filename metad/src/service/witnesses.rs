@@ -48,6 +48,7 @@ impl Metad {
         }
         let witness = VendorWitness {
             disputes,
+            has_position: report.seen.is_some(),
             unknown_copies: report.unknown_copies,
             leftover_bytes: report.leftover_bytes,
         };

@@ -37,9 +37,15 @@ impl Task for Lineage {
 }
 
 fn has_waited(context: &TaskContext<'_>) -> Result<bool, Error> {
+    let reports = lock(&context.leadership.witnesses).vendors.clone();
+    let confirming = reports.values().filter(|it| it.has_position && !it.disputes);
+    if confirming.count() >= WITNESSES_AWAITED
+        || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT
+    {
+        return Ok(true);
+    }
     let vendors = query::vendor_rows(&**context.metad.stale())?;
-    let online = vendors.iter().filter(|row| row.state == VendorState::Healthy);
-    let reported = lock(&context.leadership.witnesses).vendors.len();
-    Ok(reported >= online.count().min(WITNESSES_AWAITED)
-        || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT)
+    Ok(vendors
+        .iter()
+        .all(|row| row.state != VendorState::Healthy || reports.contains_key(&row.vendor)))
 }

@@ -19,6 +19,7 @@ use crate::membership::Membership;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
 use crate::storage::{Storage, delete};
+use crate::sync::lock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -99,7 +100,9 @@ impl Comparer {
                     if summary.missing + summary.deleted > 0 {
                         tracing::warn!(?summary, "the local FAT differed from the FAT");
                     }
-                    match summary.quarantined {
+                    // Unknown copies are never offered, so they need no earlier comparison.
+                    let unknown = lock(&self.quarantine.totals).unknown;
+                    match summary.quarantined.saturating_sub(unknown) {
                         0 => COMPARE_INTERVAL + Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)),
                         _ => {
                             let pause = (started.elapsed() * 10).clamp(reoffer_delay, COMPARE_INTERVAL);
@@ -240,7 +243,7 @@ impl Comparer {
                 entry.tombstones.is_empty()
                     && !entry.pieces.is_empty()
                     && self.leases.is_closed(entry.copy.lease)
-                    && !self.storage.fat.is_unevaluated(entry.copy.lease)
+                    && (!entry.kept.is_empty() || !self.storage.fat.is_unevaluated(entry.copy.lease))
             };
             for entry in page.iter().take_while(inside).filter(is_reconciled) {
                 match entry.is_complete() {

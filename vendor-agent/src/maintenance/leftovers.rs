@@ -15,7 +15,7 @@ use ullage_protocol::witness::WitnessOrders;
 
 /// Short enough to end on a machine that is turned off every night.
 const HOLD: Duration = Duration::from_secs(6 * 3600);
-/// Space is short if a device has less than its capacity divided by this free, and less than this multiple of the
+/// Space is short if the vendor has less than its capacity divided by this free, and less than this multiple of the
 /// leftovers.
 const SHORT_DIVISOR: u64 = 10;
 
@@ -57,9 +57,16 @@ impl Leftovers {
     pub(super) fn set_space(&mut self, devices: &[DeviceReport]) {
         // A device with a large capacity may share its file system, so little free space can be normal for it.
         let needed = self.held_bytes().saturating_mul(SHORT_DIVISOR);
-        self.is_space_short = devices.iter().any(|device| {
-            device.state == DeviceState::Healthy && device.free < needed.min(device.capacity / SHORT_DIVISOR)
-        });
+        let healthy = || {
+            devices
+                .iter()
+                .filter(|device| device.state == DeviceState::Healthy)
+        };
+        let free = healthy().map(|device| device.free).fold(0, u64::saturating_add);
+        let capacity = healthy()
+            .map(|device| device.capacity)
+            .fold(0, u64::saturating_add);
+        self.is_space_short = free < needed.min(capacity / SHORT_DIVISOR);
     }
 
     pub(super) fn must_wait(&self, lease: LeaseId) -> bool {
