@@ -71,7 +71,8 @@ pub enum AgentError {
     /// The leader rejected this agent, because another one with its key was running.
     #[error(
         "{reason}, so one is a clone of the other. If this is the clone, start it with an empty data directory, empty devices \
-         and its own name. If it is the original, stop the other agent, delete {marker} and start again"
+         and its own name. If it is the original, stop the other agent, delete {marker} and start again. Either may have \
+         copies that the other lacks, so erase no device unless `ullage admin status` is healthy a minute later"
     )]
     Cloned { reason: String, marker: PathBuf },
     /// A key or certificate cannot be used.

@@ -222,9 +222,12 @@ fn content(key: &str) -> Content {
 
 /// With a single copy, no other vendor can hide that a chunk went to the wrong agent.
 async fn store_only_in_cloned_region(nodes: &Nodes) -> anyhow::Result<()> {
-    nodes
-        .admin(0)
-        .run(&["class", "set", "STANDARD", "--copies=1", "--regions=cloned"])?;
+    // Only the gateway that receives the change applies it at once.
+    for index in 0..nodes.machines.len() {
+        nodes
+            .admin(index)
+            .run(&["class", "set", "STANDARD", "--copies=1", "--regions=cloned"])?;
+    }
     nodes.s3(0).create_bucket(BUCKET).await?;
     Ok(())
 }

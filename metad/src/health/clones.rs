@@ -32,7 +32,8 @@ fn vendors(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
                     row.name, row.characteristics.address
                 ),
                 "Start the clone with an empty data directory, empty devices and its own name. If the rejected agent is \
-                 the original, follow the steps in its log.",
+                 the original, follow the steps in its log. Either may have copies that the other lacks, so erase no device \
+                 unless the cluster is still healthy a minute later.",
             ));
         }
     }
@@ -56,8 +57,11 @@ fn gateways(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resu
             findings.push(Finding::new(
                 Code::GatewayCloned,
                 Subject::Cluster,
-                format!("the gateways \"{}\" and \"{}\" run on copies of one data directory", older.gateway, newer.gateway),
-                "Both serve requests. If the clone is a node, start it with an empty data directory and empty devices. \
+                format!(
+                    "the gateways \"{}\" and \"{}\" run on copies of one data directory",
+                    older.gateway, newer.gateway
+                ),
+                "Both serve requests. If the clone is a node, follow the steps that its vendor has logged. \
                  Otherwise delete the file `instance` in its data directory, and restart it.",
             ));
         }

@@ -31,6 +31,8 @@ struct ActiveAgent {
     lock_id: u64,
     last_seen: Duration,
     is_shutting_down: bool,
+    /// Until then, this agent yields to one that was already running under the previous leader.
+    provisional_until: Option<Duration>,
     waiting: Vec<WaitingAgent>,
 }
 
@@ -50,11 +52,16 @@ impl ActiveAgents {
         timeout: Duration,
     ) -> Admission {
         let is_running = self.is_running(vendor, now, timeout);
+        let provisional_until = self
+            .agents
+            .get(&vendor)
+            .map_or(Some(now + timeout), |active| active.provisional_until);
         let active = self.agents.entry(vendor).or_default();
         if !is_running || active.lock_id == lock_id {
             *active = ActiveAgent {
                 lock_id,
                 last_seen: now,
+                provisional_until,
                 ..ActiveAgent::default()
             };
             return Admission::Granted;
@@ -74,6 +81,25 @@ impl ActiveAgents {
             });
         }
         Admission::Wait
+    }
+
+    /// Makes the sender of a heartbeat the active agent, if another one has only just registered because this
+    /// leader knew of none. Returns whether it did, in which case the sender must restore its registration.
+    pub(crate) fn reclaim(&mut self, vendor: VendorId, lock_id: u64, now: Duration) -> bool {
+        let active = self.agents.get(&vendor);
+        let yields =
+            active.is_some_and(|active| active.lock_id != lock_id && Some(now) < active.provisional_until);
+        if yields {
+            self.agents.insert(
+                vendor,
+                ActiveAgent {
+                    lock_id,
+                    last_seen: now,
+                    ..ActiveAgent::default()
+                },
+            );
+        }
+        yields
     }
 
     /// Records a heartbeat, and returns whether it comes from the active agent. After an election, that is the
@@ -128,6 +154,17 @@ mod tests {
             Duration::from_secs(second),
             Duration::from_secs(5),
         )
+    }
+
+    #[test]
+    fn running_agent_displaces_clone_that_reached_a_new_leader_first() {
+        let mut agents = ActiveAgents::default();
+        assert_eq!(register(&mut agents, OTHER, 0), Granted);
+        assert!(!agents.reclaim(VENDOR, ORIGINAL, Duration::from_secs(5)));
+        assert!(agents.reclaim(VENDOR, ORIGINAL, Duration::from_secs(1)));
+        assert_eq!(register(&mut agents, ORIGINAL, 1), Granted);
+        assert!(!agents.reclaim(VENDOR, OTHER, Duration::from_secs(1)));
+        assert_eq!(register(&mut agents, OTHER, 1), Wait);
     }
 
     #[test]

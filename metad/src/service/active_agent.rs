@@ -34,8 +34,9 @@ impl Metad {
         let timeout = self.agent_timeout(leadership, row.vendor);
         let has_same_address =
             instance.address == row.characteristics.address && !row.characteristics.is_outbound_only();
-        // A running agent may not have found a new leader yet.
+        // A running agent may not have found a new leader yet. After a cold start, however, S3 waits for the vendors.
         let may_still_report = row.state == VendorState::Healthy
+            && self.is_witnessed()
             && leadership.soft.last_contact(row.vendor).is_none()
             && now < leadership.since + timeout;
         let admission = if may_still_report && !has_same_address {
@@ -66,12 +67,11 @@ impl Metad {
         row: &VendorRow,
         instance: &AgentInstance,
     ) -> Result<(), MetadError> {
-        let is_active = instance.address == row.characteristics.address
-            && lock(&leadership.soft.active_agents).heartbeat(
-                row.vendor,
-                instance.lock_id,
-                self.clock().now(),
-            );
+        let now = self.clock().now();
+        let mut agents = lock(&leadership.soft.active_agents);
+        let is_active = !agents.reclaim(row.vendor, instance.lock_id, now)
+            && instance.address == row.characteristics.address
+            && agents.heartbeat(row.vendor, instance.lock_id, now);
         if is_active { Ok(()) } else { Err(in_use(row)) }
     }
 
