@@ -719,6 +719,8 @@ export interface Import {
   pass: ImportPass | null;
   /** Whether its buckets reject writes, as they do until it is finished or cancelled. */
   read_only: boolean;
+  /** Whether this store's metadata was restored after the import started. The source may have been emptied since. */
+  restored: boolean;
   /** `copying` (the first pass), `following` (later passes), `paused`, `verifying`, `finishing`, `cancelling`, `finished` or `cancelled`. */
   state: string;
   /** The source's S3 endpoint. */
@@ -1929,7 +1931,7 @@ export interface VendorPlanStatus {
   quarantined_bytes: number;
   /** Copies from earlier epochs that it stores and that are not in the metadata. */
   quarantined_copies: number;
-  /** Seconds since its last complete scrub, or null if none has completed since its agent started. */
+  /** Seconds since the oldest of its devices' last complete scrubs, or null if a device has had none. */
   scrubbed_ago_s: number | null;
   /** The kind of pressure for which the vendor requests offloading: `full`, `device` or `queue`. Null if there is none. */
   strain: string | null;
@@ -2194,6 +2196,7 @@ export interface Routes {
   "POST /v1/imports/{name}/finish": {
     query: {
       accept_problems?: boolean;
+      allow_deletions?: boolean;
     };
     response: Import;
   };

@@ -156,7 +156,7 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     let source = Standalone::start(Options::single()).await?;
     let original = source.s3()?;
     original.create_bucket(BUCKET).await?;
-    for key in ["moved", "remaining"] {
+    for key in ["moved", "reused"] {
         original.put(BUCKET, key, Body::Bytes(b"the only copy")).await?;
     }
     let mut store = import_from(&source).await?;
@@ -166,6 +166,7 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     admin.run(&["backup", &backup])?;
     store.kill()?;
     original.delete(BUCKET, "moved").await?;
+    original.put(BUCKET, "reused", Body::Bytes(b"other data")).await?;
 
     std::fs::remove_dir_all(layout::metad(store.data()))?;
     store.set_environment(vec![("ULLAGE_RESTORE_FROM".to_owned(), backup)]);
@@ -200,9 +201,10 @@ async fn restored_import_advises_cancel_and_deletes_only_after_confirmation() ->
     .await?;
     expect_withheld_deletions(&admin, "restored during the import")?;
     copy.get(BUCKET, "moved").await?.expect(200)?;
+    assert_eq!(&copy.get(BUCKET, "reused").await?.body[..], b"the only copy");
     admin.run(&["import", "finish", "old", "--allow-deletions"])?;
     copy.get(BUCKET, "moved").await?.expect(404)?;
-    copy.get(BUCKET, "remaining").await?.expect(200)?;
+    assert_eq!(&copy.get(BUCKET, "reused").await?.body[..], b"other data");
     Ok(())
 }
 

@@ -106,6 +106,15 @@ fn saved_scrubs(agent: &Node) -> anyhow::Result<Value> {
     )?)?)
 }
 
+async fn wait_for_first_scrub(agent: &Node) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        let saved = saved_scrubs(agent)?;
+        ensure!(saved["schedule"][0]["was_scrubbed"] == true, "{saved}");
+        Ok(())
+    })
+    .await
+}
+
 async fn wait_for_log(agent: &Node, text: &str) -> anyhow::Result<()> {
     settle::until(settle::deadline(), async || {
         ensure!(agent.daemon.log()?.contains(text), "the log lacks {text:?}");
@@ -300,7 +309,7 @@ async fn periodic_scrub_continues_from_its_position_after_a_crash() -> anyhow::R
     // With the default pause, a new scrub would start only after a day.
     agent.edit_settings(CRAWLING, "")?;
     agent.restart().await?;
-    wait_for_log(agent, "scrub completed").await?;
+    wait_for_first_scrub(agent).await?;
     let after = pieces_read(agent).await?;
     let (copies, _) = scrub_and_wait(&cluster.admin(0))?;
     assert_eq!((before + after).to_string(), copies.to_string());
@@ -343,7 +352,7 @@ async fn device_that_was_never_scrubbed_is_reported_when_overdue() -> anyhow::Re
 
     // The default pause of a day has passed, although the agent has only just started.
     restart_with(agent, DISABLED, "").await?;
-    wait_for_log(agent, "scrub completed").await?;
+    wait_for_first_scrub(agent).await?;
     settle::until(settle::deadline(), async || {
         let status = admin.status()?;
         ensure!(status.finding(Code::ScrubOverdue.name()).is_none(), "{status:?}");
@@ -354,18 +363,21 @@ async fn device_that_was_never_scrubbed_is_reported_when_overdue() -> anyhow::Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unreadable_schedule_starts_a_periodic_scrub_which_finds_damage() -> anyhow::Result<()> {
+async fn periodic_scrubs_recover_from_an_unreadable_schedule_and_find_damage() -> anyhow::Result<()> {
     let seed = seed::announce("unreadable_schedule");
-    let mut cluster = Cluster::start(plan(1, "")).await?;
+    let mut cluster = Cluster::start(plan(1, FAST)).await?;
     store(&cluster, seed).await?;
     let segments = layout::segment_files(&cluster.devices(0)[0]);
     let agent = &mut cluster.agents[0];
     agent.stop().await?;
+    std::fs::write(agent.data().join("scrubs"), "{")?;
+    agent.restart().await?;
+    wait_for_first_scrub(agent).await?;
+
+    restart_with(agent, FAST, "scrub_pause_s = 1\n").await?;
     for segment in segments {
         corrupt_all_frames(&segment, &mut seed::generator(seed, 1))?;
     }
-    std::fs::write(agent.data().join("scrubs"), "{")?;
-    agent.restart().await?;
     wait_for_log(agent, "found a damaged copy; starting an urgent scrub").await?;
     wait_for_log(agent, "urgent scrub ended").await
 }

@@ -7,6 +7,7 @@
 
 use super::choose::online_vendors;
 use super::plan::Plan;
+use super::zones;
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::error::Error;
@@ -134,8 +135,10 @@ pub(super) async fn available_shape(
         return Ok(None);
     };
     let (rule, online) = (class.rule_for(Some(wanted)), online_vendors(engine, plan).await?);
-    let is_writable =
-        online >= rule.copies || (online >= rule.write_quorum && can_be_completed(engine, plan, &rule));
+    let is_writable = online >= rule.copies
+        || (online >= rule.write_quorum
+            && can_be_completed(engine, plan, &rule)
+            && zones::may_be_safe(engine, plan, &rule));
     if is_writable && vendors_max >= rule.copies {
         return Ok(Some(wanted));
     }

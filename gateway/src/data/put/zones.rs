@@ -23,26 +23,37 @@ pub(super) fn is_safe(engine: &Engine, plan: &Plan, holders: &[VendorId], failed
         return true;
     }
     let view = plan.session.view();
+    let mut usable = usable_vendors(engine, plan);
+    usable.retain(|vendor| !holders.contains(vendor) && !failed.contains(vendor));
+    usable.extend(holders);
+    keeps_promise(rule, &view.sites(holders), &view.sites(&usable))
+}
+
+/// Returns false if a stripe under `rule` would be unsafe even with a shard at every usable vendor, so that it
+/// need not be encoded to find that out.
+pub(super) fn may_be_safe(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
+    let view = plan.session.view();
+    let usable = view.sites(&usable_vendors(engine, plan));
+    Tolerance::of(rule).zones == 0 || keeps_promise(rule, &usable, &usable)
+}
+
+fn usable_vendors(engine: &Engine, plan: &Plan) -> Vec<VendorId> {
+    let rule = &plan.class;
+    let view = plan.session.view();
     let now = plan.session.now().local;
     let paths = &engine.context.paths;
     let distant = paths.too_far(rule);
-    let mut others = plan
+    let mut vendors = plan
         .lease_pool
         .newest(&rule.name)
         .map_or_else(Vec::new, |(_, vendors)| vendors);
-    others.retain(|vendor| {
+    vendors.retain(|vendor| {
         let info = view.vendors.get(vendor);
-        !holders.contains(vendor)
-            && !failed.contains(vendor)
-            && !paths.seems_offline(*vendor, view.state(*vendor), now)
+        !paths.seems_offline(*vendor, view.state(*vendor), now)
             && distant.iter().all(|(distant, _)| distant != vendor)
             && info.is_some_and(|info| placement::check_price_and_region(rule, &info.row).is_ok())
     });
-    keeps_promise(
-        rule,
-        &view.sites(holders),
-        &view.sites(holders.iter().chain(&others)),
-    )
+    vendors
 }
 
 /// `usable` includes `held`.

@@ -12,6 +12,7 @@ use crate::cluster::session::importing;
 use crate::data::settings::Bucket;
 use http::Method;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use tokio::sync::{OnceCell, Semaphore, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 use ullage_model::cluster_time::WallTime;
@@ -38,8 +39,8 @@ pub(super) struct BucketImport {
     pub(super) is_versioned: bool,
     /// The creation date of the source's bucket, if it is later than that of its copy.
     pub(super) recreated: Option<WallTime>,
-    /// Whether the source has lost most of the bucket. It is determined before the first deletion.
-    pub(super) is_emptied: OnceCell<bool>,
+    /// How many more versions may be deleted without confirmation. It is determined before the first deletion.
+    pub(super) deletions_left: OnceCell<AtomicU64>,
     /// Whether the source's objects can have tags, ACLs and locks.
     pub(super) has_tags: bool,
     pub(super) has_acls: bool,
@@ -79,7 +80,7 @@ impl BucketImport {
             has_acls: may_have_acls && supports(job, name, "acl").await?,
             has_lock,
             recreated: created.filter(|created| *created > local.created),
-            is_emptied: OnceCell::new(),
+            deletions_left: OnceCell::new(),
             may_be_minio,
         })
     }

@@ -116,6 +116,9 @@ fn differs(reason: &str) -> Result<()> {
 
 async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) -> Result<()> {
     let job = &object.bucket.job;
+    if has_old_copy {
+        deletions::check_replacement(object.bucket)?;
+    }
     // A `null` version replaces its predecessor atomically.
     if has_old_copy && object.version.name() != VersionName::Null {
         job.with_retries(&object.bucket.name, || delete(object)).await?;
@@ -166,7 +169,7 @@ async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
             "the source's bucket was created again without it, perhaps after a loss of data. Its copy is kept; delete it after finishing if it is not needed",
         );
     }
-    Box::pin(deletions::check_allowed(object.bucket)).await?;
+    Box::pin(deletions::check_deletion(object.bucket)).await?;
     let has_replaced_id = object.version.id.starts_with(REPLACED_ID_PREFIX);
     let remove = || async {
         match job

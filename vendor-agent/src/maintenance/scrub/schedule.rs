@@ -23,12 +23,11 @@ impl Schedule {
     pub(super) fn track(&mut self, devices: &BTreeSet<DeviceId>, now_s: u64) {
         let entry = |&device: &DeviceId| {
             let known = self.0.iter().find(|entry| entry.device == device);
-            Entry {
+            known.copied().unwrap_or(Entry {
                 device,
-                // A date from a clock that was ahead must not postpone the next scrub.
-                since_s: known.map_or(now_s, |entry| entry.since_s.min(now_s)),
-                was_scrubbed: known.is_some_and(|entry| entry.was_scrubbed),
-            }
+                since_s: now_s,
+                was_scrubbed: false,
+            })
         };
         self.0 = devices.iter().map(entry).collect();
     }
@@ -52,8 +51,13 @@ impl Schedule {
     }
 
     pub(super) fn due(&self, now_s: u64, pause_s: u64) -> BTreeSet<DeviceId> {
-        let due = self.ages(now_s).filter(|age| age.age_s > pause_s);
-        due.map(|age| age.device).collect()
+        // A date in the future comes from a wrong clock, and must not postpone the next scrub.
+        let is_due = |entry: &&Entry| {
+            now_s
+                .checked_sub(entry.since_s)
+                .is_none_or(|age_s| age_s > pause_s)
+        };
+        self.0.iter().filter(is_due).map(|entry| entry.device).collect()
     }
 }
 
@@ -62,12 +66,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn date_in_the_future_postpones_a_scrub_by_one_pause_at_most() {
+    fn scrub_is_due_after_the_pause_or_if_its_date_is_in_the_future() {
         let devices = BTreeSet::from([DeviceId(1)]);
         let mut schedule = Schedule::default();
-        schedule.record_completion(DeviceId(1), u64::MAX);
-        schedule.track(&devices, 100);
-        schedule.track(&devices, 110);
+        schedule.record_completion(DeviceId(1), 100);
+        schedule.track(&devices, 5);
+        assert_eq!(schedule.due(5, 10), devices);
         assert!(schedule.due(110, 10).is_empty());
         assert_eq!(schedule.due(111, 10), devices);
     }

@@ -17,6 +17,8 @@ const PAGE: usize = 256;
 const STEP_TIME: Duration = Duration::from_secs(1);
 /// The pause before an offline device or a failing index is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause before each step of a periodic scrub. The rate does not limit pages without copies on the device.
+const PERIODIC_STEP_PAUSE: Duration = Duration::from_millis(10);
 /// How often a copy is read if compaction keeps moving it.
 const READ_ATTEMPTS: usize = 3;
 
@@ -26,6 +28,8 @@ enum VerifyOutcome {
     /// It was deleted, or compaction keeps moving it.
     Skipped,
     Offline,
+    /// The device is online, but the agent is short of file descriptors or memory.
+    Postponed,
     Damaged {
         lost: bool,
     },
@@ -52,6 +56,9 @@ impl Scrubber {
 
     async fn verify_page(&self, pass: &Pass, rate: u64, step: &mut Step) -> Result<(), AgentError> {
         let (started, device) = (Instant::now(), step.device);
+        if !pass.is_urgent() {
+            sleep(PERIODIC_STEP_PAUSE).await;
+        }
         let mut page = self.storage.list(pass.after, PAGE).await?;
         page.retain(|entry| entry.copy.lease < pass.end);
         if page.is_empty() {
@@ -72,6 +79,10 @@ impl Scrubber {
                 match self.verify_on_device(device, entry.copy).await? {
                     VerifyOutcome::Intact => step.copies += 1,
                     VerifyOutcome::Skipped => {}
+                    VerifyOutcome::Postponed => {
+                        sleep(RETRY_INTERVAL).await;
+                        break;
+                    }
                     VerifyOutcome::Offline => {
                         step.end = StepEnd::Offline;
                         break;
@@ -141,7 +152,12 @@ impl Scrubber {
                 .map(|(first, piece)| piece.header(copy, *first));
             let payload_bytes: u64 = headers.map(|header| header.payload_bytes()).sum();
             let lost = match self.reader.verify_copy(&part).await {
-                Ok(read) if read < payload_bytes => return Ok(VerifyOutcome::Offline),
+                Ok(read) if read < payload_bytes => {
+                    return Ok(match self.is_offline(device).await? {
+                        true => VerifyOutcome::Offline,
+                        false => VerifyOutcome::Postponed,
+                    });
+                }
                 Ok(_) => return Ok(VerifyOutcome::Intact),
                 Err((_, lost)) => lost,
             };
