@@ -88,6 +88,14 @@ impl Comparer {
     /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
+        // An index that was rebuilt without a device does not know its copies, so only the FAT shows what is missing.
+        let offline = self.storage.devices.offline();
+        if !offline.is_empty() && self.storage.devices.gone().is_empty() {
+            while !self.membership.is_ready() {
+                sleep(REPORT_PAUSE).await;
+            }
+            pause = Duration::ZERO;
+        }
         loop {
             tokio::select! {
                 biased;
