@@ -86,7 +86,13 @@ function FinishDialog({ job: { name }, reload, onClose }: Props & { onClose: () 
       query: { accept_problems: accept || undefined, allow_deletions: deletions || undefined },
     }).finally(reload);
   return (
-    <Confirm title={`Finish ${name}?`} action="Finish" danger={accept || deletions} onSubmit={finish} onClose={onClose}>
+    <Confirm
+      title={`Finish ${name}?`}
+      action="Finish"
+      danger={accept || deletions}
+      onSubmit={finish}
+      onClose={onClose}
+    >
       <Notice tone="warn">Stop all writes to the source first. Later changes there are not imported.</Notice>
       <p>
         A final pass copies the remaining changes. The buckets then accept writes, and their lifecycle rules
