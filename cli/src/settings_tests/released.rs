@@ -1,7 +1,8 @@
-//! Every TOML key, flag and variable of release 18f8af2 is still accepted. Renaming a field renames all three, which would break
+//! Every TOML key, flag and variable of the releases up to 816675d is still accepted. Renaming a field renames all three, which would break
 //! operators' files and units, so nothing may be removed from these samples.
 
 use crate::Arguments;
+use crate::node::settings::Settings as NodeSettings;
 use crate::standalone::settings::Settings;
 use clap::{CommandFactory as _, Parser as _};
 use serde::de::DeserializeOwned;
@@ -18,8 +19,18 @@ const METAD: &str = r#"
     peers = ["m1:9310", "m2:9310"]
     cluster_secret_file = "secret"
     join_key_file = "key"
+"#;
+
+const METAD_AND_STANDALONE: &str = r#"
     restore_from = "backup"
+    restore_until = "2026-12-20T14:00:00Z"
+    restore_key_file = "key"
     lifecycle_day_ms = "10s"
+    metadata_memory = "1GiB"
+"#;
+
+const METAD_AND_NODE: &str = r#"
+    restore_after_rotation = true
     [raft]
     heartbeat_ms = 100
     election_min_ms = 400
@@ -27,12 +38,14 @@ const METAD: &str = r#"
     snapshot_after_bytes = "32MiB"
     keep_log_bytes = "2GiB"
     seats = false
+    bootstrap = false
     [vendors]
     heartbeat_ms = 500
     stale_ms = "3s"
     dead_ms = "30s"
     give_up_ms = "5min"
     audits_per_day = 24
+    metrics_limit = 100
 "#;
 
 const GATEWAY_AND_STANDALONE: &str = r#"
@@ -48,6 +61,15 @@ const GATEWAY_AND_STANDALONE: &str = r#"
     upload_memory = "1GiB"
     signature_v2 = false
     oidc_issuers = ["https://id.test"]
+    oidc_ca_file = "ca"
+    oidc_token_file = "token"
+    console_oidc_issuer = "https://id.test"
+    console_oidc_client_id = "console"
+    console_oidc_client_secret_file = "secret"
+    console_oidc_redirect_url = "https://s3.test/console/"
+    console_oidc_scopes = ["email"]
+    console_oidc_root_claims = ["groups=admins"]
+    console_oidc_roles = ["arn:aws:iam::000000000000:role/reader"]
     metrics_buckets = true
     tls_cert_file = "certificate"
     tls_key_file = "key"
@@ -64,26 +86,48 @@ const GATEWAY: &str = r#"
     root_secret_key = "password"
 "#;
 
+const GATEWAY_AND_NODE: &str = r#"
+    vendor_listen = ":9330"
+    vendor_advertise = "g1:9330"
+"#;
+
+const NODE: &str = r#"
+    secret_file = "secret"
+    address = "n1"
+    peers = ["n1", "n2"]
+    bind = "10.0.0.1"
+    vendor_region = "eu"
+"#;
+
 const STANDALONE: &str = r#"
     vendors = 4
     devices_per_vendor = 1
     copies = 3
     device_capacity = "1GB"
-    restore_from = "backup"
-    lifecycle_day_ms = "10s"
+    data_shards = 2
+    parity_shards = 1
+    keep_free = "10%"
 "#;
 
 const VENDOR_AGENT: &str = r#"
     data = "d"
-    name = "v1"
     listen = ":9320"
     advertise = "v1:9320"
     admin_listen = ":9321"
     metad = ["m1:9310", "m2:9310"]
     join_token_file = "token"
     join_key_file = "key"
-    owner = "ann"
     region = "eu"
+    outbound_only = true
+    upload_rate = "5Mbit/s"
+    download_rate = "50Mbit/s"
+    monthly_traffic = "500GB"
+"#;
+
+const VENDOR_AGENT_AND_NODE: &str = r#"
+    name = "v1"
+    cluster_ca = "fingerprint"
+    owner = "ann"
     zone = "a"
     rack = "r1"
     price = 5000
@@ -92,26 +136,45 @@ const VENDOR_AGENT: &str = r#"
     compact_rate = "32MiB"
     scrub_rate = "8MiB"
     scrub_pause_s = "7d"
+    urgent_scrub_rate = "64MiB"
     lost_after_s = 60
     high_water_percent = 80
     shutdown_patience_s = 0
-    [[device]]
-    path = "disk"
-    capacity = "1TB"
-    class = "hdd"
+    device = [{ path = "disk", capacity = "1TB", class = "hdd", keep_free = "10%" }]
 "#;
+
+/// Settings with two released names, which one file cannot contain together. The samples use the first.
+const ALIASES: [(&str, &str); 3] = [
+    ("seats", "auto_promotion"),
+    ("give_up_ms", "lost_after_ms"),
+    ("shutdown_patience_s", "shutdown_timeout_s"),
+];
 
 #[test]
 fn released_settings_are_accepted_as_keys_flags_and_variables() {
-    assert_accepted::<MetadFile>("metad", METAD);
-    assert_accepted::<GatewayConfig>("gateway", &[GATEWAY_AND_STANDALONE, GATEWAY].concat());
-    assert_accepted::<Settings>("standalone", &[GATEWAY_AND_STANDALONE, STANDALONE].concat());
-    assert_accepted::<AgentConfig>("vendor-agent", VENDOR_AGENT);
+    assert_accepted::<MetadFile>("metad", &[METAD, METAD_AND_STANDALONE, METAD_AND_NODE]);
+    assert_accepted::<GatewayConfig>("gateway", &[GATEWAY_AND_STANDALONE, GATEWAY_AND_NODE, GATEWAY]);
+    assert_accepted::<Settings>(
+        "standalone",
+        &[GATEWAY_AND_STANDALONE, METAD_AND_STANDALONE, STANDALONE],
+    );
+    assert_accepted::<AgentConfig>("vendor-agent", &[VENDOR_AGENT, VENDOR_AGENT_AND_NODE]);
+    assert_accepted::<NodeSettings>(
+        "node",
+        &[
+            NODE,
+            GATEWAY_AND_STANDALONE,
+            GATEWAY_AND_NODE,
+            VENDOR_AGENT_AND_NODE,
+            METAD_AND_STANDALONE,
+            METAD_AND_NODE,
+        ],
+    );
 }
 
 #[test]
 fn released_flags_without_a_key_are_accepted() {
-    for service in ["metad", "gateway", "standalone", "vendor-agent"] {
+    for service in ["metad", "gateway", "node", "standalone", "vendor-agent"] {
         assert_flag_and_variable(service, "config", "file");
     }
     assert_flag_and_variable("gateway", "root_access_key_file", "file");
@@ -119,6 +182,7 @@ fn released_flags_without_a_key_are_accepted() {
     for line in [
         "ullage metad --check-config --recover-alone --accept-loss",
         "ullage gateway --check-config --insecure",
+        "ullage node --check-config --insecure",
         "ullage standalone --insecure",
         "ullage vendor-agent --check-config --show",
     ] {
@@ -126,7 +190,16 @@ fn released_flags_without_a_key_are_accepted() {
     }
 }
 
-fn assert_accepted<C: DeserializeOwned>(service: &str, file: &str) {
+fn assert_accepted<C: DeserializeOwned>(service: &str, samples: &[&str]) {
+    let file = samples.concat();
+    assert_file_accepted::<C>(service, &file);
+    let renamed = ALIASES
+        .iter()
+        .fold(file, |file, (old, new)| file.replace(old, new));
+    assert_file_accepted::<C>(service, &renamed);
+}
+
+fn assert_file_accepted<C: DeserializeOwned>(service: &str, file: &str) {
     assert_eq!(toml::from_str::<C>(file).err(), None, "{service}");
     for (key, value) in file.parse::<Table>().expect("a table") {
         match value {
@@ -135,7 +208,9 @@ fn assert_accepted<C: DeserializeOwned>(service: &str, file: &str) {
                     assert_flag_and_variable(service, &format!("{key}_{inner}"), &flag_text(&value));
                 }
             }
-            _ if key == "device" => assert_flag_and_variable(service, &key, "disk,capacity=1TB,class=hdd"),
+            _ if key == "device" => {
+                assert_flag_and_variable(service, &key, "disk,capacity=1TB,class=hdd,keep_free=10%")
+            }
             _ => assert_flag_and_variable(service, &key, &flag_text(&value)),
         }
     }

@@ -24,12 +24,15 @@ use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
+use ullage_model::fat::rows::ERASURE_LEVEL;
 use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::rejection::REASONS_LEVEL;
 
 /// The prefix of the keys that this test modifies. All other keys must stay unchanged.
 const TODAY: &str = "today/";
 /// The minimum size of any part except the last.
 const PART_BYTES: u64 = 5 << 20;
+const SET_CODED_CLASS: [&str; 5] = ["class", "set", "CODED", "--data-shards=2", "--parity-shards=1"];
 
 /// The expected contents of a release's data directory.
 #[derive(Serialize, Deserialize)]
@@ -321,13 +324,22 @@ async fn check_release(release: &Path, released: Option<&ReleasedBinary>) -> any
         "the format level was raised without `upgrade finalize`"
     );
     // Replicas of two releases must store the same text. From level 7 on, they store a typed reason instead.
-    expect_class_rejection(&admin, ": more zones than copies")?;
-    let coded = admin.output(&["class", "set", "CODED", "--data-shards=2", "--parity-shards=1"])?;
+    if golden.format_level < REASONS_LEVEL {
+        expect_class_rejection(&admin, ": more zones than copies")?;
+    } else {
+        expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
+    }
+    // A store of level 7 has this class already, so its inventory does not change.
+    let coded = admin.output(&SET_CODED_CLASS)?;
     let message = String::from_utf8(coded.stderr)?;
-    ensure!(
-        message.contains("erasure coding requires format level 7"),
-        "{message}"
-    );
+    if golden.format_level < ERASURE_LEVEL {
+        ensure!(
+            message.contains("erasure coding requires format level 7"),
+            "{message}"
+        );
+    } else {
+        ensure!(coded.status.success(), "{message}");
+    }
     let finalized = run_upgrade(&admin, "finalize")?;
     expect_class_rejection(&admin, "is invalid: it requires more zones than copies")?;
     ensure!(

@@ -1,4 +1,5 @@
-//! The cluster secret in a cluster that a released version has created, and whose data directories therefore have no record of it.
+//! The cluster secret in a cluster that a released version has created. Before format level 7, its data directories have no record
+//! of the secret, so a wrong one is detected only when a vendor connects.
 
 use anyhow::ensure;
 use std::fs;
@@ -31,7 +32,7 @@ pub(crate) async fn check(released: &Path, current: &Path) -> anyhow::Result<()>
     let file = cluster.cluster_secret();
     let (old, new) = (fs::read_to_string(&file)?, "07".repeat(32));
     fs::write(&file, &new)?;
-    cluster.metads[0].restart().await?;
+    cluster.metads[0].spawn()?;
     cluster.agents[0].spawn()?;
     let metad = &mut cluster.metads[0].daemon;
     let status = metad.wait_exit(ready_deadline()).await?;

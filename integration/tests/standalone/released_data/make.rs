@@ -12,10 +12,11 @@ use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
 use ullage_integration::standalone::Standalone;
+use ullage_model::fat::rows::ERASURE_LEVEL;
 use ullage_model::namespace::FEATURES_LEVEL;
 
 use super::inventory::{Inventory, User};
-use super::{CompletedUpload, Golden, content, exercise_features, options, run_upgrade};
+use super::{CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, options, run_upgrade};
 
 /// The environment variable that names the output directory for the data and its inventory. The script
 /// creates the directory.
@@ -306,6 +307,24 @@ impl DataGenerator {
         Ok(())
     }
 
+    /// Creates rows of format level 7: a stripe, a chunk that is too short for one, and limits for tenants.
+    async fn shards_and_limits(&self) -> anyhow::Result<()> {
+        self.admin.run(&SET_CODED_CLASS)?;
+        for (key, length) in [("shards", 140_000), ("too-short-for-shards", 5000)] {
+            self.put("classes", key, length, &[("x-amz-storage-class", "CODED")])
+                .await?;
+        }
+        let stripe = self.admin.fat_show("classes", "shards")?;
+        ensure!(
+            stripe.chunks[0].copies.iter().all(|it| it.shard.is_some()),
+            "{stripe:?}"
+        );
+        self.admin
+            .run(&["account", "quota", "winery", "--bytes", "1GiB"])?;
+        self.admin.run(&["reserve", "limit", "1MiB", "--user", "ann"])?;
+        Ok(())
+    }
+
     /// Creates multipart objects and copies that share their data.
     async fn parts_and_copies(&self) -> anyhow::Result<CompletedUpload> {
         self.s3.create_bucket("parts").await?;
@@ -467,6 +486,9 @@ async fn make() -> anyhow::Result<()> {
     // The connections to the previous process are dead.
     generator.s3 = store.s3()?;
     generator.classes().await?;
+    if format_level >= ERASURE_LEVEL {
+        generator.shards_and_limits().await?;
+    }
     let repeated = generator.parts_and_copies().await?;
     generator.open_uploads().await?;
     generator.s3.create_bucket("doomed").await?;
