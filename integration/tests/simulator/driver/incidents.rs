@@ -20,6 +20,8 @@ use ullage_metad::store::DiskCopy;
 const SETTLE_MS: u64 = 2_500;
 /// Long enough for two nodes to connect and to hold several elections.
 const ELECTION_MS: u64 = 12_000;
+/// Long enough for an election, and for the new leader's wait for vendors.
+const WITNESS_MS: u64 = 7_000;
 /// The scrub that follows a metadata node's start has ended after this time.
 const FIRST_SCRUB_MS: u64 = 11_000;
 /// Long enough for sessions to expire, and for a restarted vendor to compare its index with the FAT.
@@ -229,6 +231,8 @@ impl Driver<'_, ClusterScenario> {
     /// Checks that the store serves no request and erases no canary from now on.
     fn expect_stop(&mut self, canaries: &[ListedCopy]) -> anyhow::Result<()> {
         let stopped = self.history.instant();
+        // A leader that faults cut off from all witnesses serves requests after a timeout.
+        self.run_for(WITNESS_MS)?;
         self.run_random_faults()?;
         for _ in 0..ERASURE_MS / 1_000 {
             self.run_for(1_000)?;
