@@ -192,7 +192,7 @@ codes! {
     /// The metadata has lost committed log entries that a vendor or a metadata node has seen.
     MetadataRolledBack = "metadata_rolled_back", Critical, unhealthy: true;
     /// A vendor claims to have seen another history of the metadata, but cannot prove it.
-    MetadataHistoryDisputed = "metadata_history_disputed", Warning, unhealthy: false;
+    MetadataHistoryDisputed = "metadata_history_disputed", Warning, unhealthy: true;
 
     /// Notifications or replication do not reach a target.
     DeliveryFailing = "delivery_failing", Warning, unhealthy: false;

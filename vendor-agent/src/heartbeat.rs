@@ -176,7 +176,10 @@ impl Heartbeats {
                     RETRY_PAUSE
                 }
                 Ok(Err(MetadError::InUse(reason))) => {
-                    tracing::warn!(reason, "the vendor's registration was replaced; registering again");
+                    tracing::warn!(
+                        reason,
+                        "the vendor's registration was replaced; registering again"
+                    );
                     Box::pin(self.register_again()).await?;
                     RETRY_PAUSE
                 }
