@@ -6,6 +6,7 @@ mod histories;
 use crate::generator::Generator;
 use crate::recording::{self, Encoding, Sample};
 use crate::wire::{self, Message};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use ullage_model::codec::FORMAT_LEVEL;
 
@@ -32,15 +33,20 @@ pub fn release() {
 fn samples(message: &Message) -> Vec<Sample> {
     let mut generator = Generator::default();
     let (mut samples, mut variants) = (Vec::new(), Vec::new());
+    let mut covered = BTreeSet::new();
     let mut fruitless = 0;
     while fruitless < FRUITLESS_MAX {
         generator.continue_from(&variants);
-        let covered = generator.covered.len();
-        let bytes = (message.generate)(&mut generator).unwrap();
         fruitless += 1;
-        if generator.covered.len() > covered || samples.len() < SAMPLES_MIN {
+        // Some types, such as chunk rows, reject combinations of fields.
+        let Some(bytes) = (message.generate)(&mut generator) else {
+            generator.covered.clone_from(&covered);
+            continue;
+        };
+        if generator.covered.len() > covered.len() || samples.len() < SAMPLES_MIN {
             samples.push(sample(message, &bytes));
             variants.push(generator.chosen.clone());
+            covered.clone_from(&generator.covered);
             fruitless = 0;
         }
     }
