@@ -39,13 +39,18 @@ impl Task for Lineage {
 fn has_waited(context: &TaskContext<'_>) -> Result<bool, Error> {
     let reports = lock(&context.leadership.witnesses).vendors.clone();
     let confirming = reports.values().filter(|it| it.has_position && !it.disputes);
-    if confirming.count() >= WITNESSES_AWAITED
-        || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT
-    {
+    let confirmations = confirming.count();
+    if confirmations >= WITNESSES_AWAITED || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT {
         return Ok(true);
     }
     let vendors = query::vendor_rows(&**context.metad.stale())?;
+    // An older copy may list every vendor as offline, so that alone must not end the wait.
+    let is_awaited = |state| match state {
+        VendorState::Healthy => true,
+        VendorState::Stale | VendorState::Dead => confirmations == 0,
+        VendorState::Revoked => false,
+    };
     Ok(vendors
         .iter()
-        .all(|row| row.state != VendorState::Healthy || reports.contains_key(&row.vendor)))
+        .all(|row| !is_awaited(row.state) || reports.contains_key(&row.vendor)))
 }
