@@ -47,8 +47,9 @@ impl Finding {
             Subject::Cluster,
             "no leader of the metadata service is responding to this gateway",
             "Check that more than half of the metadata nodes are running, and that they can reach each other and be reached \
-             from the gateway. If other gateways work, check that this one has the same cluster secret or secret file; its log \
-             names the cause. If a majority is permanently lost, `ullage metad --recover-alone` continues with one \
+             from the gateway. Their logs show whether a replica is damaged. \
+             If other gateways work, check that this one has the same cluster secret or secret file; its log \
+             names the cause. If a majority is permanently lost, add `--recover-alone` to the command of one \
              remaining node.",
         ))
     }

@@ -42,6 +42,12 @@ pub(crate) fn summary(inputs: &SummaryInputs<'_>) -> (String, Verdict) {
         let affects_reads =
             |finding: &Finding| finding.is(Code::DataLost) || finding.is(Code::DataUnreadable);
         let state = match findings.iter().any(affects_reads) {
+            _ if findings
+                .iter()
+                .any(|finding| finding.is(Code::MetadataRolledBack)) =>
+            {
+                "unavailable"
+            }
             true => "data at risk",
             false => "at risk",
         };

@@ -52,7 +52,7 @@ pub async fn recover_alone(
         if old_data.exists() {
             return Err(rejected(
                 &old_data,
-                "it holds data from an earlier recovery; move it elsewhere if it is not needed",
+                "it holds data from an earlier recovery; delete it, or move it elsewhere to keep it",
             ));
         }
         let survivor = Survivor::read(&salvage, surroundings).await?;

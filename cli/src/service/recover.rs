@@ -37,8 +37,8 @@ pub fn run(settings: &MetadFile, surroundings: &Surroundings, accept_loss: bool)
             .map(|(address, is_voter)| format!("  {address}{}", if *is_voter { "" } else { " (non-voter)" }))
             .collect();
         println!(
-            "{} contains the metadata of cluster {} up to log entry {}. {} of these entries are not \
-             known to be committed; they would be kept.\nThe metadata nodes were:\n{}\n\nContinue with \
+            "{} contains the metadata of cluster {} up to log entry {}. The entries that are not \
+             known to be committed ({}) would be kept.\nThe metadata nodes were:\n{}\n\nContinue with \
              this node alone only if the others are permanently lost. Recent writes that reached only \
              the other nodes will be lost, and vendors will quarantine their copies of that data. Nodes \
              that come back later must be started with empty data directories \
@@ -73,7 +73,8 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
         );
     }
     println!(
-        "Vendors will quarantine the chunks of lost writes. The previous data is in {}; delete that once the store is healthy.",
+        "Vendors will quarantine the chunks of lost writes. The previous data is in {}; delete that once the store is healthy.\n\
+         To restore the lost writes from a backup later, set --restore-until to a time before this recovery.",
         data.join(recover::OLD_DATA_DIRECTORY).display()
     );
     Ok(())
@@ -81,7 +82,7 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
 
 fn describe_loss(summary: &SurvivorSummary) -> String {
     match summary.lost {
-        Some(0) => "No log entry that this replica is known to have stored is missing.".to_owned(),
+        Some(0) => "This replica's log is complete.".to_owned(),
         Some(lost) => format!("The last {lost} log entries that this replica had stored are lost."),
         None => "It is unknown whether this replica had stored more log entries.".to_owned(),
     }

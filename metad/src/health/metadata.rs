@@ -151,6 +151,16 @@ impl Nodes {
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let nodes = Nodes::read(inputs.metad, inputs.leadership);
     findings.extend(nodes.findings(inputs.metad.space().is_low()));
+    if inputs.metad.rollback()?.is_some() {
+        for finding in findings
+            .iter_mut()
+            .filter(|finding| finding.is(Code::MetadataNodeOffline))
+        {
+            "Keep its data, which may hold the lost writes. Start it if it is stopped. The leader does not contact a node that has a \
+             newer history."
+                .clone_into(&mut finding.next_step);
+        }
+    }
     let inline = query::inline(inputs.rows)?;
     if inline.cap_bytes > 0 && inline.budget_bytes.saturating_sub(inline.used_bytes) < inline.cap_bytes {
         findings.push(Finding::new(

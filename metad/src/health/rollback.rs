@@ -17,9 +17,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 "the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the \
                  leader does not have, so no object is served and no copy is deleted"
             ),
-            "Do not erase any metadata directory. Stop all metadata nodes, and run `ullage metad --recover-alone` on \
+            "Do not erase any metadata directory. Stop all metadata nodes, and add `--recover-alone` to the command of \
              the one with the newest data, or restore a backup. A standalone store can continue without those writes \
-             after `ullage standalone --accept-loss`. See docs/operating/metadata-rollback.md.",
+             after `ullage standalone --data DIR --accept-loss`. See docs/operating/metadata-rollback.md.",
         ));
         return Ok(());
     }

@@ -123,8 +123,9 @@ fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         Finding::new(
             Code::CopiesQuarantined,
             Subject::Cluster,
-            format!("{} of copies have been quarantined since a restore", format_bytes(bytes)),
-            "When you are sure that no newer backup will be restored, run `ullage admin vendor delete-quarantined --yes`.",
+            format!("{} of copies have been quarantined since a restore or recovery", format_bytes(bytes)),
+            "They may belong to lost objects that another backup, or another time in the same backup, would restore. When you are \
+             sure that you need none, run `ullage admin vendor delete-quarantined --yes`.",
         )
     })
 }

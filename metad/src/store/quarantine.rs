@@ -1,9 +1,10 @@
 //! Quarantines a data directory, and moves its content into a subdirectory so that a new replica can start in its place. The
 //! directory itself cannot be renamed, because it is often a mount point.
 
-use super::directory::{MARKER, RECOVERED, lock};
+use super::directory::{RECOVERED, lock};
 use super::files::{make_directory, sync_directory, write_temporary};
 use super::high_water;
+use super::marker::MARKER;
 use crate::error::Error;
 use std::fs;
 use std::path::{Path, PathBuf};

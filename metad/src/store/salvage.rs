@@ -1,9 +1,10 @@
 //! Opens what is readable in a data directory that may be damaged. Every database is opened as a hard-linked copy in a scratch
 //! subdirectory, so that the original stays as it was found.
 
-use super::directory::{Lock, MARKER, check_format, lock};
+use super::directory::{Lock, lock};
 use super::files::{link_database, list, make_directory, remove_tree};
 use super::log::{LogDatabase, log_error};
+use super::marker::{MARKER, check_format};
 use super::options::{self, Budget};
 use super::state::StateDatabase;
 use super::states::States;

@@ -126,7 +126,7 @@ async fn older_or_missing_metadata_directory_is_refused() -> anyhow::Result<()> 
     // A recovery gives the replica a new ID.
     store.stop().await?;
     copy(&metad, &older)?;
-    accept_loss(&mut store, "No log entry").await?;
+    accept_loss(&mut store, "log is complete").await?;
     store.kill()?;
     put_back(&older, &metad)?;
     ensure_stops(&mut store, &metad).await
@@ -146,7 +146,7 @@ async fn damaged_state_is_found_without_requests_and_rebuilt_from_the_log() -> a
             .parent()
             .filter(|_| file.extension().is_some_and(|kind| kind == "blob"));
         ensure_stops(&mut store, directory.unwrap_or(&file)).await?;
-        accept_loss(&mut store, "No log entry").await?;
+        accept_loss(&mut store, "log is complete").await?;
         store.s3()?.get(BUCKET, &key(19)).await?.expect(404)?;
         read(&store.s3()?, 0..19).await?;
     }
@@ -167,7 +167,7 @@ async fn damage_to_small_files_is_recovered_without_loss() -> anyhow::Result<()>
         let file = metad.join(name);
         ullage_integration::faults::flip_bit(&file, offset, 1)?;
         ensure_stops(&mut store, file.parent().context("no parent")?).await?;
-        accept_loss(&mut store, "No log entry").await?;
+        accept_loss(&mut store, "log is complete").await?;
         read(&store.s3()?, 0..number + 1).await?;
         fs::remove_dir_all(metad.join("before-recovery"))?;
     }

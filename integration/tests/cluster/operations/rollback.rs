@@ -38,6 +38,7 @@ async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() 
     store.s3.get(BUCKET, &lost[0]).await?.expect(503)?;
     let finding = wait_for(&store, "metadata_rolled_back", "vendor").await?;
     assert_eq!(finding.severity, "critical");
+    ensure!(store.admin.status()?.summary.starts_with("unavailable"));
     ensure!(store.s3.put(BUCKET, "new", Body::Empty).await.is_err());
     let rejection = delete_quarantined(&store)
         .err()
@@ -110,6 +111,8 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
 
     store.cluster.metads[intact].spawn()?;
     wait_for(&store, "metadata_rolled_back", &intact_address.to_string()).await?;
+    let offline = wait_for(&store, "metadata_node_offline", &intact_address.to_string()).await?;
+    ensure!(offline.next_step.starts_with("Keep its data"), "{offline:?}");
     for node in [rolled_back, lagging] {
         let node = &mut store.cluster.metads[node];
         node.kill()?;

@@ -22,7 +22,7 @@ const SETTLE_MS: u64 = 2_500;
 const ELECTION_MS: u64 = 12_000;
 /// Long enough for an election, and for the new leader's wait for vendors.
 const WITNESS_MS: u64 = 7_000;
-/// Longer than it takes a vendor to become stale, but shorter than that wait.
+/// Shorter than that wait.
 const LATE_VENDORS_MS: u64 = 3_500;
 /// The scrub that follows a metadata node's start has ended after this time.
 const FIRST_SCRUB_MS: u64 = 11_000;
@@ -171,7 +171,7 @@ impl Driver<'_, ClusterScenario> {
         if self.plan.defect == Some(Defect::ForgetsWitness) {
             self.lose_witnesses()?;
         }
-        // The leader must wait for its witnesses even after it has marked them as stale.
+        // The leader must wait for witnesses that start after it.
         let vendors: Vec<Host> = (0..self.plan.shape.vendors()).map(Host::Vendor).collect();
         self.crash(&vendors);
         self.wait_for_leader()?;
