@@ -240,7 +240,11 @@ impl Heartbeats {
             rebuilt: rebuilds.finished.len(),
             requests_shutdown,
         };
-        let offline_copies = self.maintenance.lost_devices.offline_copies();
+        let offline_copies = self
+            .maintenance
+            .lost_devices
+            .offline_copies()
+            .max(self.maintenance.comparer.may_miss_copies().into());
         let faults = self.storage.faults(&devices, offline_copies);
         let in_flight_bytes = self.data_path.intake.in_use();
         (

@@ -19,7 +19,7 @@ use crate::membership::Membership;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
 use crate::storage::{Storage, delete};
-use crate::sync::lock;
+use crate::sync::{Shared, lock};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,7 +27,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::fat::query::CopyVerdict;
 use ullage_model::fat::query::{CompareReply, CompareRequest, copies_digest};
-use ullage_model::ids::CopyId;
+use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::agent::COMPARE_INTERVAL_MS;
 
@@ -77,9 +77,17 @@ pub(crate) struct Comparer {
     pub(super) offers: Offers,
     pub(super) metad: Arc<dyn MetadClient>,
     pub(super) delay_ms: AtomicU64,
+    /// The devices that were offline at startup and are not in the index, until the first comparison has ended.
+    pub(super) unindexed: Shared<BTreeSet<DeviceId>>,
 }
 
 impl Comparer {
+    /// Whether an offline device may hold copies that only the FAT knows of, because the index was rebuilt without it.
+    pub(crate) fn may_miss_copies(&self) -> bool {
+        let offline = self.storage.devices.offline();
+        !lock(&self.unindexed).is_disjoint(&offline)
+    }
+
     /// Extends the interval between routine comparisons, as the leader requests to limit the cluster's rate.
     pub(crate) fn set_delay(&self, delay_ms: u64) {
         self.delay_ms.store(delay_ms, Ordering::Relaxed);
@@ -88,14 +96,7 @@ impl Comparer {
     /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
-        // An index that was rebuilt without a device does not know its copies, so only the FAT shows what is missing.
-        let offline = self.storage.devices.offline();
-        if !offline.is_empty() && self.storage.devices.gone().is_empty() {
-            while !self.membership.is_ready() {
-                sleep(REPORT_PAUSE).await;
-            }
-            pause = Duration::ZERO;
-        }
+        *lock(&self.unindexed) = &self.storage.devices.offline() - &self.storage.devices.gone();
         loop {
             tokio::select! {
                 biased;
@@ -174,6 +175,7 @@ impl Comparer {
         self.offer_complete(&mut findings).await;
         summary.quarantined = findings.totals.copies;
         self.quarantine.set_totals(findings.totals);
+        lock(&self.unindexed).clear();
         Ok(Some(summary))
     }
 

@@ -89,6 +89,7 @@ impl Maintenance {
         });
         let comparer = Arc::new(Comparer {
             delay_ms: Default::default(),
+            unindexed: Default::default(),
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
             leases: Arc::clone(leases),

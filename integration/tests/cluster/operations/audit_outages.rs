@@ -32,6 +32,9 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
     std::fs::rename(&device, &unmounted)?;
     store.cluster.agents[0].spawn()?;
     wait_for_more(&store, "cannot_tell").await?;
+    // The kill has lost the unflushed index, so the vendor cannot list the missing copies.
+    let chunks = store.admin.status()?.chunks.context("no chunk counts")?;
+    ensure!(!chunks.are_healthy(), "{chunks:?}");
     std::fs::rename(&unmounted, &device)?;
     let row = wait_for_more(&store, "passed").await?;
     ensure!(row["wrong"] == 0 && row["distrusted"] == false, "{row}");

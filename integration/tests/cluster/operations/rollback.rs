@@ -22,10 +22,12 @@ use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
 async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() -> anyhow::Result<()> {
     let mut store = start("older_metadata", 1).await?;
     store.store(2).await?;
+    let first = wait_for_witnessed_leadership(&store, None).await?;
     store.cluster.metads[0].kill()?;
     let older = Snapshot::of(&store.cluster.metads[0].data())?;
     store.cluster.metads[0].restart().await?;
     store.store(4).await?;
+    wait_for_witnessed_leadership(&store, Some(first)).await?;
     let copies = local_copies(&store).await?;
     for agent in &mut store.cluster.agents {
         agent.stop().await?;
@@ -186,6 +188,20 @@ async fn start(test: &str, metads: usize) -> anyhow::Result<Fixture> {
             ..plan(vec![agent; 2], "")
         },
     )
+    .await
+}
+
+/// Waits until a vendor has saved a position of a leadership other than `earlier`, which takes a heartbeat.
+async fn wait_for_witnessed_leadership(store: &Fixture, earlier: Option<u64>) -> anyhow::Result<u64> {
+    settle::until(TIMEOUT, async || {
+        let seen: SignedPosition =
+            serde_json::from_slice(&fs::read(store.cluster.agents[0].data().join("witness"))?)?;
+        ensure!(
+            Some(seen.position.leadership) != earlier,
+            "the position is of the earlier leadership"
+        );
+        Ok(seen.position.leadership)
+    })
     .await
 }
 
