@@ -317,7 +317,12 @@ async fn run_agent(
             let _ = stop.wait_for(|stop| *stop).await;
             Ok(())
         }
-        ended => ended.context("a vendor agent failed"),
+        ended => ended.with_context(|| {
+            format!(
+                "the vendor in {} failed; check that this directory is mounted and complete",
+                link.directory.display()
+            )
+        }),
     }
 }
 

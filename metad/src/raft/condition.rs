@@ -71,11 +71,8 @@ pub(super) async fn run(core: Arc<Core>) {
             core.conditions.lock().replaced = replaced;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        if let Some(reason) = core.states.current().corruption() {
-            core.health.record_damage(format!(
-                "the state database in {} is corrupt: {reason}",
-                core.states.root().display()
-            ));
+        if let Some(reason) = core.failed_read() {
+            core.health.record_damage(reason);
         }
         let others = if core.leads() {
             core.poll_others().await
@@ -99,10 +96,7 @@ pub(super) async fn run(core: Arc<Core>) {
 impl super::Group {
     pub(crate) fn damage(&self) -> Option<String> {
         let health = &self.core().health;
-        health
-            .reason()
-            .or(health.damage())
-            .or(self.state().corruption().map(str::to_owned))
+        health.reason().or(health.damage()).or(self.core().failed_read())
     }
 
     /// Returns this node's condition and, on the leader, those of the members that respond.
@@ -115,6 +109,16 @@ impl super::Group {
 }
 
 impl Core {
+    /// Describes the first read of the state that found damage. RocksDB's message does not name a blob file.
+    fn failed_read(&self) -> Option<String> {
+        let state = self.states.current();
+        let reason = state.corruption()?;
+        Some(format!(
+            "the state database in {} is corrupt: {reason}",
+            state.path().display()
+        ))
+    }
+
     pub(super) fn condition(&self) -> Condition {
         let has_stopped = !self.is_running() || self.health.reason().is_some();
         let known = self.conditions.lock();

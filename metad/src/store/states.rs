@@ -59,6 +59,13 @@ pub struct OpenState {
     directory: NumberedDirectory,
 }
 
+impl OpenState {
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.directory.path
+    }
+}
+
 impl Deref for OpenState {
     type Target = StateDatabase;
 
