@@ -52,6 +52,8 @@ async fn flipped_bit_in_the_log_stops_the_store_until_the_loss_is_accepted() -> 
     ensure_stops(&mut store, &file).await?;
     ensure_stops(&mut store, &file).await?;
 
+    // On a slow machine the first scrub has flushed the state beyond the damaged entry, and nothing would be lost.
+    fs::remove_dir_all(metad.join("state"))?;
     accept_loss(&mut store, "are lost").await?;
     ensure!(fs::read(metad.join("before-recovery").join(file.strip_prefix(&metad)?))? == evidence);
     let admin = Admin::for_standalone(&store)?;
