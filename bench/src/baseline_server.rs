@@ -5,10 +5,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use md5::{Digest as _, Md5};
+use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -149,10 +150,6 @@ fn parse(head: &[u8]) -> anyhow::Result<ParsedRequest> {
     Ok(parsed)
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}
-
 async fn respond(
     stream: &mut TcpStream,
     store: &Store,
@@ -169,31 +166,31 @@ async fn respond(
             let xml = format!(
                 "<InitiateMultipartUploadResult><UploadId>{id}</UploadId></InitiateMultipartUploadResult>"
             );
-            locked(&store.uploads).insert(id, 0);
+            store.uploads.lock().insert(id, 0);
             send(stream, 200, "", xml.as_bytes()).await
         }
         ("PUT", Some(id)) => {
-            *locked(&store.uploads).entry(id.clone()).or_default() += parsed.length;
+            *store.uploads.lock().entry(id.clone()).or_default() += parsed.length;
             send(stream, 200, "etag: \"part\"\r\n", b"").await
         }
         ("POST", Some(id)) => {
-            let length = locked(&store.uploads).remove(id).unwrap_or(0);
-            locked(&store.objects).insert(parsed.key.clone(), length);
+            let length = store.uploads.lock().remove(id).unwrap_or(0);
+            store.objects.lock().insert(parsed.key.clone(), length);
             let xml =
                 b"<CompleteMultipartUploadResult><ETag>\"whole\"</ETag></CompleteMultipartUploadResult>";
             send(stream, 200, "", xml).await
         }
         ("PUT", None) => {
-            locked(&store.objects).insert(parsed.key.clone(), parsed.length);
+            store.objects.lock().insert(parsed.key.clone(), parsed.length);
             let etag = parsed.etag.as_deref().unwrap_or("none");
             send(stream, 200, &format!("etag: \"{etag}\"\r\n"), b"").await
         }
         ("DELETE", _) => {
-            locked(&store.objects).remove(&parsed.key);
+            store.objects.lock().remove(&parsed.key);
             send(stream, 204, "", b"").await
         }
         (method, _) => {
-            let length = locked(&store.objects).get(&parsed.key).copied();
+            let length = store.objects.lock().get(&parsed.key).copied();
             match length {
                 None => send(stream, 404, "", b"<Error><Code>NoSuchKey</Code></Error>").await,
                 Some(length) => object(stream, seed, parsed, length, method == "HEAD").await,
@@ -248,7 +245,7 @@ fn list(store: &Store, parsed: &ParsedRequest) -> String {
     } else {
         format!("{bucket}{token}\0")
     };
-    let objects = locked(&store.objects);
+    let objects = store.objects.lock();
     let mut found = objects
         .range(start..)
         .take_while(|(key, _)| key.starts_with(&prefix));

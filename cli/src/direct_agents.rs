@@ -4,8 +4,9 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use parking_lot::RwLock;
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
 use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
@@ -39,17 +40,17 @@ impl DirectAgents {
 
     /// Replaces the agents and returns the previous ones.
     pub fn set(&self, agents: Vec<Arc<Agent>>) -> Arc<[Arc<Agent>]> {
-        let mut all = self.agents.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.agents.write();
         std::mem::replace(&mut *all, agents.into())
     }
 
     pub fn add(&self, agent: &Arc<Agent>) {
-        let mut all = self.agents.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.agents.write();
         *all = all.iter().chain([agent]).cloned().collect();
     }
 
     pub fn remove(&self, agent: &Arc<Agent>) {
-        let mut all = self.agents.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.agents.write();
         *all = all
             .iter()
             .filter(|other| !Arc::ptr_eq(other, agent))
@@ -58,7 +59,7 @@ impl DirectAgents {
     }
 
     pub fn all(&self) -> Arc<[Arc<Agent>]> {
-        Arc::clone(&self.agents.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.agents.read())
     }
 
     fn agent(&self, vendor: VendorId) -> Result<Arc<Agent>, ChunkRejection> {

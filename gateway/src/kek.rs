@@ -15,11 +15,12 @@ pub use object_key::{KmsVersion, ObjectKey};
 use crate::environment::Randomness;
 use crate::error::Error;
 use bytes::Bytes;
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use ullage_model::ids::KmsKeyId;
 use ullage_model::ids::{BlobId, KekId};
 use ullage_model::namespace::encryption::kek::{KekHistory, SwitchKek};
@@ -308,7 +309,7 @@ impl Kek {
         {
             return open(&key_in_file.wrapping);
         }
-        let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
+        let earlier = self.0.earlier.read();
         let unknown = || {
             Error::Kek(format!(
                 "the data is sealed under unknown key {}; the current key is {}",
@@ -385,7 +386,7 @@ impl Kek {
                 .ok_or_else(decryption_failed)?;
             opened.insert(*id, key.clone());
         }
-        let mut earlier = self.0.earlier.write().unwrap_or_else(PoisonError::into_inner);
+        let mut earlier = self.0.earlier.write();
         *earlier = opened;
         self.0.current.store(current, Ordering::Relaxed);
         Ok(())
@@ -408,7 +409,7 @@ impl Kek {
     }
 
     fn next(&self) -> Option<&FileKey> {
-        let earlier = self.0.earlier.read().unwrap_or_else(PoisonError::into_inner);
+        let earlier = self.0.earlier.read();
         self.0
             .file_keys
             .iter()

@@ -4,9 +4,10 @@
 use crate::error::Error;
 use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The number of bytes that one semaphore permit represents. Permit counts are 32-bit, so single bytes would
@@ -95,7 +96,7 @@ impl Budget {
     #[must_use]
     pub fn must_yield(&self, held: &Reservation) -> bool {
         let permits = held.bytes() / BYTES_PER_PERMIT;
-        let mut pressure = self.pressure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pressure = self.pressure.lock();
         let must = permits > 0 && pressure.promised < pressure.wanted;
         if must {
             pressure.promised += permits;
@@ -188,22 +189,14 @@ impl<'a> AdmissionWaiter<'a> {
             return None;
         }
         let permits = u64::from(permits);
-        budget
-            .pressure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .wanted += permits;
+        budget.pressure.lock().wanted += permits;
         Some(Self { budget, permits })
     }
 }
 
 impl Drop for AdmissionWaiter<'_> {
     fn drop(&mut self) {
-        let mut pressure = self
-            .budget
-            .pressure
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut pressure = self.budget.pressure.lock();
         pressure.wanted -= self.permits;
         pressure.promised = pressure.promised.saturating_sub(self.permits);
         drop(pressure);
@@ -239,7 +232,7 @@ impl BufferPool {
 
     /// Frees all idle buffers.
     pub fn clear(&self) {
-        let idle = std::mem::take(&mut *self.idle.lock().unwrap_or_else(PoisonError::into_inner));
+        let idle = std::mem::take(&mut *self.idle.lock());
         drop(idle);
     }
 
@@ -247,7 +240,7 @@ impl BufferPool {
         if capacity < POOLED_BUFFER_BYTES_MIN {
             return None;
         }
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         // Skip buffers that are more than twice as large, because the reservation covers only the requested
         // size.
         let fits = |buffer: &Vec<u8>| (capacity..=capacity * 2).contains(&buffer.capacity());
@@ -262,7 +255,7 @@ impl BufferPool {
             return;
         }
         buffer.clear();
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if idle.bytes + buffer.capacity() <= POOLED_BYTES {
             idle.bytes += buffer.capacity();
             idle.buffers.push(buffer);

@@ -15,10 +15,11 @@ use crate::limits::{CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, 
 use crate::metrics::Metrics;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
+use parking_lot::Mutex;
 use prometheus::Registry;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -328,11 +329,7 @@ impl ClusterConnections {
             stop.clone(),
         );
         let metad = Arc::clone(&self.metad);
-        let port = self
-            .vendor_port
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take();
+        let port = self.vendor_port.lock().take();
         let serving = OptionFuture::from(port.map(|port| port.serve(self.credentials.clone(), stop.clone())));
         async move {
             let following = async {

@@ -6,10 +6,11 @@ use std::io::Read;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
+use parking_lot::Mutex;
 use rustix::process::Signal;
 
 use crate::http1::{http_get, http_status};
@@ -31,7 +32,7 @@ pub fn with_logs_on_failure<T>(run: impl FnOnce() -> anyhow::Result<T>) -> anyho
     let tails = SAVED_LOG_TAILS.get_or_init(Mutex::default);
     let result = run();
     if result.is_err() {
-        for tail in tails.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for tail in tails.lock().iter() {
             eprintln!("{tail}");
         }
     }
@@ -271,9 +272,7 @@ impl Drop for Daemon {
         }
         let tail = format!("--- the last lines of {}'s log:\n{}", self.name, self.log_tail());
         match SAVED_LOG_TAILS.get() {
-            Some(tails) if !std::thread::panicking() => {
-                tails.lock().unwrap_or_else(PoisonError::into_inner).push(tail)
-            }
+            Some(tails) if !std::thread::panicking() => tails.lock().push(tail),
             // The test harness captures this output and shows it only if the test fails.
             _ => eprintln!("{tail}"),
         }

@@ -2,11 +2,12 @@
 //! every response, including errors, so that a test can inspect the status, error code and headers.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use anyhow::{Context as _, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use md5::{Digest as _, Md5};
+use parking_lot::Mutex;
 use quick_xml::events::Event;
 use ullage_s3_client::signing::{Signer, ToSign, UNSIGNED_PAYLOAD, canonical_query};
 use ullage_s3_protocol::percent::{Slash, encode};
@@ -272,10 +273,7 @@ impl S3 {
     /// Takes a connection that is still open from the pool. Servers close connections that have been idle for
     /// a long time.
     fn take_idle_connection(&self) -> Option<Connection> {
-        let mut idle = self
-            .idle
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         std::iter::from_fn(|| idle.pop()).find(Connection::is_idle)
     }
 
@@ -310,10 +308,7 @@ impl S3 {
     /// Returns a connection to the pool, unless the server is closing it. The response must have been read
     /// completely.
     pub fn return_to_pool(&self, connection: Connection, head: &Head) {
-        let mut idle = self
-            .idle
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let mut idle = self.idle.lock();
         if !head.close && idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push(connection);
         }

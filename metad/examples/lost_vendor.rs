@@ -64,7 +64,7 @@ async fn measure(data_dir: &Path, chunks: usize) -> Result<(), Box<dyn Error>> {
     }
     vendors
         .iter()
-        .for_each(|vendor| vendor.stored_copies.lock().unwrap().clear());
+        .for_each(|vendor| vendor.stored_copies.lock().clear());
     let p99_before = put_latency_p99(&node, &gateway, async || Ok(false)).await?;
     let (memory, began) = (resident_mib(), Instant::now());
     let lost = Command::RevokeVendor {

@@ -4,12 +4,12 @@
 use crate::error::Error;
 use bytes::Bytes;
 use ed25519_dalek::{Signer, SigningKey};
+use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
 use ullage_model::fat::lineage::HistoryPosition;
@@ -131,7 +131,7 @@ impl AccessTokenSigner {
         let TokenScope {
             session, vendor, now, ..
         } = to;
-        let mut signed = self.read.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut signed = self.read.lock();
         if let Some((until, token)) = signed.get(&(session, vendor))
             && *until > now
         {

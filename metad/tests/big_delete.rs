@@ -52,7 +52,7 @@ fn print_percentiles(what: &str, mut took: Vec<Duration>) -> (Duration, Duration
 async fn delete_all_copies(node: &Node, vendor: &Vendor) -> Vec<Duration> {
     let mut took = Vec::new();
     let deadline = Instant::now() + Duration::from_secs(300);
-    while !vendor.stored_copies.lock().unwrap().is_empty() || !vendor.outcomes.lock().unwrap().is_empty() {
+    while !vendor.stored_copies.lock().is_empty() || !vendor.outcomes.lock().is_empty() {
         let began = Instant::now();
         vendor.heartbeat(node).await;
         took.push(began.elapsed());

@@ -6,9 +6,10 @@
 use crate::certificate_authority::{CertificateAuthority, ClusterSecret, Fingerprint, TrustError};
 use crate::credentials::{Chain, Credentials, TlsKey};
 use crate::identity::Identity;
+use parking_lot::{Mutex, MutexGuard};
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 use ullage_model::fat::cluster_ca::CaRow;
 use ullage_protocol::cluster_ca::CaReport;
@@ -126,7 +127,7 @@ impl ClusterCas {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Arc<CertificateAuthority>>> {
-        self.active.lock().unwrap_or_else(PoisonError::into_inner)
+        self.active.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! Limits the number of handshakes in progress. At the limit, the source address with the most handshakes
 //! loses its oldest one. A host that opens connections and sends nothing therefore evicts only its own.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
 use tokio_util::sync::CancellationToken;
 
 /// Tracks the handshakes in progress and enforces the limit.
@@ -61,7 +61,7 @@ impl Handshakes {
 
     /// Registers a handshake with `from`, and evicts another one if there are too many.
     pub(crate) fn begin(&self, from: IpAddr) -> Handshake<'_> {
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.active.lock();
         let (source, number) = (source_of(from), active.next_number);
         active.next_number += 1;
         active.count += 1;
@@ -100,7 +100,7 @@ impl Handshake<'_> {
 
 impl Drop for Handshake<'_> {
     fn drop(&mut self) {
-        let mut active = self.all.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.all.active.lock();
         active.remove(self.source, self.number);
     }
 }

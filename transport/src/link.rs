@@ -7,7 +7,7 @@
 //! which includes that queue: TCP needs several round trips to recover from a lost packet. A peer can delay
 //! its responses on purpose, so the sum is capped.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 
 /// The most that a slow link adds to a timeout.
@@ -61,7 +61,7 @@ impl State {
 
 impl Link {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records the duration of a TLS handshake. That is one round trip plus computation, so it is only an

@@ -4,7 +4,7 @@
 
 use crate::client::{CallError, Client, Target};
 use crate::identity::Expect;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::codec::Versioned;
@@ -51,7 +51,7 @@ impl MetadNodes {
     }
 
     pub fn addresses(&self) -> MutexGuard<'_, MetadAddresses> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+        self.addresses.lock()
     }
 
     /// Returns how much longer than on a local network a request of `bytes` may take at the node that is

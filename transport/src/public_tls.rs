@@ -5,6 +5,7 @@ use crate::network::BoxStream;
 use crate::secret_file;
 use crate::tls::provider_with_ciphers_of;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -12,7 +13,7 @@ use std::fmt::{self, Display};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
 use ullage_model::text;
@@ -103,7 +104,7 @@ impl PublicTls {
     #[must_use]
     pub fn reload(&self) -> ReloadOutcome {
         let contents = read(&self.0.files);
-        let mut last_read = lock(&self.0.last_read);
+        let mut last_read = self.0.last_read.lock();
         let changed = contents != last_read.contents;
         if !changed && last_read.is_handled {
             return ReloadOutcome::Unchanged;
@@ -118,7 +119,7 @@ impl PublicTls {
         };
         match loaded {
             Ok(loaded) => {
-                *lock(&self.0.active) = loaded;
+                *self.0.active.lock() = loaded;
                 ReloadOutcome::Replaced
             }
             Err(_) if changed => ReloadOutcome::Unchanged,
@@ -129,18 +130,18 @@ impl PublicTls {
     /// Returns when the current certificate expires, in seconds since the Unix epoch.
     #[must_use]
     pub fn expires(&self) -> i64 {
-        lock(&self.0.active).expires
+        self.0.active.lock().expires
     }
 
     #[must_use]
     pub fn has_expired(&self) -> bool {
-        lock(&self.0.active).has_expired()
+        self.0.active.lock().has_expired()
     }
 
     /// Performs the handshake with a client. Returns the stream and its TLS version (`1.2` or `1.3`). The
     /// caller must apply a timeout.
     pub fn accept(&self, stream: BoxStream) -> BoxFuture<'static, io::Result<(BoxStream, &'static str)>> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&lock(&self.0.active).config));
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.0.active.lock().config));
         Box::pin(async move {
             let stream = acceptor.accept(stream).await?;
             let is_older = stream.get_ref().1.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_2);
@@ -174,10 +175,6 @@ impl ActiveCertificate {
         }
         Ok(self)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn file_error(file: &Path, reason: &dyn Display) -> String {

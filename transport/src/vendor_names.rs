@@ -7,8 +7,9 @@
 //! which the binary calls because it serves one cluster. Tests and the simulator run many clusters in one
 //! process and log bare ids.
 
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
-use std::sync::{OnceLock, PoisonError, RwLock};
+use std::sync::OnceLock;
 use ullage_model::ids::VendorId;
 
 const ID_PREFIX: &str = "vendor-";
@@ -26,7 +27,7 @@ pub fn enable() {
 pub fn record(vendor: VendorId, name: &str) {
     let is_new = |names: &VendorNames| names.0.get(&vendor).is_none_or(|known| known != name);
     if let (Some(table), Some(true)) = (FOR_LOG.get(), with_recorded(is_new)) {
-        let mut names = table.write().unwrap_or_else(PoisonError::into_inner);
+        let mut names = table.write();
         names.0.insert(vendor, name.to_owned());
     }
 }
@@ -34,7 +35,7 @@ pub fn record(vendor: VendorId, name: &str) {
 /// Calls `read` with the recorded names. Returns `None` before [`enable`].
 pub fn with_recorded<T>(read: impl FnOnce(&VendorNames) -> T) -> Option<T> {
     let table = FOR_LOG.get()?;
-    Some(read(&table.read().unwrap_or_else(PoisonError::into_inner)))
+    Some(read(&table.read()))
 }
 
 /// The names of one cluster's vendors.

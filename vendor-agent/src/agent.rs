@@ -18,7 +18,6 @@ use crate::storage::devices::DeviceToStart;
 use crate::storage::listing::LocalCopy;
 use crate::storage::local_fat::LocalFat;
 use crate::storage::{Storage, opening};
-use crate::sync::lock;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
@@ -305,7 +304,7 @@ impl Agent {
     /// Returns the paths of the devices, ordered by ID.
     #[must_use]
     pub fn device_paths(&self) -> Vec<(DeviceId, PathBuf)> {
-        lock(&self.storage.data_dir).device_paths()
+        self.storage.data_dir.lock().device_paths()
     }
 
     /// Triggers a heartbeat immediately.

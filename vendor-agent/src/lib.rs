@@ -22,7 +22,6 @@ pub mod owner;
 mod run;
 mod show;
 pub mod storage;
-mod sync;
 mod workers;
 
 pub use agent::Agent;

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use ullage_gateway::cluster::metad_client::MetadClient as _;
 use ullage_gateway::cluster::network::NetworkMetad;
@@ -80,7 +81,7 @@ struct Session {
 
 impl Session {
     fn finish(&self, sequence: u64) {
-        let mut finished = self.finished.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut finished = self.finished.lock();
         finished.1.insert(sequence);
         let mut below = finished.0;
         while finished.1.remove(&below) {
@@ -90,7 +91,7 @@ impl Session {
     }
 
     fn finished_below(&self) -> u64 {
-        self.finished.lock().unwrap_or_else(PoisonError::into_inner).0
+        self.finished.lock().0
     }
 }
 
@@ -234,12 +235,12 @@ impl Metad {
 
     /// Returns the longest time without any commit since the previous call.
     pub fn take_longest_pause(&self) -> Duration {
-        std::mem::take(&mut self.pauses.lock().unwrap_or_else(PoisonError::into_inner).1)
+        std::mem::take(&mut self.pauses.lock().1)
     }
 
     /// Starts to measure pauses, so that the time before a load does not count as one.
     pub fn reset_pauses(&self) {
-        *self.pauses.lock().unwrap_or_else(PoisonError::into_inner) = (None, Duration::ZERO);
+        *self.pauses.lock() = (None, Duration::ZERO);
     }
 
     /// Leases `bytes` on each vendor to the session of `client`, for as long as a lease can last.
@@ -361,7 +362,7 @@ impl Metad {
         session.finish(sequence);
         let reply = reply.context("cannot submit a command")?;
         session.observed.fetch_max(reply.index, Ordering::Relaxed);
-        let (last, longest) = &mut *self.pauses.lock().unwrap_or_else(PoisonError::into_inner);
+        let (last, longest) = &mut *self.pauses.lock();
         let now = Instant::now();
         *longest = last
             .replace(now)

@@ -11,8 +11,9 @@ use crate::api::limits::{
 };
 use crate::error::Error;
 use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::sync::oneshot;
 use ullage_model::ids::AccountId;
 
@@ -138,7 +139,7 @@ impl State {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
+    state.lock()
 }
 
 #[cfg(test)]

@@ -16,9 +16,10 @@ mod tests;
 
 use crate::cluster::paths::Direction;
 use crate::environment::Clock;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -143,7 +144,7 @@ impl Flows {
     /// Whether transfers wait for the link of any vendor.
     #[must_use]
     pub fn has_backlog(&self, direction: Direction) -> bool {
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         let index = usize::from(direction == Direction::Read);
         links.values().any(|both| both[index].state().queued > 0)
     }
@@ -207,13 +208,13 @@ impl Flows {
 
     /// Forgets the vendors for which `should_keep` returns false. Their permits stay valid.
     pub fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.write();
         links.retain(|vendor, _| should_keep(*vendor));
     }
 
     fn link(&self, vendor: VendorId, direction: Direction) -> Arc<Link> {
         let index = usize::from(direction == Direction::Read);
-        let links = self.links.read().unwrap_or_else(PoisonError::into_inner);
+        let links = self.links.read();
         if let Some(both) = links.get(&vendor) {
             return Arc::clone(&both[index]);
         }
@@ -227,7 +228,7 @@ impl Flows {
                 }),
             })
         };
-        let mut links = self.links.write().unwrap_or_else(PoisonError::into_inner);
+        let mut links = self.links.write();
         Arc::clone(
             &links
                 .entry(vendor)
@@ -356,7 +357,7 @@ struct Link {
 
 impl Link {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn load(&self) -> Load {

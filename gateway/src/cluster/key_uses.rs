@@ -7,8 +7,8 @@
 use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::limits::{KEY_USE_REPORT_INTERVAL, KEY_USE_RESOLUTION, KEY_USE_SHUTDOWN_TIMEOUT};
+use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
-use std::sync::{PoisonError, RwLock, RwLockWriteGuard};
 use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
@@ -42,7 +42,7 @@ pub struct KeyUses(RwLock<State>);
 impl KeyUses {
     /// Records that `user` signed a request for `service` with `access_key`.
     pub fn record(&self, access_key: &str, user: UserId, time: WallTime, service: &str, region: &str) {
-        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.read();
         let known = state.by_key.get(access_key);
         if known.is_some_and(|entry| entry.used.user == user && entry.is_recent(time)) {
             return;
@@ -112,13 +112,13 @@ impl KeyUses {
     }
 
     fn unreported(&self) -> Vec<(String, KeyUseRow)> {
-        let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let state = self.0.read();
         let new = state.by_key.iter().filter(|(_, entry)| !entry.reported);
         new.map(|(key, entry)| (key.clone(), entry.used.clone()))
             .collect()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 }

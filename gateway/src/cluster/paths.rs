@@ -22,9 +22,9 @@ pub use ranking::{AvoidReason, PathView, Ranking};
 
 use crate::limits::{HEDGE_DELAY_DEFAULT, HEDGE_DELAY_RANGE, TRANSFER_STALL_TIMEOUT};
 use averages::{Averages, Mean, to_f64};
+use parking_lot::Mutex;
 use score::PeerBaseline;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
@@ -219,7 +219,7 @@ impl PathTable {
 
     /// Replaces the traffic states with those in the reports of the vendors that have traffic limits.
     pub fn update_traffic(&self, reports: &[(VendorId, TrafficReport)]) {
-        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.paths.lock();
         paths
             .values_mut()
             .for_each(|path| path.traffic = TrafficState::Normal);
@@ -245,7 +245,7 @@ impl PathTable {
     /// When a transfer between this gateway and the vendor last succeeded.
     #[must_use]
     pub fn last_direct_transfer(&self, vendor: VendorId) -> Option<Duration> {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         paths.get(&vendor)?.last_direct_transfer
     }
 
@@ -351,7 +351,7 @@ impl PathTable {
     /// Whether any of `vendors` should get its chunks directly instead of through a chain.
     #[must_use]
     pub fn has_relay_trouble(&self, vendors: &[VendorId], now: Duration) -> bool {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         vendors.iter().any(|vendor| {
             paths
                 .get(vendor)
@@ -379,18 +379,18 @@ impl PathTable {
 
     /// Forgets the vendors for which `should_keep` returns false, unless they have transfers in flight.
     pub fn retain_vendors(&self, should_keep: impl Fn(VendorId) -> bool) {
-        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.paths.lock();
         paths.retain(|vendor, path| path.in_flight > 0 || should_keep(*vendor));
     }
 
     /// Returns the 95th percentile of recent transfer times, if there are at least `samples` of them.
     fn p95(&self, vendor: VendorId, direction: Direction, samples: usize) -> Option<Duration> {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         paths.get(&vendor)?.direction(direction).recent.p95(samples)
     }
 
     fn with(&self, vendor: VendorId, change: impl FnOnce(&mut Path)) {
-        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.paths.lock();
         change(paths.entry(vendor).or_default());
     }
 }

@@ -8,9 +8,10 @@
 //! apart from a lock.
 
 use crate::limits::READ_REGISTRATION_TTL;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The reads in progress in one session.
@@ -44,7 +45,7 @@ impl Readers {
     /// Registers a read. Must be called before the metadata service is queried for the location of the bytes.
     #[must_use]
     pub fn register(self: &Arc<Self>, now: Duration) -> Reader {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let key = (self.latest.load(Ordering::Acquire), state.next);
         state.next += 1;
         state.active.insert(key, now);
@@ -59,7 +60,7 @@ impl Readers {
     /// was applied is still in progress. Reads whose registration has expired are dropped and do not count.
     #[must_use]
     pub fn observed_index(&self, now: Duration) -> u64 {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state
             .active
             .retain(|_, began| now.saturating_sub(*began) < READ_REGISTRATION_TTL);
@@ -81,7 +82,7 @@ impl Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        let mut state = self.readers.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.readers.state.lock();
         state.active.remove(&self.key);
     }
 }

@@ -6,8 +6,9 @@
 //! while it is full. This module is pure apart from a lock.
 
 use crate::limits::SEQUENCES_UNREPORTED;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::Notify;
 
 /// Assigns sequence numbers to the commands of one session.
@@ -103,8 +104,8 @@ impl Sequences {
         (Some(number), unacknowledged)
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> parking_lot::MutexGuard<'_, State> {
+        self.state.lock()
     }
 }
 

@@ -37,9 +37,10 @@ use crate::limits::{
     RESOLVE_TIMEOUT, SPACE_WAIT_TIMEOUT, SUBMIT_TIMEOUT,
 };
 use crate::metrics::Metrics;
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::cluster_time::ClusterTime;
@@ -241,11 +242,11 @@ impl Session {
     /// Returns the latest view of the cluster.
     #[must_use]
     pub fn view(&self) -> Arc<ClusterView> {
-        Arc::clone(&self.view.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.view.read())
     }
 
     pub fn set_view(&self, view: ClusterView) {
-        *self.view.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(view);
+        *self.view.write() = Arc::new(view);
     }
 
     /// Returns the local time and the extrapolated cluster time.
@@ -410,7 +411,7 @@ impl Session {
 
     /// Queues a building blob to be abandoned. The keeper submits the command.
     pub fn abandon(&self, blob: BlobId) {
-        let mut deferred = self.deferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = self.deferred.lock();
         if deferred.blobs.len() < LEFTOVERS_MAX {
             deferred.blobs.insert(blob);
         } else {
@@ -423,7 +424,7 @@ impl Session {
 
     /// Queues a damaged or missing (`lost`) copy for the keeper to report.
     pub fn report_damaged(&self, vendor: VendorId, copy: DamagedCopy) {
-        let mut deferred = self.deferred.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut deferred = self.deferred.lock();
         if deferred.damaged.len() < LEFTOVERS_MAX {
             deferred.damaged.insert((vendor, copy.copy), copy);
         }
@@ -433,7 +434,7 @@ impl Session {
 
     #[must_use]
     pub fn take_deferred_work(&self) -> DeferredWork {
-        std::mem::take(&mut *self.deferred.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.deferred.lock())
     }
 
     /// Returns all lease pools, with the general pool first.

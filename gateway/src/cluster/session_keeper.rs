@@ -25,8 +25,9 @@ use crate::limits::{
     METAD_ALLOCATE_TIMEOUT, METAD_RETRY_DELAY, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
     SESSION_RENEW_INTERVAL, VIEW_REFRESH_INTERVAL_MIN,
 };
+use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::command::SessionCommand;
@@ -94,7 +95,7 @@ impl SessionKeeper {
     /// Returns the current session, which may have ended.
     #[must_use]
     pub fn session(&self) -> Arc<Session> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 
     /// Returns the current session, or opens a new one if it has ended. A session that has not been renewed
@@ -171,7 +172,7 @@ impl SessionKeeper {
     /// # Errors
     /// The error of a failed attempt that began after `called_at`.
     fn check_failure_since(&self, called_at: Duration) -> Result<(), Error> {
-        let last_failure = self.last_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let last_failure = self.last_failure.lock();
         match &*last_failure {
             Some((began, error)) if *began > called_at => Err(error.clone()),
             _ => Ok(()),
@@ -180,7 +181,7 @@ impl SessionKeeper {
 
     /// Records that the attempt that began at `began` failed with `error`.
     fn record_failure(&self, began: Duration, error: Error) -> Error {
-        let mut last_failure = self.last_failure.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_failure = self.last_failure.lock();
         *last_failure = Some((began, error.clone()));
         error
     }
@@ -253,7 +254,7 @@ impl SessionKeeper {
         self.check_failure_since(called_at)?;
         let opened = open_session(&self.context, &self.gateway, &self.wake_renewal).await;
         let session = opened.map_err(|error| self.record_failure(now, error))?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = session;
+        *self.current.write() = session;
         Ok(())
     }
 
@@ -293,7 +294,7 @@ impl SessionKeeper {
     /// follow each other quickly.
     fn orphaned(&self, unknown_leases: Vec<LeaseId>) -> Vec<LeaseId> {
         let now = self.context.clock.monotonic();
-        let mut first_listed = self.unknown_leases.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut first_listed = self.unknown_leases.lock();
         let since = |lease: LeaseId| (lease, first_listed.get(&lease).copied().unwrap_or(now));
         let listed: BTreeMap<LeaseId, Duration> = unknown_leases.into_iter().map(since).collect();
         let (orphaned, remaining) = listed

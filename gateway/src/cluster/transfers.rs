@@ -5,8 +5,8 @@
 use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::limits::{TRANSFER_REPORT_INTERVAL, TRANSFER_REPORT_SHUTDOWN_TIMEOUT};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::ledger::{LEDGER_LEVEL, Transfers};
@@ -123,7 +123,7 @@ impl TransferCounters {
     }
 
     fn lock(&self) -> MutexGuard<'_, UnreportedTransfers> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,8 +6,9 @@
 
 use crate::data::engine::Engine;
 use futures::StreamExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::ids::VendorId;
@@ -36,7 +37,7 @@ struct Failures {
 type Results = BTreeMap<VendorId, (String, Option<Failures>)>;
 
 fn lock(results: &Mutex<Results>) -> MutexGuard<'_, Results> {
-    results.lock().unwrap_or_else(PoisonError::into_inner)
+    results.lock()
 }
 
 /// Runs the checks and reports until the future is dropped.

@@ -17,10 +17,11 @@ use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
 use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_CACHE_TTL};
+use parking_lot::RwLock;
 use std::any::Any;
 use std::collections::HashMap;
 use std::ops::Deref;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tracing::error;
 use ullage_model::ids::AccountId;
@@ -242,13 +243,13 @@ impl<T> Default for Cache<T> {
 
 impl<T> Cache<T> {
     fn get(&self, name: &str, now: Duration) -> Option<Arc<T>> {
-        let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.read();
         let cached = entries.by_name.get(name)?;
         (now.saturating_sub(cached.at) < SETTINGS_CACHE_TTL).then(|| Arc::clone(&cached.entry))
     }
 
     fn start_lookup(&self, at: Duration) -> LookupStart {
-        let entries = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.0.read();
         LookupStart {
             at,
             invalidations: entries.invalidations,
@@ -257,7 +258,7 @@ impl<T> Cache<T> {
 
     fn put(&self, name: &str, start_lookup: LookupStart, entry: T, document_bytes: usize) -> Arc<T> {
         let (entry, at) = (Arc::new(entry), start_lookup.at);
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.write();
         let is_newer = entries.by_name.get(name).is_some_and(|cached| cached.at > at);
         if start_lookup.invalidations != entries.invalidations || is_newer {
             return entry;
@@ -280,20 +281,20 @@ impl<T> Cache<T> {
 
     /// Removes an entry that a lookup did not find. This does not invalidate lookups in flight.
     fn remove(&self, name: &str) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.write();
         entries.remove(name);
     }
 
     /// Invalidates the entry for `name`, and all lookups in flight.
     fn invalidate_name(&self, name: &str) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.write();
         entries.invalidations += 1;
         entries.remove(name);
     }
 
     /// Invalidates the matching entries, and all lookups in flight.
     fn invalidate(&self, is_affected: impl Fn(&T) -> bool) {
-        let mut entries = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.0.write();
         entries.invalidations += 1;
         entries.retain(|cached| !is_affected(&cached.entry));
     }
@@ -345,7 +346,7 @@ impl SettingsCache {
     /// used to authorize anything.
     #[must_use]
     pub fn bucket_last_seen(&self, name: &str) -> Option<Arc<Bucket>> {
-        let entries = self.buckets.0.read().unwrap_or_else(PoisonError::into_inner);
+        let entries = self.buckets.0.read();
         entries.by_name.get(name).map(|cached| Arc::clone(&cached.entry))
     }
 

@@ -81,7 +81,8 @@ use crate::limits::{DECODE_MEMORY, READ_MEMORY};
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 use ullage_model::command::SessionCommand;
@@ -121,7 +122,7 @@ struct Background(Mutex<Vec<JoinHandle<()>>>);
 
 impl Drop for Background {
     fn drop(&mut self) {
-        for task in self.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for task in self.0.lock().drain(..) {
             task.abort();
         }
     }
@@ -187,8 +188,7 @@ impl Store {
     /// respond, this returns an error and the session expires later.
     pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let tasks =
-                std::mem::take(&mut *self.background.0.lock().unwrap_or_else(PoisonError::into_inner));
+            let tasks = std::mem::take(&mut *self.background.0.lock());
             for task in tasks {
                 task.abort();
             }

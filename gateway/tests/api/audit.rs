@@ -1,9 +1,9 @@
 //! Tests of the audit log: which changes are logged, and what each line contains.
 
 use super::Gateway;
+use parking_lot::Mutex;
 use serde_json::json;
 use std::fmt::{Debug, Write as _};
-use std::sync::{Mutex, PoisonError};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -37,7 +37,7 @@ impl Subscriber for AuditLogCollector {
     fn event(&self, event: &Event<'_>) {
         let mut line = Line(String::new());
         event.record(&mut line);
-        LINES.lock().unwrap_or_else(PoisonError::into_inner).push(line.0);
+        LINES.lock().push(line.0);
     }
 
     fn enter(&self, _: &Id) {}
@@ -46,7 +46,7 @@ impl Subscriber for AuditLogCollector {
 }
 
 fn has_line_with(fragments: &[&str]) -> bool {
-    let lines = LINES.lock().unwrap_or_else(PoisonError::into_inner);
+    let lines = LINES.lock();
     lines
         .iter()
         .any(|line| fragments.iter().all(|fragment| line.contains(fragment)))

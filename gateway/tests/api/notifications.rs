@@ -10,8 +10,9 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm};
@@ -47,7 +48,7 @@ impl Webhook {
             async move {
                 let (head, body) = request.into_parts();
                 let message: Value = serde_json::from_slice(&body.collect().await?.to_bytes()).unwrap();
-                let mut state = state.lock().unwrap();
+                let mut state = state.lock();
                 state.requests.push(format!(
                     "{} {}",
                     head.uri,
@@ -76,11 +77,11 @@ impl Webhook {
     }
 
     fn set_rejection(&self, rejection: Option<(&'static str, u16)>) {
-        self.state.lock().unwrap().rejection = rejection;
+        self.state.lock().rejection = rejection;
     }
 
     fn records(&self, key: &str) -> Vec<Value> {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         let records = state.accepted.iter().map(|it| it["Records"][0].clone());
         records.filter(|it| it["s3"]["object"]["key"] == key).collect()
     }
@@ -291,7 +292,7 @@ async fn every_change_and_nothing_else_is_reported_once_and_in_order() {
     ] {
         assert_eq!(records[1].pointer(field), Some(&expected), "{field}");
     }
-    let state = hook.state.lock().unwrap();
+    let state = hook.state.lock();
     assert!(
         state
             .accepted
@@ -383,7 +384,6 @@ async fn rejected_event_blocks_only_its_key_and_unresponsive_target_only_itself(
     assert!(
         hook.state
             .lock()
-            .unwrap()
             .requests
             .iter()
             .all(|it| it == "/events Bearer sesame")

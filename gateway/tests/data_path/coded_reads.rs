@@ -8,8 +8,9 @@ use crate::support::random::Random;
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_gateway::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
@@ -72,8 +73,8 @@ impl AgentClient for TroubledClient {
         request: ReadRequest,
     ) -> BoxFuture<'static, Result<StoredStream, ChunkRejection>> {
         let frames = u64::from(request.frames);
-        self.requests.lock().unwrap().push((to, frames));
-        if self.lost.lock().unwrap().contains(&request.copy) {
+        self.requests.lock().push((to, frames));
+        if self.lost.lock().contains(&request.copy) {
             return std::future::ready(Err(ChunkRejection::NotFound(request.copy))).boxed();
         }
         let honest = self.inner.read(to, request);
@@ -231,7 +232,7 @@ impl Reader {
         let read = read.unwrap_or_else(|error| panic!("{case}: {error}")).unwrap();
         let end = first.saturating_add(bytes).min(self.body.len() as u64);
         assert!(read == self.body.slice(first as usize..end as usize), "{case}");
-        std::mem::take(&mut self.client.requests.lock().unwrap())
+        std::mem::take(&mut self.client.requests.lock())
     }
 }
 
@@ -415,7 +416,7 @@ async fn read_continues_when_its_chunk_is_converted_to_another_layout() {
         let new = coded.row().await;
         let second_shard = new.copies.iter().filter(|copy| copy.shard() == Some(1));
         lost.extend(second_shard.map(|copy| new.copy_id(copy)));
-        *reader.client.lost.lock().unwrap() = lost;
+        *reader.client.lost.lock() = lost;
 
         let mut read = Vec::new();
         while let Some(bytes) = stream.next().await.unwrap() {

@@ -6,8 +6,9 @@ use crate::support::metad::Metad;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex as Link, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -81,7 +82,7 @@ struct WireState {
 
 impl Wire {
     fn state(&self) -> MutexGuard<'_, WireState> {
-        self.state.lock().unwrap()
+        self.state.lock()
     }
 
     fn link(&self) -> NetworkLink {

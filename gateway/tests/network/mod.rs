@@ -241,13 +241,13 @@ async fn skips_dead_and_hung_metadata_nodes_and_stays_with_the_responsive_one() 
         "{:?}",
         started.elapsed()
     );
-    let calls_before = hung.calls.lock().unwrap().len();
+    let calls_before = hung.calls.lock().len();
     let body = gateway.body(2 * CHUNK);
     for round in 0..5 {
         gateway.put(&format!("key-{round}"), &body).await.unwrap();
     }
     assert_eq!(
-        hung.calls.lock().unwrap().len(),
+        hung.calls.lock().len(),
         calls_before,
         "the hung node must not be called again"
     );
@@ -261,7 +261,7 @@ async fn skips_dead_and_hung_metadata_nodes_and_stays_with_the_responsive_one() 
 async fn follows_redirect_from_follower_to_leader() {
     let cluster = Cluster::start(3, 2).await;
     let leader = cluster.nodes[1].0.address.clone();
-    *cluster.nodes[0].1.redirect_to.lock().unwrap() = Some(leader);
+    *cluster.nodes[0].1.redirect_to.lock() = Some(leader);
     let gateway = cluster.gateway(&cluster.addresses()[..1]).await;
     gateway.put("key", &gateway.body(10)).await.unwrap();
     assert!(cluster.nodes[1].1.call_count(routes::SUBMIT_MANY) > 0);
@@ -271,7 +271,7 @@ async fn follows_redirect_from_follower_to_leader() {
 async fn switches_to_the_leader_immediately_after_a_forwarded_submit() {
     let cluster = Cluster::start(3, 2).await;
     let leader = cluster.nodes[1].0.address.clone();
-    *cluster.nodes[0].1.forwarded_to.lock().unwrap() = Some(leader);
+    *cluster.nodes[0].1.forwarded_to.lock() = Some(leader);
     let gateway = cluster.gateway(&cluster.addresses()[..1]).await;
     for round in 0..5 {
         gateway
@@ -313,7 +313,7 @@ async fn submit_with_lost_response_is_resolved_at_any_node_and_never_repeated() 
     let mut submits: Vec<_> = cluster
         .nodes
         .iter()
-        .flat_map(|(_, node)| node.submits.lock().unwrap().clone())
+        .flat_map(|(_, node)| node.submits.lock().clone())
         .collect();
     let all = submits.len();
     submits.sort_unstable();

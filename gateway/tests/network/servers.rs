@@ -5,9 +5,10 @@ use crate::support::agents::{Agents, MockAgentClient};
 use crate::support::metad::Metad;
 use futures::{StreamExt as _, stream};
 use http::StatusCode;
+use parking_lot::Mutex;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use ullage_gateway::cluster::agent_client::{AgentClient as _, ChunkStream};
@@ -94,20 +95,15 @@ pub struct NodeControl {
 
 impl NodeControl {
     pub fn call_count(&self, path: &str) -> usize {
-        self.calls
-            .lock()
-            .unwrap()
-            .iter()
-            .filter(|it| **it == path)
-            .count()
+        self.calls.lock().iter().filter(|it| **it == path).count()
     }
 
     async fn arrive(&self, path: &'static str) -> Result<(), MetadError> {
-        self.calls.lock().unwrap().push(path);
+        self.calls.lock().push(path);
         while self.hangs.load(Ordering::SeqCst) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        match self.redirect_to.lock().unwrap().clone() {
+        match self.redirect_to.lock().clone() {
             Some(leader) => Err(MetadError::NotLeader { leader: Some(leader) }),
             None => Ok(()),
         }
@@ -202,7 +198,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<NodeControl>, request: StreamReques
         else {
             panic!("expected a session command");
         };
-        node.submits.lock().unwrap().push((session.0, sequence));
+        node.submits.lock().push((session.0, sequence));
         let request = SubmitRequest {
             session,
             sequence,
@@ -223,7 +219,7 @@ async fn submit(metad: Arc<Metad>, node: Arc<NodeControl>, request: StreamReques
     }
     let reply = SubmitManyReply {
         responses,
-        leader: node.forwarded_to.lock().unwrap().clone(),
+        leader: node.forwarded_to.lock().clone(),
     };
     api::unary_response(Ok::<_, MetadError>(reply), codec::FORMAT_LEVEL)
 }

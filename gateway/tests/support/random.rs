@@ -1,6 +1,6 @@
 //! A seeded random number generator for the tests. The gateway also uses it for keys and random choices.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 use ullage_gateway::environment::Randomness;
 
 /// SplitMix64 (Steele, Lea, Flood 2014). It is short and gives the same results on every platform.
@@ -13,7 +13,7 @@ impl Random {
     }
 
     pub fn next(&self) -> u64 {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = *state;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

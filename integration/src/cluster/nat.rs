@@ -5,8 +5,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::network::run;
 
@@ -49,7 +50,7 @@ impl Nat {
     /// Returns the address from which the host's connections appear to come.
     #[must_use]
     pub fn public_address(&self) -> Ipv4Addr {
-        *self.public.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.public.lock()
     }
 
     /// Moves the router to an address from [`super::Cluster::unused_address`]. Open connections go silent: neither end is
@@ -58,7 +59,7 @@ impl Nat {
     /// # Errors
     /// If `ip` or `nft` fails.
     pub fn change_public_address(&self, new: Ipv4Addr) -> anyhow::Result<()> {
-        let mut public = self.public.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut public = self.public.lock();
         // In this order, because an interface that loses its last address also loses its routes.
         self.address("add", new)?;
         self.address("del", *public)?;

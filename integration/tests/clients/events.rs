@@ -7,9 +7,10 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use serde_json::Value;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::net::TcpListener;
 use ullage_integration::admin_json::Admin;
@@ -72,7 +73,7 @@ impl Webhook {
             .map(usize::try_from)
             .transpose()?;
         let is_accepted = size <= Some(self.max_accepted_size.load(Ordering::Relaxed));
-        let mut sizes = self.sizes.lock().expect("the mutex is not poisoned");
+        let mut sizes = self.sizes.lock();
         sizes.extend(size.filter(|_| is_accepted));
         sizes.dedup();
         Ok(http::Response::builder()
@@ -84,7 +85,7 @@ impl Webhook {
     async fn accept_up_to(&self, last: usize) -> anyhow::Result<()> {
         self.max_accepted_size.store(last, Ordering::Relaxed);
         settle::until(TIMEOUT, async || {
-            let sizes = self.sizes.lock().expect("the mutex is not poisoned");
+            let sizes = self.sizes.lock();
             ensure!(
                 sizes.iter().copied().eq(1..=last),
                 "received events for sizes {sizes:?}"

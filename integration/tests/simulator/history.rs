@@ -2,9 +2,10 @@
 //! is total: anything that follows a response also follows every event before that response.
 
 use crate::linearizability::{self, Action, Operation, Value, Violation};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The shared history. Clones refer to the same data, which survives client crashes.
 #[derive(Clone, Debug, Default)]
@@ -183,7 +184,7 @@ impl History {
     }
 
     fn record(&self) -> MutexGuard<'_, Record> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -6,11 +6,12 @@ use crate::network::SimulatedNetwork;
 use crate::plan::{Defect, Host, Plan, sub_generator};
 use crate::raft::{PORT, cluster_ca, disk_of, metad_addresses};
 use crate::time::{HostClock, wall_clock};
+use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::RngCore;
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
 use ullage_metad::Error;
@@ -62,21 +63,18 @@ impl MetadHost {
 
     /// Returns the voters that the node has last listed, in a run with storage faults.
     pub fn voters(&self) -> Vec<u64> {
-        self.voters.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.voters.lock().clone()
     }
 
     /// Returns the node if it is running.
     pub fn metad(&self) -> Option<Arc<Metad>> {
-        self.running
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .upgrade()
+        self.running.lock().upgrade()
     }
 }
 
 /// Increments a host's start counter and returns the new value.
 pub fn count_start(starts: &Mutex<u64>) -> u64 {
-    let mut starts = starts.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut starts = starts.lock();
     *starts += 1;
     *starts
 }
@@ -128,7 +126,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
         registry: Registry::new(),
     };
     let node = Node::start_with_ca(file, cas, environment).await?;
-    *host.running.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(node.metad());
+    *host.running.lock() = Arc::downgrade(node.metad());
     loop {
         sleep(POLL_INTERVAL).await;
         if let Some(reason) = node.metad().failure() {
@@ -139,8 +137,7 @@ async fn run_replica(host: &MetadHost, file: &MetadFile, cas: ClusterCas) -> Res
             && let Ok(reply) = node.metad().members(MembersRequest::List).await
         {
             let voters = reply.members.iter().filter(|member| member.voter);
-            *host.voters.lock().unwrap_or_else(PoisonError::into_inner) =
-                voters.map(|member| member.node).collect();
+            *host.voters.lock() = voters.map(|member| member.node).collect();
         }
         if host.plan.defect == Some(Defect::ErasesUnlistedCopies)
             && let Err(error) = node

@@ -1,9 +1,9 @@
 //! Detects failures that no caller sees: panics in tasks, which the runtime swallows, and log lines at level
 //! ERROR. Also computes a digest of all service and network events.
 
+use parking_lot::Mutex;
 use std::cell::RefCell;
 use std::fmt::Write;
-use std::sync::Mutex;
 use std::time::Duration;
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
@@ -15,16 +15,14 @@ static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 pub fn record_panics() {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if let Ok(mut panics) = PANICS.lock() {
-            panics.push(panic.to_string());
-        }
+        PANICS.lock().push(panic.to_string());
         previous_hook(panic);
     }));
 }
 
 /// Returns the panics recorded so far.
 pub fn panics() -> Vec<String> {
-    PANICS.lock().map(|panics| panics.clone()).unwrap_or_default()
+    PANICS.lock().clone()
 }
 
 /// The data that the subscriber has collected.

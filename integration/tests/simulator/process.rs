@@ -3,9 +3,9 @@
 //! others.
 
 use crate::plan::Shape;
+use parking_lot::Mutex;
 use std::io::Read;
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 /// The environment variable that selects a single seed.
@@ -151,14 +151,11 @@ pub fn run_all(shape: Shape, seeds: &[u64], replayed: usize) -> Option<SeedResul
                     };
                     if !result.passed {
                         stop.store(true, Ordering::Relaxed);
-                        failed
-                            .lock()
-                            .expect("the mutex is not poisoned")
-                            .get_or_insert(result);
+                        failed.lock().get_or_insert(result);
                     }
                 }
             });
         }
     });
-    failed.into_inner().expect("the mutex is not poisoned")
+    failed.into_inner()
 }

@@ -10,11 +10,12 @@ use crate::progress::{Milestone, Phase, Progress};
 use crate::register::{Registers, Write, all_rows, value_at};
 use crate::time::wall_clock;
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::rngs::StdRng;
 use rand::{Rng, RngCore};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use turmoil::Sim;
 use ullage_metad::Error;
@@ -105,10 +106,7 @@ impl RaftScenario {
     }
 
     fn groups(&self) -> Vec<Option<Arc<Group>>> {
-        let running = self.hosts[0]
-            .running
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let running = self.hosts[0].running.lock();
         running.iter().map(Weak::upgrade).collect()
     }
 }
@@ -185,7 +183,7 @@ impl RaftScenario {
 
 async fn run_member(host: MemberHost) -> anyhow::Result<()> {
     let start = {
-        let mut starts = host.starts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut starts = host.starts.lock();
         *starts += 1;
         *starts
     };
@@ -217,7 +215,7 @@ async fn run_member(host: MemberHost) -> anyhow::Result<()> {
         seed: Some(random.next_u64()),
     };
     let group = Arc::new(Group::start(&config, parts).await?);
-    host.running.lock().unwrap_or_else(PoisonError::into_inner)[host.number] = Arc::downgrade(&group);
+    host.running.lock()[host.number] = Arc::downgrade(&group);
     let listener = network.listen(&format!("0.0.0.0:{PORT}")).await?;
     let api = peer_api(Api::new(Arc::clone(&group)), Arc::clone);
     tokio::spawn(serve(

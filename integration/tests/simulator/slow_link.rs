@@ -7,9 +7,10 @@
 //! home router.
 
 use crate::plan::SlowLink;
+use parking_lot::Mutex;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -82,11 +83,7 @@ impl Pacer {
     fn reserve(&mut self, bytes: usize) {
         let (now, bytes) = (Instant::now(), bytes.next_multiple_of(UNIT_BYTES));
         let time = Duration::from_nanos(bytes as u64 * 8 * 1_000_000_000 / self.direction.bits_per_s);
-        let mut idle_at = self
-            .direction
-            .idle_at
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut idle_at = self.direction.idle_at.lock();
         *idle_at = now.max(*idle_at) + time;
         if *idle_at >= now + MIN_WAIT {
             self.wait = Some(Box::pin(sleep_until(*idle_at)));

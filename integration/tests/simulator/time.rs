@@ -1,9 +1,10 @@
 //! The clocks and randomness that the simulation provides to the services. Time comes from the simulated
 //! host, and random bytes are derived from the seed.
 
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use ullage_model::cluster_time::WallTime;
 use ullage_transport::credentials::WallClock;
@@ -90,9 +91,6 @@ impl SeededRandomness {
 
 impl ullage_gateway::environment::Randomness for SeededRandomness {
     fn fill(&self, bytes: &mut [u8]) {
-        self.0
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .fill_bytes(bytes);
+        self.0.lock().fill_bytes(bytes);
     }
 }

@@ -9,10 +9,11 @@ use crate::progress::Progress;
 use crate::raft::metad_addresses;
 use crate::time::{HostClock, wall_clock};
 use crate::watched_device::WatchedDevice;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::Registry;
 use rand::RngCore;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use ullage_model::ids::DeviceId;
@@ -84,11 +85,11 @@ impl VendorHost {
     }
 
     fn index(&self) -> MemoryIndex {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.index.lock().clone()
     }
 
     fn devices(&self) -> MutexGuard<'_, Vec<Arc<MemoryDevice>>> {
-        self.devices.lock().unwrap_or_else(PoisonError::into_inner)
+        self.devices.lock()
     }
 }
 
@@ -137,10 +138,7 @@ pub async fn run(host: VendorHost) -> anyhow::Result<()> {
         wall: wall_clock(),
         random: Arc::new(move || {
             let mut seed = [0; 32];
-            random
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .fill_bytes(&mut seed);
+            random.lock().fill_bytes(&mut seed);
             seed
         }),
         registry: Registry::new(),

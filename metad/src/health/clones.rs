@@ -1,7 +1,6 @@
 //! Findings about vendors and gateways that were started from a copy of another's data directory.
 
 use super::Inputs;
-use crate::leader::health::lock;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::fat::query;
@@ -20,7 +19,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 
 fn vendors(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
     let now = inputs.metad.clock().now();
-    let mut rejected = lock(&inputs.leadership.health.rejected_clones);
+    let mut rejected = inputs.leadership.health.rejected_clones.lock();
     rejected.retain(|_, (at, _)| now < *at + REJECTION_REPORTED_FOR);
     for (row, _) in inputs.vendors {
         if let Some((_, address)) = rejected.get(&row.vendor) {
@@ -47,7 +46,7 @@ fn gateways(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Resu
         row.state == SessionState::Live && row.instance != MOVER_INSTANCE && row.instance >> 32 != 0
     });
     sessions.sort_by_key(|row| (row.instance >> 32, row.session));
-    let mut superseded = lock(&inputs.leadership.health.superseded_sessions);
+    let mut superseded = inputs.leadership.health.superseded_sessions.lock();
     let known: BTreeMap<_, _> = std::mem::take(&mut *superseded);
     let pairs = sessions.iter().zip(sessions.iter().skip(1));
     for (older, newer) in pairs.filter(|(older, newer)| older.instance >> 32 == newer.instance >> 32) {

@@ -1,7 +1,6 @@
 //! Findings about vendors that cannot join, and about those that are left over from a standalone store.
 
 use super::Inputs;
-use crate::leader::health::lock;
 use tokio::time::Instant;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
@@ -9,7 +8,12 @@ use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::Read;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) {
-    let contested = lock(&inputs.leadership.health.name_conflicts).persistent(Instant::now());
+    let contested = inputs
+        .leadership
+        .health
+        .name_conflicts
+        .lock()
+        .persistent(Instant::now());
     let mut left_over = Vec::new();
     let rows = inputs.vendors.iter().map(|(row, _)| row);
     for row in rows.filter(|row| row.state != VendorState::Revoked) {

@@ -2,13 +2,13 @@
 //! `metadata_no_quorum`, because there may be no leader to report it.
 
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::node::Metad;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use ullage_model::health::Code;
 
 struct FindingCollector {
@@ -44,7 +44,7 @@ impl Collector for FindingCollector {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
         };
-        let gauges = lock(&self.gauges);
+        let gauges = self.gauges.lock();
         gauges.reset();
         let gauge = |code: Code| gauges.with_label_values(&[code.name(), code.severity().name()]);
         if let Some(report) = metad

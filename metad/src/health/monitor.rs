@@ -7,7 +7,6 @@
 
 use super::classes;
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing;
 use crate::node::{DEFAULT_CLASS, Metad};
@@ -115,12 +114,12 @@ async fn step_scans(
     let step = offload(metad, leadership, move |metad, leadership| {
         let (state, health) = (metad.stale(), &leadership.health);
         let rows = state.snapshot();
-        let mut unreadable = lock(&health.unreadable).clone();
+        let mut unreadable = health.unreadable.lock().clone();
         let counts = unreadable.step(&rows, super::traffic::unavailable(leadership, &rows)?)?;
-        *lock(&health.unreadable) = unreadable;
-        let mut classes = lock(&health.classes).clone();
+        *health.unreadable.lock() = unreadable;
+        let mut classes = health.classes.lock().clone();
         let searches = classes.step(&rows, &wanted)?;
-        *lock(&health.classes) = classes;
+        *health.classes.lock() = classes;
         Ok(counts || searches)
     });
     step.await
@@ -144,7 +143,7 @@ fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<b
     let members = metad.group.members().members;
     let vendors = query::vendor_rows(rows)?;
     let mut online = vendors.iter().filter(|row| row.state == VendorState::Healthy);
-    Ok(lock(&state.full_disks).is_some()
+    Ok(state.full_disks.lock().is_some()
         && members
             .iter()
             .all(|member| !member.voter || member.silent_ms.is_some())

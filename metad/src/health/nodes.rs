@@ -9,7 +9,6 @@
 //! may therefore be lost, and only then does the node send a request to confirm it.
 
 use super::metadata::Nodes;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::member_routes::{DISK, FORWARD_CHANNEL};
 use crate::node::Metad;
@@ -105,7 +104,7 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
         .filter(|(member, is_full)| is_full.unwrap_or_else(|| state.is_disk_full(member.node)));
     let full: BTreeSet<u64> = full.map(|(member, _)| member.node).collect();
     let is_any_full = !full.is_empty();
-    *lock(&state.full_disks) = Some(full);
+    *state.full_disks.lock() = Some(full);
     // The leader's own disk is checked for each write, without the delay of a poll.
     let rejects_writes = !metad.space().is_low() && Nodes::read(metad, leadership).quorum_needs_full_disk();
     state
@@ -117,7 +116,7 @@ async fn poll_disks(metad: &Metad, leadership: &Leadership) -> Option<Member> {
     let best = candidates
         .map(|(member, _)| member)
         .max_by_key(|member| member.matched_index);
-    *lock(&state.successor) = best.as_ref().filter(|_| is_any_full).map(|member| member.node);
+    *state.successor.lock() = best.as_ref().filter(|_| is_any_full).map(|member| member.node);
     best
 }
 

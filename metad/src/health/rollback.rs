@@ -1,7 +1,6 @@
 //! Reports a rollback of the metadata, and the copies that vendors keep in case there was one.
 
 use super::Inputs;
-use crate::leader::health::lock;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
@@ -23,7 +22,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         ));
         return Ok(());
     }
-    let witnesses = lock(&inputs.leadership.witnesses).vendors.clone();
+    let witnesses = inputs.leadership.witnesses.lock().vendors.clone();
     let mut leftover_bytes = 0_u64;
     for (row, _) in inputs.vendors {
         let Some(witness) = witnesses

@@ -2,7 +2,6 @@
 
 use super::Inputs;
 use super::text::duration;
-use crate::leader::health::lock;
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionRow, SessionState, VendorState};
@@ -111,7 +110,10 @@ fn quarantined(inputs: &Inputs<'_, impl Read>) -> Option<Finding> {
         .filter(|(row, _)| row.state != VendorState::Revoked);
     // Copies from the current epoch have their own finding.
     let reports = admitted.filter_map(|(row, _)| {
-        let witness = lock(&inputs.leadership.witnesses)
+        let witness = inputs
+            .leadership
+            .witnesses
+            .lock()
             .vendors
             .get(&row.vendor)
             .copied();

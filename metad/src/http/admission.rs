@@ -8,7 +8,8 @@ use axum::middleware::Next;
 use axum::response::Response;
 use http::StatusCode;
 use http::header::CONTENT_LENGTH;
-use std::sync::{Arc, Mutex, PoisonError};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -100,7 +101,7 @@ impl Admission {
 
     /// Returns the token of an enrolment that used up an invitation, so that many vendors can join at once.
     pub(super) fn refund_enrolment(&self) {
-        let mut bucket = self.enrolments.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bucket = self.enrolments.lock();
         bucket.taken = bucket.taken.saturating_sub(1);
     }
 
@@ -110,7 +111,7 @@ impl Admission {
     }
 
     fn take_token(&self, bucket: &Mutex<EnrolmentBucket>, now: Duration) -> bool {
-        let take_token = bucket.lock().unwrap_or_else(PoisonError::into_inner).take(now);
+        let take_token = bucket.lock().take(now);
         if !take_token {
             self.metrics.not_admitted.inc();
         }

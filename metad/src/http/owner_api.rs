@@ -7,9 +7,10 @@ use super::gateway_api::{leader_route, without_redirect};
 use super::{State, route_of};
 use crate::node::Metad;
 use futures::future::FutureExt;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::Versioned;
 use ullage_model::ids::VendorId;
@@ -34,7 +35,7 @@ struct RateLimit(Mutex<BTreeMap<VendorId, Duration>>);
 
 impl RateLimit {
     fn allows(&self, vendor: VendorId, cost: Duration, now: Duration) -> bool {
-        let mut vendors = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut vendors = self.0.lock();
         let paid_off = vendors.entry(vendor).or_default();
         let after = now.max(*paid_off) + cost;
         let is_allowed = after <= now + BURST;

@@ -2,8 +2,8 @@
 //! [`ullage_protocol::address_check`]. A vendor has at most one check. After a leader change, its next poll
 //! starts the check again.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::address_check::{
@@ -54,7 +54,7 @@ pub(crate) struct AddressChecks(Mutex<Inner>);
 
 impl AddressChecks {
     fn without_expired(&self, now: Duration) -> MutexGuard<'_, Inner> {
-        let mut inner = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inner = self.0.lock();
         let Inner { checks, gateways } = &mut *inner;
         checks.retain(|_, check| now.saturating_sub(check.started) < CHECK_TTL);
         gateways.retain(|_, polled| now.saturating_sub(*polled) < GATEWAY_TTL);

@@ -8,8 +8,8 @@
 //! The `audits` background task chooses the copies, and commits the outcomes that are queued here. None of
 //! this state is replicated, so open audits are forgotten when the leader changes.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::AuditOutcome;
@@ -66,7 +66,7 @@ pub(crate) struct Audits(Mutex<Inner>);
 
 impl Audits {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Starts an audit, replacing any open audit of `vendor`.

@@ -1,9 +1,8 @@
 //! The CAs that each service has reported to this leader. A service without a report counts as not ready for a rotation, so a
 //! change of leader delays the retirement of a secret but never allows it too early.
 
-use super::health::lock;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
 use ullage_model::fat::query::{self, VendorWithSpace};
@@ -37,10 +36,10 @@ impl CaReports {
     /// The caller must have checked that a vendor is registered, which bounds the number of reports.
     pub(crate) fn record(&self, from: Identity, report: CaReport, now: Duration) {
         if let Identity::Vendor(vendor) = from {
-            lock(&self.vendors).insert(vendor, report);
+            self.vendors.lock().insert(vendor, report);
         } else {
             // The leader's own reports keep this running.
-            let mut holders = lock(&self.secret_holders);
+            let mut holders = self.secret_holders.lock();
             holders.retain(|_, (at, _)| now.saturating_sub(*at) < REPORT_TTL);
             holders.insert(from, (now, report));
         }
@@ -52,12 +51,12 @@ impl CaReports {
         } else {
             IDLE_INTERVAL_MS
         };
-        shortest.max(lock(&self.vendors).len() as u64 * INTERVAL_MS_PER_VENDOR)
+        shortest.max(self.vendors.lock().len() as u64 * INTERVAL_MS_PER_VENDOR)
     }
 
     /// Returns one of `cas` that a vendor uses.
     pub(crate) fn used_by_a_vendor(&self, cas: &[Fingerprint]) -> Option<Fingerprint> {
-        let vendors = lock(&self.vendors);
+        let vendors = self.vendors.lock();
         vendors
             .values()
             .flat_map(|report| &report.cas)
@@ -75,7 +74,7 @@ impl CaReports {
     ) -> Result<RotationStatus, StoreError> {
         let newest = row.next.unwrap_or(row.current);
         let holder = |kind, identity, name| {
-            let holders = lock(&self.secret_holders);
+            let holders = self.secret_holders.lock();
             let report = holders.get(&identity).map(|(_, report)| report);
             ServiceStatus {
                 kind,
@@ -97,7 +96,7 @@ impl CaReports {
                 ));
             }
         }
-        let reports = lock(&self.vendors);
+        let reports = self.vendors.lock();
         let admitted = vendors
             .iter()
             .filter(|(vendor, _)| vendor.state != VendorState::Revoked);

@@ -9,8 +9,8 @@
 //! shrinks only the vendor that sent it. Each vendor first gets the space that it has promised to leases and
 //! reservations, and the rest is divided fairly.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fair_share;
 use ullage_model::fat::rows::DeviceReport;
@@ -68,7 +68,7 @@ pub(crate) struct FreeSpace {
 
 impl FreeSpace {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Records a heartbeat and returns its devices with their effective capacity and free space. A vendor

@@ -4,15 +4,16 @@
 
 use super::audits::{Audits, FinishedAudit};
 use super::ca_reports::CaReports;
-use super::health::{HealthState, lock};
+use super::health::HealthState;
 use super::heartbeat_state::HeartbeatState;
 use super::moves::Moves;
 use super::pacing;
 use super::roster::Roster;
 use super::soft_state::SoftState;
 use super::witnesses::Witnesses;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::Command;
@@ -51,7 +52,7 @@ pub(crate) struct Leadership {
 impl Leadership {
     /// Returns a recent snapshot of all vendors if the cluster is large, and `None` if it is small.
     pub(crate) fn roster(&self) -> Option<Arc<Roster>> {
-        lock(&self.roster).clone()
+        self.roster.lock().clone()
     }
 
     /// Returns the number of vendors in the roster, or 0 in a small cluster.

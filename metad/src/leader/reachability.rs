@@ -13,8 +13,8 @@
 //! know why a vendor is stale or dead, so it keeps that state while the gateways report failures, until one
 //! of them has reached the vendor.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::fat::rows::VendorRow;
@@ -172,7 +172,7 @@ pub(crate) struct Reachability(Mutex<Inner>);
 
 impl Reachability {
     fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Records a heartbeat. After a gap of `gap`, earlier failures no longer count.

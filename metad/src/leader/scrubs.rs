@@ -1,8 +1,8 @@
 //! Scrub orders that vendors have not confirmed yet. A vendor saves an order before it confirms it, so the
 //! leader needs to remember one only for about one heartbeat.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_protocol::scrub::{DAMAGED_PER_ORDER, ScrubOrders, ScrubReport};
 
@@ -19,7 +19,7 @@ pub(crate) struct Scrubs(Mutex<BTreeMap<VendorId, Vendor>>);
 
 impl Scrubs {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<VendorId, Vendor>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Orders a scrub of the devices that store `copies`. The vendor ignores copies that were moved or

@@ -8,8 +8,8 @@
 //! This state is not replicated and is lost when the leader changes. An approval expires if the vendor does
 //! not shut down.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::repair::ShutdownApproval;
@@ -63,7 +63,7 @@ pub struct ShutdownApprovals {
 
 impl ShutdownApprovals {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<VendorId, ShutdownState>> {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner)
+        self.states.lock()
     }
 
     /// Records that `vendor` is online and not shutting down. A vendor that has just returned blocks other

@@ -6,8 +6,8 @@ use super::free_space::FreeSpace;
 use super::reachability::Reachability;
 use super::scrubs::Scrubs;
 use super::shutdown_approval::ShutdownApprovals;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, Epoch, LeaseId, SessionId, VendorId};
@@ -118,35 +118,32 @@ pub(crate) struct RegistrationGuard<'a> {
 
 impl Drop for RegistrationGuard<'_> {
     fn drop(&mut self) {
-        let mut keys = lock(&self.soft.registering);
+        let mut keys = self.soft.registering.lock();
         if let Some(at) = keys.iter().position(|key| *key == self.key) {
             keys.swap_remove(at);
         }
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl SoftState {
     /// Returns the most that is added to the configured heartbeat interval. Timeouts are extended by as much.
     pub(crate) fn heartbeat_stretch(&self) -> Duration {
-        *lock(&self.heartbeat_stretch)
+        *self.heartbeat_stretch.lock()
     }
 
     pub(crate) fn set_heartbeat_stretch(&self, stretch: Duration) {
-        *lock(&self.heartbeat_stretch) = stretch;
+        *self.heartbeat_stretch.lock() = stretch;
     }
 
     /// Returns the latest time at which a vendor contacted this leader for the first time.
     pub(crate) fn last_arrival(&self) -> Duration {
-        *lock(&self.last_arrival)
+        *self.last_arrival.lock()
     }
 
     /// Returns [`LastVendorReport::at`] and [`LastVendorReport::allowance`] without copying the report.
     pub(crate) fn last_contact(&self, vendor: VendorId) -> Option<(Duration, Duration)> {
-        lock(&self.vendors)
+        self.vendors
+            .lock()
             .get(&vendor)
             .map(|report| (report.at, report.allowance))
     }
@@ -185,12 +182,15 @@ impl SoftState {
             traffic: heartbeat.traffic,
         };
         match &heartbeat.offload {
-            Some(request) => lock(&self.offload_requests).insert(heartbeat.vendor, request.clone()),
-            None => lock(&self.offload_requests).remove(&heartbeat.vendor),
+            Some(request) => self
+                .offload_requests
+                .lock()
+                .insert(heartbeat.vendor, request.clone()),
+            None => self.offload_requests.lock().remove(&heartbeat.vendor),
         };
-        let before = lock(&self.vendors).insert(heartbeat.vendor, report);
+        let before = self.vendors.lock().insert(heartbeat.vendor, report);
         if before.is_none() {
-            *lock(&self.last_arrival) = at;
+            *self.last_arrival.lock() = at;
         }
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
         before.is_some_and(|before| at.saturating_sub(before.at) < steady + heartbeat.line.allowance())
@@ -198,46 +198,46 @@ impl SoftState {
 
     /// Records that the epoch was raised for `vendor`, which learns of it from the next response.
     pub fn record_epoch_raised(&self, vendor: VendorId) {
-        lock(&self.epoch_raised_for).insert(vendor);
+        self.epoch_raised_for.lock().insert(vendor);
     }
 
     /// Whether the epoch has already been raised for `vendor`. If that vendor reports such a high epoch
     /// again, its report is false.
     #[must_use]
     pub fn was_epoch_raised_for(&self, vendor: VendorId) -> bool {
-        lock(&self.epoch_raised_for).contains(&vendor)
+        self.epoch_raised_for.lock().contains(&vendor)
     }
 
     /// Whether the vendor that had the id `vendor` before a restore may rejoin with `key`. Only the first key
     /// that is presented for an id is accepted.
     pub fn may_rejoin(&self, vendor: VendorId, key: &PublicKey) -> bool {
-        *lock(&self.rejoined).entry(vendor).or_insert(*key) == *key
+        *self.rejoined.lock().entry(vendor).or_insert(*key) == *key
     }
 
     /// Records the start of a registration. The vendor's row is applied before [`SoftState::registered`] can
     /// be called with its id.
     pub(crate) fn registering(&self, key: PublicKey) -> RegistrationGuard<'_> {
-        lock(&self.registering).push(key);
+        self.registering.lock().push(key);
         RegistrationGuard { soft: self, key }
     }
 
     /// Whether a registration with this key is in progress.
     pub(crate) fn is_registering(&self, key: &PublicKey) -> bool {
-        lock(&self.registering).contains(key)
+        self.registering.lock().contains(key)
     }
 
     /// Records a registration, which counts as contact with the vendor.
     pub fn registered(&self, vendor: VendorId, at: Duration) {
         if self.last_contact(vendor).is_none() {
-            *lock(&self.last_arrival) = at;
+            *self.last_arrival.lock() = at;
         }
-        lock(&self.vendors).entry(vendor).or_default().at = at;
+        self.vendors.lock().entry(vendor).or_default().at = at;
     }
 
     /// Returns the latest report of `vendor` to this leader.
     #[must_use]
     pub fn vendor(&self, vendor: VendorId) -> Option<LastVendorReport> {
-        lock(&self.vendors).get(&vendor).cloned()
+        self.vendors.lock().get(&vendor).cloned()
     }
 
     /// Like [`SoftState::vendor`], but returns `None` if the vendor has only registered and has not reported
@@ -249,7 +249,7 @@ impl SoftState {
 
     /// Returns the faults in the last heartbeat of `vendor`.
     pub(crate) fn faults(&self, vendor: VendorId) -> DeviceFaultReport {
-        let vendors = lock(&self.vendors);
+        let vendors = self.vendors.lock();
         vendors
             .get(&vendor)
             .map(|report| report.faults.clone())
@@ -259,7 +259,7 @@ impl SoftState {
     /// Returns the last scrub report of each vendor whose release sends one.
     #[must_use]
     pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {
-        let vendors = lock(&self.vendors);
+        let vendors = self.vendors.lock();
         let reporting = vendors.iter().filter(|(_, report)| report.scrubs.rate.is_some());
         reporting
             .map(|(vendor, report)| (*vendor, report.scrubs.clone()))
@@ -269,7 +269,7 @@ impl SoftState {
     /// Returns the last traffic report of each vendor, if it matches `filter`.
     #[must_use]
     pub fn traffic(&self, filter: impl Fn(&TrafficReport) -> bool) -> Vec<(VendorId, TrafficReport)> {
-        let vendors = lock(&self.vendors);
+        let vendors = self.vendors.lock();
         let reports = vendors.iter().map(|(vendor, last)| (*vendor, last.traffic));
         reports.filter(|(_, report)| filter(report)).collect()
     }
@@ -284,12 +284,12 @@ impl SoftState {
     /// Returns the vendors' offload requests.
     #[must_use]
     pub fn offload_requests(&self) -> Vec<(VendorId, OffloadRequest)> {
-        lock(&self.offload_requests).clone().into_iter().collect()
+        self.offload_requests.lock().clone().into_iter().collect()
     }
 
     /// Records that all of a session's reads that started before `index` was applied have finished.
     pub fn observed(&self, session: SessionId, index: u64) {
-        let mut observed = lock(&self.observed);
+        let mut observed = self.observed.lock();
         let highest = observed.entry(session).or_insert(0);
         *highest = (*highest).max(index);
     }
@@ -298,7 +298,7 @@ impl SoftState {
     /// of them has not reported to this leader.
     #[must_use]
     pub fn safe_index(&self, sessions: &BTreeSet<SessionId>) -> u64 {
-        let mut observed = lock(&self.observed);
+        let mut observed = self.observed.lock();
         observed.retain(|session, _| sessions.contains(session));
         let reported = sessions
             .iter()
@@ -309,12 +309,12 @@ impl SoftState {
     /// Returns the position before which `vendor` has no deletion orders left.
     #[must_use]
     pub fn first_order(&self, vendor: VendorId) -> Option<DeletionOrderPosition> {
-        lock(&self.orders).get(&vendor).and_then(|orders| orders.first)
+        self.orders.lock().get(&vendor).and_then(|orders| orders.first)
     }
 
     /// Records that `vendor` has no deletion orders before `place`, and that none will be added.
     pub fn no_order_before(&self, vendor: VendorId, place: DeletionOrderPosition) {
-        let mut orders = lock(&self.orders);
+        let mut orders = self.orders.lock();
         let orders = orders.entry(vendor).or_default();
         orders.first = orders.first.max(Some(place));
     }
@@ -322,17 +322,17 @@ impl SoftState {
     /// Returns the last order that was sent to `vendor`, if more orders follow it.
     #[must_use]
     pub fn next_order(&self, vendor: VendorId) -> Option<DeletionOrderPosition> {
-        lock(&self.orders).get(&vendor).and_then(|orders| orders.next)
+        self.orders.lock().get(&vendor).and_then(|orders| orders.next)
     }
 
     /// Records the last order that is being sent to `vendor`, or `None` if no more orders follow it.
     pub fn set_next_order(&self, vendor: VendorId, last: Option<DeletionOrderPosition>) {
-        lock(&self.orders).entry(vendor).or_default().next = last;
+        self.orders.lock().entry(vendor).or_default().next = last;
     }
 
     /// Caches the orders that are being sent to `vendor`.
     pub fn issued(&self, vendor: VendorId, sent: &[DeletionOrderPosition]) {
-        let mut orders = lock(&self.orders);
+        let mut orders = self.orders.lock();
         let issued = &mut orders.entry(vendor).or_default().issued;
         if issued.len() + sent.len() > ISSUED_MAX {
             issued.clear();
@@ -347,7 +347,7 @@ impl SoftState {
         vendor: VendorId,
         copies: &[CopyId],
     ) -> (Vec<DeletionOrderPosition>, Vec<CopyId>) {
-        let orders = lock(&self.orders);
+        let orders = self.orders.lock();
         let issued = orders.get(&vendor).map(|orders| &orders.issued);
         let (mut found, mut others) = (Vec::new(), Vec::new());
         for copy in copies {
@@ -362,7 +362,7 @@ impl SoftState {
     /// Returns the latest time at which any of `leases` was recalled, using `now` for a lease that this
     /// leader has not seen recalled before. Forgets all other leases.
     pub fn recalled(&self, leases: &[LeaseId], now: Duration) -> Duration {
-        let mut recalled = lock(&self.recalled);
+        let mut recalled = self.recalled.lock();
         let leases: BTreeSet<LeaseId> = leases.iter().copied().collect();
         recalled.retain(|lease, _| leases.contains(lease));
         for lease in leases {

@@ -117,14 +117,14 @@ impl Metad {
             proposer,
             reads,
             token_signer: Arc::new(token_signer),
-            leadership: std::sync::Mutex::default(),
+            leadership: parking_lot::Mutex::default(),
             taking_over: Mutex::default(),
             bootstrapped_cluster: AtomicBool::new(false),
             cluster_id: OnceLock::new(),
             client,
             blocks,
             issuing,
-            random: std::sync::Mutex::new(StdRng::from_seed(secrets_seed)),
+            random: parking_lot::Mutex::new(StdRng::from_seed(secrets_seed)),
             clock,
             space,
             allocation: Mutex::default(),
@@ -136,7 +136,7 @@ impl Metad {
             is_witnessed: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),
-            tasks: std::sync::Mutex::default(),
+            tasks: parking_lot::Mutex::default(),
         }))
     }
 

@@ -27,7 +27,7 @@ use rand::RngCore;
 use rand::rngs::StdRng;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use task_states::TaskStates;
 use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, watch};
@@ -72,7 +72,7 @@ pub struct Metad {
     pub(crate) proposer: Proposer,
     pub(crate) reads: Reads,
     token_signer: Arc<AccessTokenSigner>,
-    leadership: std::sync::Mutex<Option<Arc<Leadership>>>,
+    leadership: parking_lot::Mutex<Option<Arc<Leadership>>>,
     taking_over: Mutex<()>,
     bootstrapped_cluster: AtomicBool,
     /// The cluster id, cached once the cluster's row exists.
@@ -81,7 +81,7 @@ pub struct Metad {
     /// Whether reading the state may block on disk I/O.
     blocks: bool,
     issuing: Option<EnrolmentIssuer>,
-    random: std::sync::Mutex<StdRng>,
+    random: parking_lot::Mutex<StdRng>,
     clock: Arc<dyn Clock>,
     pub(crate) space: Arc<Space>,
     allocation: Mutex<()>,
@@ -96,7 +96,7 @@ pub struct Metad {
     is_witnessed: AtomicBool,
     wake: Notify,
     pub(crate) stop: watch::Sender<bool>,
-    tasks: std::sync::Mutex<Vec<JoinHandle<()>>>,
+    tasks: parking_lot::Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Metad {
@@ -204,8 +204,8 @@ impl Metad {
         self.is_live() && self.group.leader().is_some()
     }
 
-    pub(crate) fn tasks(&self) -> std::sync::MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn tasks(&self) -> parking_lot::MutexGuard<'_, Vec<JoinHandle<()>>> {
+        self.tasks.lock()
     }
 
     pub(crate) fn clock(&self) -> &dyn Clock {
@@ -223,14 +223,14 @@ impl Metad {
     /// Generates a random secret.
     pub(crate) fn secret(&self) -> [u8; 32] {
         let mut secret = [0; 32];
-        let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = self.random.lock();
         random.fill_bytes(&mut secret);
         secret
     }
 
     /// Generates an unpredictable number.
     pub(crate) fn random(&self) -> u64 {
-        let mut random = self.random.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut random = self.random.lock();
         random.next_u64()
     }
 

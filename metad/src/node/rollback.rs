@@ -7,7 +7,6 @@
 
 use super::Metad;
 use crate::error::Error;
-use crate::leader::health::lock;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -75,7 +74,7 @@ impl Metad {
     /// Returns the evidence of a rollback. A metadata node's comes first, because that node has the lost history.
     pub(crate) fn rollback(&self) -> Result<Option<RollbackRow>, StoreError> {
         let stored = lineage::rollback(&**self.stale())?;
-        let reported = || lock(&self.active_leadership()?.witnesses).rollback.clone();
+        let reported = || self.active_leadership()?.witnesses.lock().rollback.clone();
         Ok(self.group.rollback().or(stored).or_else(reported))
     }
 

@@ -2,7 +2,6 @@
 
 use super::Metad;
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing;
 use crate::leader::roster::Roster;
@@ -65,7 +64,7 @@ impl Metad {
                 .soft
                 .set_heartbeat_stretch(pacing::heartbeat_stretch(roster.admitted(), heartbeat));
             // Freeing a roster takes milliseconds, so it happens after the lock is released.
-            let _previous = lock(&leadership.roster).replace(Arc::new(roster));
+            let _previous = leadership.roster.lock().replace(Arc::new(roster));
             Ok(())
         };
         self.offload(refresh).await?

@@ -9,7 +9,7 @@ use crate::leader::health::HealthState;
 use crate::leader::leadership::Leadership;
 use crate::leader::moves::Moves;
 use crate::leader::soft_state::SoftState;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
@@ -80,7 +80,7 @@ impl Metad {
     }
 
     fn leadership_in_term(&self, term: u64) -> Option<Arc<Leadership>> {
-        let current = self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
+        let current = self.leadership.lock();
         current.clone().filter(|current| current.term == term)
     }
 
@@ -124,7 +124,7 @@ impl Metad {
         });
         // Otherwise the first heartbeats of a large cluster would each read all vendors.
         self.refresh_roster(&leadership).await?;
-        let mut current = self.leadership.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.leadership.lock();
         *current = Some(Arc::clone(&leadership));
         Ok(leadership)
     }

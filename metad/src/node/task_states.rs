@@ -1,7 +1,7 @@
 //! The progress of the leader's background tasks. The tasks write it, and the metrics collector reads it.
 
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
 /// The progress of one background task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -22,11 +22,11 @@ impl TaskStates {
     /// Returns a snapshot of the states.
     #[must_use]
     pub(crate) fn all(&self) -> BTreeMap<&'static str, TaskState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock().clone()
     }
 
     pub(crate) fn change(&self, task: &'static str, change: impl FnOnce(&mut TaskState)) {
-        let mut states = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut states = self.0.lock();
         change(states.entry(task).or_default());
     }
 }

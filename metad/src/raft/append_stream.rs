@@ -11,9 +11,10 @@ use futures::stream::{self, BoxStream, Stream, StreamExt};
 use http::HeaderMap;
 use http_body_util::{BodyExt, StreamBody};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntGauge;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::time::{Instant, Sleep};
@@ -126,7 +127,7 @@ impl<S> Clone for Shared<S> {
 
 impl<S> Shared<S> {
     fn lock(&self) -> MutexGuard<'_, Outgoing<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -11,10 +11,11 @@ use super::wire::{Addressed, CONDITION, PeerResponse};
 use crate::space::query_file_system;
 use crate::store::{offload, quarantine};
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::versioned;
 
@@ -55,7 +56,7 @@ struct Known {
 
 impl Conditions {
     fn lock(&self) -> MutexGuard<'_, Known> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

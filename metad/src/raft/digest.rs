@@ -1,8 +1,8 @@
 //! A running digest of everything that the state machine has written: a hash chain over the changes of each
 //! entry. Replicas with the same digest at the same index hold the same state.
 
+use parking_lot::Mutex;
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
 use ullage_model::store::Change;
 
 /// The number of entries between two digests that are kept for comparison.
@@ -74,7 +74,7 @@ impl DigestPoints {
         if !index.is_multiple_of(self.every) {
             return;
         }
-        let mut points = self.points.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut points = self.points.lock();
         points.push_back((index, *digest));
         if points.len() > DIGESTS_KEPT {
             points.pop_front();
@@ -84,11 +84,6 @@ impl DigestPoints {
     /// Returns the kept (index, digest) pairs, oldest first.
     #[must_use]
     pub fn all(&self) -> Vec<(u64, Digest)> {
-        self.points
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .iter()
-            .copied()
-            .collect()
+        self.points.lock().iter().copied().collect()
     }
 }

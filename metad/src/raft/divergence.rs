@@ -18,8 +18,9 @@ use super::wire::{COMMITTED, Committed, CommittedRequest};
 use crate::error::Error;
 use crate::store::{LogDatabase, offload};
 use openraft::{RaftState, ServerState};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::oneshot;
 use ullage_model::fat::lineage::{self, LineageRow, RollbackRow};
 use ullage_transport::client::{CallError, Target};
@@ -55,7 +56,7 @@ impl Divergence {
     }
 
     fn members(&self) -> MutexGuard<'_, BTreeMap<u64, RollbackRow>> {
-        self.members.lock().unwrap_or_else(PoisonError::into_inner)
+        self.members.lock()
     }
 }
 

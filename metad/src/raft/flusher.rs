@@ -8,8 +8,9 @@ use super::types::TypeConfig;
 use crate::error::Error;
 use crate::store::{HighWater, LogDatabase};
 use openraft::storage::IOFlushed;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
@@ -33,17 +34,15 @@ struct Shared {
 
 impl Shared {
     fn queue(&self) -> MutexGuard<'_, Queue> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 
     /// Waits for appends and returns all that are queued, oldest first. Returns `None` once the queue is
     /// closed and empty.
     fn take(&self) -> Option<Vec<Completion>> {
         let idle = |queue: &mut Queue| queue.waiting.is_empty() && !queue.closed;
-        let mut queue = self
-            .changed
-            .wait_while(self.queue(), idle)
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue();
+        self.changed.wait_while(&mut queue, idle);
         let waiting = std::mem::take(&mut queue.waiting);
         (!waiting.is_empty()).then_some(waiting)
     }

@@ -9,9 +9,10 @@ use super::wire::{
 use crate::error::Error;
 use crate::store::{Checksums, Identity, NO_CLUSTER};
 use openraft::alias::StoredMembershipOf;
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{HistogramVec, IntGauge};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 use std::time::Duration;
 use std::{fmt, sync::Arc};
 use ullage_model::codec::Versioned;
@@ -115,7 +116,7 @@ impl AddressBook {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<u64, AddressBookEntry>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -22,12 +22,13 @@ use openraft::errors::LeaderChanged;
 use openraft::storage::{
     IOFlushed, LeaderBoundedStreamError, LeaderBoundedStreamResult, LogState, RaftLogReader, RaftLogStorage,
 };
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 /// Maximum size of the in-memory cache of the newest entries.
 const RECENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -136,7 +137,7 @@ struct Shared {
 
 impl Drop for Shared {
     fn drop(&mut self) {
-        let ends = self.ends.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let ends = self.ends.get_mut();
         let Some(committed) = ends.committed.take() else {
             return;
         };
@@ -291,7 +292,7 @@ impl LogStore {
     }
 
     fn ends(&self) -> MutexGuard<'_, LogMetadata> {
-        self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.ends.lock()
     }
 
     fn length_at(&self, index: u64) -> Result<Option<u64>, Error> {

@@ -23,9 +23,10 @@ use futures::stream::{self, StreamExt};
 use openraft::raft::{
     StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
@@ -306,19 +307,11 @@ impl ProposalPermit {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         // The semaphore is never closed.
         let permit = Arc::clone(&self.bytes).acquire_many_owned(permits).await.ok();
-        self.outstanding
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push_back(permit);
+        self.outstanding.lock().push_back(permit);
     }
 
     fn release_oldest(&self) {
-        drop(
-            self.outstanding
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .pop_front(),
-        );
+        drop(self.outstanding.lock().pop_front());
     }
 }
 

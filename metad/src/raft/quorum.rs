@@ -14,8 +14,9 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt};
 use openraft::raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult};
 use openraft::{RaftState, ServerState};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -181,9 +182,7 @@ impl Quorum {
     }
 
     fn preferred_voters(&self) -> MutexGuard<'_, PreferredVoters> {
-        self.preferred_voters
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.preferred_voters.lock()
     }
 
     /// Sends heartbeats to `voter` until it responds. Returns its id and whether it still follows this
@@ -219,7 +218,7 @@ impl Quorum {
     }
 
     fn voter_lock(&self, voter: u64) -> Arc<tokio::sync::Mutex<()>> {
-        let mut voter_locks = self.voter_locks.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut voter_locks = self.voter_locks.lock();
         Arc::clone(voter_locks.entry(voter).or_default())
     }
 }

@@ -292,9 +292,7 @@ impl Core {
     }
 
     /// The restored state, until the group is bootstrapped.
-    pub(super) fn restored(&self) -> std::sync::MutexGuard<'_, Option<RestoredState>> {
-        self.restored
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
+    pub(super) fn restored(&self) -> parking_lot::MutexGuard<'_, Option<RestoredState>> {
+        self.restored.lock()
     }
 }

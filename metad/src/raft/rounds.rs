@@ -9,8 +9,9 @@ use super::types::TypeConfig;
 use super::wire::{PeerError, READ_INDEX, ReadIndexRequest};
 use crate::error::Error;
 use openraft::Raft;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_transport::client::CallError;
@@ -165,7 +166,7 @@ impl ReadIndexRounds {
     }
 
     fn waiting(&self) -> MutexGuard<'_, PendingReads> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.waiting.lock()
     }
 }
 

@@ -14,8 +14,9 @@ use futures::stream::{BoxStream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::SnapshotResponse;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::{mpsc, oneshot};
 use ullage_transport::frame::framed;
@@ -43,11 +44,7 @@ impl SnapshotReceiveSlot {
     /// when a later transfer wants it.
     async fn preempt(&self) -> (tokio::sync::MutexGuard<'_, ()>, oneshot::Receiver<()>) {
         let (cancel, cancelled) = oneshot::channel();
-        let before = self
-            .cancel
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .replace(cancel);
+        let before = self.cancel.lock().replace(cancel);
         drop(before);
         (self.lock.lock().await, cancelled)
     }

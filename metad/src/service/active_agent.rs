@@ -3,7 +3,6 @@
 
 use super::unavailable;
 use crate::leader::active_agents::Admission;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::time::Duration;
@@ -42,7 +41,11 @@ impl Metad {
         let admission = if may_still_report && !has_same_address {
             Admission::Wait
         } else {
-            lock(&leadership.soft.active_agents).register(row.vendor, instance.lock_id, now, timeout)
+            leadership
+                .soft
+                .active_agents
+                .lock()
+                .register(row.vendor, instance.lock_id, now, timeout)
         };
         match admission {
             Admission::Granted => Ok(()),
@@ -53,7 +56,11 @@ impl Metad {
             Admission::Rejected => {
                 let printable = instance.address.chars().filter(char::is_ascii_graphic);
                 let address = printable.take(ADDRESS_CHARS_MAX).collect();
-                lock(&leadership.health.rejected_clones).insert(row.vendor, (now, address));
+                leadership
+                    .health
+                    .rejected_clones
+                    .lock()
+                    .insert(row.vendor, (now, address));
                 Err(in_use(row))
             }
         }
@@ -68,7 +75,7 @@ impl Metad {
         instance: &AgentInstance,
     ) -> Result<(), MetadError> {
         let now = self.clock().now();
-        let mut agents = lock(&leadership.soft.active_agents);
+        let mut agents = leadership.soft.active_agents.lock();
         let is_active = !agents.reclaim(row.vendor, instance.lock_id, now)
             && instance.address == row.characteristics.address
             && agents.heartbeat(row.vendor, instance.lock_id, now);
@@ -85,7 +92,11 @@ impl Metad {
         let admitted = row.filter(|row| row.state != VendorState::Revoked);
         Ok(admitted.map(|row| row.vendor).filter(|vendor| {
             let timeout = self.agent_timeout(leadership, *vendor);
-            lock(&leadership.soft.active_agents).is_running(*vendor, self.clock().now(), timeout)
+            leadership
+                .soft
+                .active_agents
+                .lock()
+                .is_running(*vendor, self.clock().now(), timeout)
         }))
     }
 

@@ -12,7 +12,6 @@
 use super::directory::directory_for;
 use super::member_calls::is_signed;
 use super::unavailable;
-use crate::leader::health::lock;
 use crate::leader::heartbeat_state::HeartbeatState;
 use crate::leader::leadership::Leadership;
 use crate::leader::pacing::{self, jittered_ms};
@@ -226,7 +225,7 @@ impl Metad {
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
             if reply.leave == Some(ShutdownApproval::Now) {
-                lock(&leadership.soft.active_agents).shutdown_approved(vendor);
+                leadership.soft.active_agents.lock().shutdown_approved(vendor);
             }
             reply.interval_ms = reply.interval_ms.min(SHUTDOWN_POLL_MS);
         } else if !heartbeat.is_unready {

@@ -6,11 +6,12 @@ use super::{ledger_metrics, lifecycle_metrics, repair_status, reserved_space, us
 use crate::error::Error;
 use crate::node::Metad;
 use crate::store::Throttled;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{SystemTime, UNIX_EPOCH};
 use ullage_model::fat::backup_progress;
 use ullage_model::fat::query::{self, VendorWithSpace};
@@ -626,7 +627,7 @@ impl Collector for StateCollector {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
         };
-        let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        let gauges = self.gauges.lock();
         if let Err(error) = gauges.read(&metad) {
             tracing::error!(%error, "cannot read the metadata service's state for metrics");
             return Vec::new();

@@ -13,7 +13,6 @@ use super::witnesses::reads_objects;
 use super::{gateway_vendors, unavailable};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use bytes::Bytes;
@@ -324,7 +323,7 @@ impl Metad {
         let closed = query::closed_leases(&self.stale().snapshot()).map_err(unavailable)?;
         let reply = self.propose(&command).await?;
         if reply == Reply::Done {
-            lock(&leadership.witnesses).released = closed;
+            leadership.witnesses.lock().released = closed;
         }
         Ok(reply)
     }

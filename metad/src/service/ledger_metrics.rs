@@ -3,11 +3,12 @@
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use crate::store::Throttled;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{GaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use ullage_model::fat::ledger::amount;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::ClosedPeriodRow;
@@ -167,7 +168,7 @@ impl Collector for LedgerCollector {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
         };
-        let gauges = self.gauges.lock().unwrap_or_else(PoisonError::into_inner);
+        let gauges = self.gauges.lock();
         if let Err(error) = gauges.read(&metad) {
             tracing::error!(%error, "cannot read the vendor ledgers for metrics");
             return Vec::new();

@@ -3,7 +3,6 @@
 
 use super::unavailable;
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::node::{EnrolmentIssuer, Metad};
 use ed25519_dalek::VerifyingKey;
 use std::time::Duration;
@@ -104,7 +103,7 @@ impl Metad {
         };
         let registered = self.register_with_command(key, &command).await;
         if let Some(leadership) = self.active_leadership() {
-            let mut conflicts = lock(&leadership.health.name_conflicts);
+            let mut conflicts = leadership.health.name_conflicts.lock();
             match &registered {
                 Ok(_) => conflicts.resolve(&name),
                 Err(MetadError::Refused(Rejection::VendorNameTaken(_))) => {

@@ -2,10 +2,11 @@
 
 use crate::error::Error;
 use crate::node::Metad;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntCounterVec, Opts, Registry};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 struct StallCollector {
     /// Weak, so that the collector does not keep the node alive.
@@ -43,7 +44,7 @@ impl Collector for StallCollector {
         let Some(metad) = self.metad.upgrade() else {
             return Vec::new();
         };
-        let counts = self.counts.lock().unwrap_or_else(PoisonError::into_inner);
+        let counts = self.counts.lock();
         counts.reset();
         for (database, stalls) in [
             ("log", metad.group.log_stalls()),

@@ -4,10 +4,11 @@
 use super::vendor_series::{OTHERS, VendorSeries};
 use crate::node::Metad;
 use crate::store::Throttled;
+use parking_lot::Mutex;
 use prometheus::core::{Collector, Desc};
 use prometheus::proto::MetricFamily;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use ullage_model::fat::rows::VendorState;
 use ullage_model::fat::{lost_after, query};
 use ullage_model::store::StoreError;
@@ -102,7 +103,7 @@ impl Collector for TrafficCollector {
     }
 
     fn collect(&self) -> Vec<MetricFamily> {
-        let _scraping = self.scraping.lock().unwrap_or_else(PoisonError::into_inner);
+        let _scraping = self.scraping.lock();
         self.bytes.reset();
         self.expected_back.reset();
         self.postponed.set(0);

@@ -6,7 +6,6 @@
 
 use super::member_calls::is_signed;
 use crate::error::Error;
-use crate::leader::health::lock;
 use crate::leader::leadership::Leadership;
 use crate::leader::witnesses::VendorWitness;
 use crate::node::Metad;
@@ -42,7 +41,7 @@ impl Metad {
                 let index = seen.position.index;
                 tracing::error!(vendor = %row.vendor, index, "the metadata was rolled back: it lacks a committed log entry that a vendor has seen; run `ullage admin status`");
                 let witness = format!("vendor {}", row.name);
-                lock(&leadership.witnesses).rollback = Some(RollbackRow { witness, index });
+                leadership.witnesses.lock().rollback = Some(RollbackRow { witness, index });
                 self.wake();
             }
         }
@@ -52,7 +51,7 @@ impl Metad {
             unknown_copies: report.unknown_copies,
             leftover_bytes: report.leftover_bytes,
         };
-        lock(&leadership.witnesses).vendors.insert(row.vendor, witness);
+        leadership.witnesses.lock().vendors.insert(row.vendor, witness);
         let is_witnessed = self.is_witnessed();
         if !is_witnessed {
             self.wake();
@@ -73,7 +72,7 @@ impl Metad {
         if !reply.witness.suspends_deletion {
             reply.witness.position = self.signed_position(leadership)?;
             if report.unknown_copies > 0 || report.leftover_bytes > 0 {
-                reply.witness.released = lock(&leadership.witnesses).released.clone();
+                reply.witness.released = leadership.witnesses.lock().released.clone();
             }
         }
         Ok(())
@@ -104,7 +103,7 @@ impl Metad {
     }
 
     fn signed_position(&self, leadership: &Leadership) -> Result<Option<SignedPosition>, Error> {
-        if let Some((at, signed)) = &lock(&leadership.witnesses).signed
+        if let Some((at, signed)) = &leadership.witnesses.lock().signed
             && at.elapsed() < SIGNATURE_REUSE
         {
             return Ok(Some(signed.clone()));
@@ -118,7 +117,7 @@ impl Metad {
         let signed = self
             .token_signer()
             .sign_position(self.cluster(), founded, position);
-        lock(&leadership.witnesses).signed = Some((Instant::now(), signed.clone()));
+        leadership.witnesses.lock().signed = Some((Instant::now(), signed.clone()));
         Ok(Some(signed))
     }
 }

@@ -4,11 +4,11 @@
 
 use super::files::is_immutable;
 use crate::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 /// Identifies a file's content. A name is not enough, because each node numbers its own files.
@@ -58,7 +58,7 @@ impl Checksums {
     }
 
     fn cached(&self) -> MutexGuard<'_, BTreeMap<String, (Stamp, [u8; 32])>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

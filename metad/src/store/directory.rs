@@ -26,9 +26,10 @@ use super::states::States;
 use super::steps::Steps;
 use crate::config::Surroundings;
 use crate::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 /// The backup file in the data directory that a recovered node starts from. It is deleted once the group is
 /// bootstrapped.
@@ -180,7 +181,7 @@ impl DataDirectory {
     }
 
     fn marker(&self) -> MutexGuard<'_, Marker> {
-        self.marker.lock().unwrap_or_else(PoisonError::into_inner)
+        self.marker.lock()
     }
 
     /// Returns a random id for the new cluster, in case this node bootstraps one.

@@ -11,12 +11,12 @@
 
 use super::memory::MemoryDisk;
 use crate::error::Error;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use ullage_transport::fsync;
 
 pub(super) const FILE: &str = "high-water";
@@ -231,7 +231,7 @@ impl HighWater {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

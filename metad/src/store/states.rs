@@ -25,11 +25,12 @@ use super::steps::{Step, Steps};
 use super::verify::{self, Pace};
 use crate::error::Error;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 /// [`States::recent_bytes`] on a simulated disk. It is small, so that simulations exercise eviction too.
 const RECENT_BYTES_IN_MEMORY: usize = 64 * 1024;
@@ -300,7 +301,7 @@ impl States {
     /// Returns the current state. The database stays open for as long as the caller holds the handle.
     #[must_use]
     pub fn current(&self) -> Arc<OpenState> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 
     /// Returns the current snapshot.
@@ -475,7 +476,7 @@ impl States {
         new: &Arc<OpenState>,
         snapshot: &Arc<SnapshotDirectory>,
     ) {
-        let mut state = self.current.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.current.write();
         state.directory.obsolete.store(true, Ordering::Release);
         *state = Arc::clone(new);
         drop(state);
@@ -527,7 +528,7 @@ impl States {
     }
 
     fn snapshot_guard(&self) -> MutexGuard<'_, Option<Arc<SnapshotDirectory>>> {
-        self.snapshot.lock().unwrap_or_else(PoisonError::into_inner)
+        self.snapshot.lock()
     }
 
     fn step(&self, step: Step, path: &Path) -> Result<(), Error> {

@@ -2,7 +2,6 @@
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use crate::leader::health::lock;
 use std::time::Duration;
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::{self, LineageChange};
@@ -37,7 +36,7 @@ impl Task for Lineage {
 }
 
 fn has_waited(context: &TaskContext<'_>) -> Result<bool, Error> {
-    let reports = lock(&context.leadership.witnesses).vendors.clone();
+    let reports = context.leadership.witnesses.lock().vendors.clone();
     let confirming = reports.values().filter(|it| it.has_position && !it.disputes);
     let confirmations = confirming.count();
     if confirmations >= WITNESSES_AWAITED || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT {

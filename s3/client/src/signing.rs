@@ -7,8 +7,8 @@
 use super::Headers;
 use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 use http::{HeaderName, HeaderValue, Uri};
+use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 use ullage_s3_protocol::percent::{Slash, decode_query, encode};
 use ullage_s3_protocol::time::UnixMs;
@@ -199,7 +199,7 @@ impl Signer {
         let digest = sha256_hex(canonical_request.as_bytes());
         let to_sign = format!("{ALGORITHM}\n{date}\n{scope}\n{digest}");
         let today = now.seconds() / SECONDS_PER_DAY;
-        let mut cached = self.cached_key.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cached = self.cached_key.lock();
         cached.take_if(|(day, _)| *day != today);
         let (_, key) = cached.get_or_insert_with(|| {
             let key = generate_signing_key(

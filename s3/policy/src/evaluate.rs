@@ -15,8 +15,9 @@ use super::budget::{Budget, Context};
 use super::document::{Effect, Policy, PrincipalClause, Statement};
 use super::key::Facts;
 use super::principal::{Principal, PrincipalEntry, PrincipalMatch};
+use parking_lot::{Mutex, MutexGuard};
 use std::cell::Cell;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use ullage_model::ids::AccountId;
 
 /// A request to perform one action on one resource.
@@ -116,7 +117,7 @@ impl Evaluator {
     }
 
     fn budget(&self) -> MutexGuard<'_, Budget> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns `None` if the result is unreliable.

@@ -3,8 +3,9 @@
 
 use super::Target;
 use crate::link::Link;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -17,7 +18,7 @@ pub(super) struct Links(Mutex<BTreeMap<Target, (Arc<Link>, Instant)>>);
 
 impl Links {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Target, (Arc<Link>, Instant)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Returns the link to `target`, or `None` for a new peer.

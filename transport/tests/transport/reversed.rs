@@ -3,11 +3,12 @@
 use crate::support::{self, Cluster, Echo, LONG, gateway, route, vendor};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use prometheus::IntGauge;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::{mpsc, watch};
@@ -48,7 +49,7 @@ impl MemoryNetwork {
     }
 
     fn expire_mappings(&self) {
-        std::mem::take(&mut *self.mapping.lock().unwrap()).cancel();
+        std::mem::take(&mut *self.mapping.lock()).cancel();
     }
 }
 
@@ -56,7 +57,7 @@ impl Network for MemoryNetwork {
     fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         self.connects.fetch_add(1, SeqCst);
         let (near, mut inside) = tokio::io::duplex(64 * 1024);
-        let (mut outside, mapping) = (self.open_from(1), self.mapping.lock().unwrap().clone());
+        let (mut outside, mapping) = (self.open_from(1), self.mapping.lock().clone());
         tokio::spawn(async move {
             tokio::select! {
                 _ = tokio::io::copy_bidirectional(&mut inside, &mut outside) => {}

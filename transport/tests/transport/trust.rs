@@ -3,7 +3,8 @@
 use crate::support::{
     self, CallCounter, Cluster, CountingNetwork, Echo, LONG, Server, echo, echo_api, gateway, metad, vendor,
 };
-use std::sync::{Arc, Mutex};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
@@ -112,7 +113,7 @@ async fn channel_binding_matches_at_both_ends_and_is_unique_per_connection() {
     let api = Api::new(Arc::clone(&bindings)).call_with(
         support::route("/public", Callers::ANYONE),
         |bindings: Arc<Mutex<Vec<Binding>>>, caller, message: Echo| {
-            bindings.lock().unwrap().extend(caller.binding);
+            bindings.lock().extend(caller.binding);
             Box::pin(async move { Ok::<_, Echo>(message) })
         },
     );
@@ -136,7 +137,7 @@ async fn channel_binding_matches_at_both_ends_and_is_unique_per_connection() {
             client_bindings.push(binding);
         }
     }
-    assert_eq!(*bindings.lock().unwrap(), client_bindings);
+    assert_eq!(*bindings.lock(), client_bindings);
     assert!(
         client_bindings[0] == client_bindings[1] && client_bindings[2] == client_bindings[3],
         "calls on one connection should share a binding"
@@ -149,7 +150,7 @@ async fn channel_binding_matches_at_both_ends_and_is_unique_per_connection() {
     let authenticated = cluster.client(vendor(3));
     let response = authenticated.call_bound::<_, Echo, Echo>(&target, "/public", |_| Echo::of("hello"), LONG);
     response.await.unwrap();
-    assert_eq!(bindings.lock().unwrap().len(), 4);
+    assert_eq!(bindings.lock().len(), 4);
     server.stop().await;
 }
 

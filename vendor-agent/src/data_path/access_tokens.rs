@@ -1,8 +1,8 @@
 //! Validates access tokens for the current time, this vendor and the calling session. Verified signatures are
 //! kept in a bounded cache.
 
-use crate::sync::{Shared, lock};
 use ed25519_dalek::{Signature, VerifyingKey};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -34,15 +34,15 @@ pub struct TokenContext {
 /// Validates access tokens.
 #[derive(Default)]
 pub struct TokenValidator {
-    issuers: Shared<Vec<PublicKey>>,
+    issuers: Mutex<Vec<PublicKey>>,
     issuers_set: Notify,
-    verified: Shared<BTreeMap<[u8; 64], (AccessToken, AccessTokenBody)>>,
+    verified: Mutex<BTreeMap<[u8; 64], (AccessToken, AccessTokenBody)>>,
 }
 
 impl TokenValidator {
     /// Replaces the set of trusted issuer keys.
     pub fn set_issuers(&self, issuers: Vec<PublicKey>) {
-        *lock(&self.issuers) = issuers;
+        *self.issuers.lock() = issuers;
         self.issuers_set.notify_waiters();
     }
 
@@ -50,7 +50,7 @@ impl TokenValidator {
     /// to become known. A metadata node that becomes the leader right after joining issues tokens before any
     /// heartbeat response has delivered its key.
     pub(crate) async fn wait_for_issuer(&self, issuer: &PublicKey, report: &Notify) {
-        let is_known = || lock(&self.issuers).contains(issuer);
+        let is_known = || self.issuers.lock().contains(issuer);
         if is_known() {
             return;
         }
@@ -74,7 +74,7 @@ impl TokenValidator {
         context: &TokenContext,
     ) -> Result<AccessTokenBody, ChunkRejection> {
         let reject = |reason: String| Err(ChunkRejection::AccessToken(reason));
-        if !lock(&self.issuers).contains(&token.issuer) {
+        if !self.issuers.lock().contains(&token.issuer) {
             return reject("its issuer is unknown".to_owned());
         }
         let body = self.verify(token)?;
@@ -110,7 +110,7 @@ impl TokenValidator {
             .as_ref()
             .try_into()
             .map_err(|_| reject("its signature is not 64 bytes long"))?;
-        if let Some((known, body)) = lock(&self.verified).get(&signature)
+        if let Some((known, body)) = self.verified.lock().get(&signature)
             && known == token
         {
             return Ok(body.clone());
@@ -122,7 +122,7 @@ impl TokenValidator {
             .map_err(|_| reject("its signature is invalid"))?;
         let body: AccessTokenBody =
             codec::decode(&token.body).map_err(|error| ChunkRejection::AccessToken(error.to_string()))?;
-        let mut verified = lock(&self.verified);
+        let mut verified = self.verified.lock();
         if verified.len() >= VERIFIED_MAX {
             // Evict an arbitrary half. A token that is still in use is simply verified again.
             let mut keep = false;

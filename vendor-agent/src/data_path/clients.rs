@@ -1,6 +1,6 @@
 //! Background work yields to clients: while they read or write, it pauses after each copy.
 
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -14,25 +14,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// When a client last read or wrote.
 #[derive(Default)]
 pub(crate) struct ClientActivity {
-    last: Shared<Option<Instant>>,
+    last: Mutex<Option<Instant>>,
     /// A device is below `keep_free`, so background work does not yield.
-    urgent: Shared<bool>,
+    urgent: Mutex<bool>,
 }
 
 impl ClientActivity {
     /// Records a client's read or write.
     pub(super) fn record(&self) {
-        *lock(&self.last) = Some(Instant::now());
+        *self.last.lock() = Some(Instant::now());
     }
 
     /// Sets whether copies must be offloaded at full speed.
     pub(crate) fn set_urgent(&self, urgent: bool) {
-        *lock(&self.urgent) = urgent;
+        *self.urgent.lock() = urgent;
     }
 
     /// Whether background work must yield now.
     pub(crate) fn has_priority(&self) -> bool {
-        !*lock(&self.urgent) && lock(&self.last).is_some_and(|last| last.elapsed() < CLIENT_ACTIVITY_WINDOW)
+        !*self.urgent.lock()
+            && self
+                .last
+                .lock()
+                .is_some_and(|last| last.elapsed() < CLIENT_ACTIVITY_WINDOW)
     }
 
     /// Pauses after work on a copy that began at `started`, if clients have priority.

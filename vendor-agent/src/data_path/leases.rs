@@ -11,7 +11,7 @@
 //! closures and evaluates the copies.
 
 use crate::storage::device::record::ClosedState;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -33,7 +33,7 @@ struct Inner {
 
 #[derive(Default)]
 pub struct Leases {
-    inner: Shared<Inner>,
+    inner: Mutex<Inner>,
     idle: Notify,
 }
 
@@ -54,7 +54,7 @@ impl Admission {
 
 impl Drop for Admission {
     fn drop(&mut self) {
-        let mut inner = lock(&self.leases.inner);
+        let mut inner = self.leases.inner.lock();
         inner.in_flight.remove(&self.copy);
         let closed = inner.closed.is_closed(self.copy.lease);
         if let Some(used) = inner.uses.get_mut(&self.copy.lease) {
@@ -75,7 +75,7 @@ impl Leases {
     #[must_use]
     pub fn new(closed: ClosedState) -> Self {
         Self {
-            inner: Shared::new(Inner {
+            inner: Mutex::new(Inner {
                 closed,
                 ..Inner::default()
             }),
@@ -86,12 +86,13 @@ impl Leases {
     /// Whether the space used under `lease` is known.
     #[must_use]
     pub fn is_counted(&self, lease: LeaseId) -> bool {
-        lock(&self.inner).uses.contains_key(&lease)
+        self.inner.lock().uses.contains_key(&lease)
     }
 
     /// Sets the space used under `lease`, unless it is already known.
     pub fn count(&self, lease: LeaseId, space: u64) {
-        lock(&self.inner)
+        self.inner
+            .lock()
             .uses
             .entry(lease)
             .or_insert(LeaseUse { space, in_flight: 0 });
@@ -102,7 +103,7 @@ impl Leases {
     /// # Errors
     /// If the lease is closed or has too little space left, or the copy is already being received.
     pub fn admit(self: &Arc<Self>, copy: CopyId, space: u64, cap: u64) -> Result<Admission, ChunkRejection> {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         if inner.closed.is_closed(copy.lease) {
             return Err(ChunkRejection::LeaseClosed(copy.lease));
         }
@@ -132,18 +133,18 @@ impl Leases {
     /// Whether `lease` is known to be closed.
     #[must_use]
     pub fn is_closed(&self, lease: LeaseId) -> bool {
-        lock(&self.inner).closed.is_closed(lease)
+        self.inner.lock().closed.is_closed(lease)
     }
 
     /// Returns the set of leases known to be closed.
     #[must_use]
     pub fn closed(&self) -> ClosedState {
-        lock(&self.inner).closed.clone()
+        self.inner.lock().closed.clone()
     }
 
     /// Merges `closed` into the set of closed leases. Chunks under them are rejected from now on.
     pub fn merge_closed(&self, closed: &ClosedState) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.closed.merge(closed);
         let Inner { closed, uses, .. } = &mut *inner;
         uses.retain(|lease, used| used.in_flight > 0 || !closed.is_closed(*lease));
@@ -151,7 +152,7 @@ impl Leases {
 
     /// Closes leases. Chunks under them are rejected from now on.
     pub fn close(&self, leases: &[LeaseId]) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         for lease in leases {
             inner.closed.close(*lease);
         }
@@ -163,7 +164,9 @@ impl Leases {
             let notified = self.idle.notified();
             tokio::pin!(notified);
             notified.as_mut().enable();
-            if lock(&self.inner)
+            if self
+                .inner
+                .lock()
                 .uses
                 .get(&lease)
                 .is_none_or(|used| used.in_flight == 0)

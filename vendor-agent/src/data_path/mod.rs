@@ -17,7 +17,6 @@ use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use crate::sync::lock;
 use access::Access;
 use access_tokens::TokenValidator;
 use clients::ClientActivity;
@@ -53,7 +52,7 @@ impl DataPath {
     ) -> Result<Self, AgentError> {
         let traffic = Arc::new(Traffic::load(
             config,
-            &lock(&storage.data_dir),
+            &storage.data_dir.lock(),
             &environment.registry,
         )?);
         let intake = Arc::new(Intake::new(config.intake_memory, metrics.in_flight_bytes.clone()));

@@ -12,8 +12,8 @@ use crate::data_path::clients::ClientActivity;
 use crate::data_path::read::Reader;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use crate::sync::{Shared, lock};
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -29,7 +29,7 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(40);
 /// The pending audit orders, and the results that the leader has not acknowledged yet.
 #[derive(Default)]
 pub(crate) struct Audits {
-    inner: Shared<Inner>,
+    inner: Mutex<Inner>,
     work: Notify,
 }
 
@@ -43,7 +43,7 @@ impl Audits {
     /// Replaces the orders with the leader's latest list. Results for orders that it no longer lists are
     /// dropped.
     pub(crate) fn set_orders(&self, mut orders: Vec<AuditOrder>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         orders.truncate(ORDERS_MAX);
         let is_ordered = |nonce| orders.iter().any(|order| order.nonce == nonce);
         inner.results.retain(|result| is_ordered(result.nonce));
@@ -59,15 +59,15 @@ impl Audits {
     /// Returns the results for the next heartbeat. They are repeated until the leader stops listing their
     /// orders.
     pub(crate) fn results(&self) -> Vec<AuditResponse> {
-        lock(&self.inner).results.clone()
+        self.inner.lock().results.clone()
     }
 
     fn next(&self) -> Option<AuditOrder> {
-        lock(&self.inner).waiting.first().copied()
+        self.inner.lock().waiting.first().copied()
     }
 
     fn record(&self, record: AuditResponse) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.waiting.retain(|order| order.nonce != record.nonce);
         inner.results.retain(|other| other.nonce != record.nonce);
         if inner.results.len() == ORDERS_MAX {

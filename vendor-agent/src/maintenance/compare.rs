@@ -19,7 +19,7 @@ use crate::membership::Membership;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
 use crate::storage::{Storage, delete};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -78,14 +78,14 @@ pub(crate) struct Comparer {
     pub(super) metad: Arc<dyn MetadClient>,
     pub(super) delay_ms: AtomicU64,
     /// The devices that were offline at startup and are not in the index, until the first comparison has ended.
-    pub(super) unindexed: Shared<BTreeSet<DeviceId>>,
+    pub(super) unindexed: Mutex<BTreeSet<DeviceId>>,
 }
 
 impl Comparer {
     /// Whether an offline device may hold copies that only the FAT knows of, because the index was rebuilt without it.
     pub(crate) fn may_miss_copies(&self) -> bool {
         let offline = self.storage.devices.offline();
-        !lock(&self.unindexed).is_disjoint(&offline)
+        !self.unindexed.lock().is_disjoint(&offline)
     }
 
     /// Extends the interval between routine comparisons, as the leader requests to limit the cluster's rate.
@@ -96,7 +96,7 @@ impl Comparer {
     /// Runs comparisons periodically, until it is dropped.
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
-        *lock(&self.unindexed) = &self.storage.devices.offline() - &self.storage.devices.gone();
+        *self.unindexed.lock() = &self.storage.devices.offline() - &self.storage.devices.gone();
         loop {
             tokio::select! {
                 biased;
@@ -110,7 +110,7 @@ impl Comparer {
                         tracing::warn!(?summary, "the local FAT differed from the FAT");
                     }
                     // Unknown copies are never offered, so they need no earlier comparison.
-                    let unknown = lock(&self.quarantine.totals).unknown;
+                    let unknown = self.quarantine.totals.lock().unknown;
                     match summary.quarantined.saturating_sub(unknown) {
                         0 => COMPARE_INTERVAL + Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)),
                         _ => {
@@ -175,7 +175,7 @@ impl Comparer {
         self.offer_complete(&mut findings).await;
         summary.quarantined = findings.totals.copies;
         self.quarantine.set_totals(findings.totals);
-        lock(&self.unindexed).clear();
+        self.unindexed.lock().clear();
         Ok(Some(summary))
     }
 

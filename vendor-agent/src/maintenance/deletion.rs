@@ -4,7 +4,6 @@ use super::orders::Orders;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::storage::{Storage, delete};
-use crate::sync::lock;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +34,7 @@ impl Deleter {
         let mut last_error = None;
         loop {
             let batch: Vec<CopyId> = {
-                let pending = lock(&self.orders.pending);
+                let pending = self.orders.pending.lock();
                 if pending.outcomes.len() < OUTCOMES_MAX {
                     pending.delete.keys().take(COPIES_PER_BATCH).copied().collect()
                 } else {
@@ -50,7 +49,7 @@ impl Deleter {
                 delete::delete_copies(&self.storage, batch.clone()).await?;
                 let mut needing_receipt = batch.clone();
                 {
-                    let pending = lock(&self.orders.pending);
+                    let pending = self.orders.pending.lock();
                     needing_receipt.retain(|copy| pending.delete.get(copy) == Some(&true));
                 }
                 let mut remaining = delete::remaining(&self.storage, batch.clone()).await?;
@@ -89,7 +88,7 @@ impl Deleter {
         let Ok((cluster, vendor)) = self.membership.identity() else {
             return;
         };
-        let mut pending = lock(&self.orders.pending);
+        let mut pending = self.orders.pending.lock();
         let (mut gone, mut without_receipt) = (Vec::new(), Vec::new());
         for copy in batch {
             let needs_receipt = pending.delete.remove(&copy).unwrap_or_default();

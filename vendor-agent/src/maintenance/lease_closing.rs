@@ -17,7 +17,6 @@ use crate::membership::Membership;
 use crate::storage::device::record::RecordBody;
 use crate::storage::local_fat::{CopyEntry, IndexUpdate};
 use crate::storage::{Storage, delete, wait_control};
-use crate::sync::lock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,14 +50,14 @@ impl LeaseCloser {
         let mut was_device_error = false;
         loop {
             let ordered: Vec<LeaseId> = {
-                let pending = lock(&self.orders.pending);
+                let pending = self.orders.pending.lock();
                 if pending.has_response {
                     pending.close.iter().copied().collect()
                 } else {
                     Vec::new()
                 }
             };
-            let has_response = lock(&self.orders.pending).has_response;
+            let has_response = self.orders.pending.lock().has_response;
             if has_response && let Err(error) = self.close_leases(&ordered).await {
                 let is_device_error = error.is_device_error();
                 if !(is_device_error && was_device_error) {
@@ -103,7 +102,7 @@ impl LeaseCloser {
                 }
                 reconciled => reconciled?,
             };
-            let mut pending = lock(&self.orders.pending);
+            let mut pending = self.orders.pending.lock();
             pending.close.remove(&lease);
             if reconciled {
                 pending.push_outcome(CommandOutcome::LeaseClosed { lease });
@@ -123,7 +122,7 @@ impl LeaseCloser {
             .unevaluated()
             .into_iter()
             .filter(|lease| self.leases.is_closed(*lease))
-            .filter(|lease| !lock(&self.quarantine.leftovers).is_held(*lease))
+            .filter(|lease| !self.quarantine.leftovers.lock().is_held(*lease))
             .collect();
         if any_ordered || !known.is_empty() {
             self.persist_closed().await?;
@@ -188,7 +187,7 @@ impl LeaseCloser {
         let mut reconciled = true;
         let mut after = None;
         let mut held_bytes = 0;
-        let leadership = lock(&self.quarantine.leftovers).leadership;
+        let leadership = self.quarantine.leftovers.lock().leadership;
         loop {
             let page = self.storage.list_lease(lease, after, COPIES_PER_BATCH).await?;
             let Some(last) = page.last() else { break };
@@ -202,7 +201,7 @@ impl LeaseCloser {
             }
         }
         if held_bytes > 0 {
-            let mut leftovers = lock(&self.quarantine.leftovers);
+            let mut leftovers = self.quarantine.leftovers.lock();
             // Otherwise the next round must evaluate the lease again.
             if reconciled && leftovers.leadership == leadership {
                 leftovers.hold(lease, held_bytes);
@@ -211,7 +210,7 @@ impl LeaseCloser {
             let reconciling = move |storage: &Storage| storage.fat.mark_evaluated(lease, arrivals);
             reconciled = self.storage.blocking(reconciling).await??;
             if reconciled {
-                lock(&self.quarantine.leftovers).forget(lease);
+                self.quarantine.leftovers.lock().forget(lease);
             }
         }
         Ok(reconciled)

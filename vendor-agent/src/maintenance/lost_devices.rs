@@ -16,7 +16,7 @@ use crate::membership::Membership;
 use crate::storage::Storage;
 use crate::storage::damage::LOST_MAX;
 use crate::storage::local_fat::CopyEntry;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +37,7 @@ pub(crate) struct LostDevices {
     pub(super) reader: Arc<Reader>,
     /// How long a device must be offline before its copies are reported lost.
     pub(super) lost_after: Duration,
-    pub(super) state: Shared<State>,
+    pub(super) state: Mutex<State>,
 }
 
 #[derive(Default)]
@@ -66,7 +66,7 @@ impl LostDevices {
     /// Returns the number of copies on offline devices that the FAT may still count as good.
     pub(crate) fn offline_copies(&self) -> u64 {
         let gone = self.storage.devices.gone();
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if gone.is_subset(&state.acknowledged) {
             0
         } else {
@@ -77,7 +77,7 @@ impl LostDevices {
     /// Reports every intact copy as found, once for each scrub `request` of the operator. This recovers copies
     /// that were reported lost individually, after read errors that turned out to be temporary.
     pub(crate) fn search_all(&self, request: u64) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.is_search_due |= state.search_request != request;
         state.search_request = request;
     }
@@ -90,7 +90,8 @@ impl LostDevices {
             let Ok(gone) = self.storage.gone_devices().await else {
                 return;
             };
-            lock(&self.state)
+            self.state
+                .lock()
                 .acknowledged
                 .retain(|device| gone.contains(device));
             offline_since.retain(|device, _| gone.contains(device));
@@ -114,8 +115,8 @@ impl LostDevices {
         gone: &BTreeSet<DeviceId>,
         offline_since: &BTreeMap<DeviceId, Instant>,
     ) -> Result<(), AgentError> {
-        let unreported = gone - &lock(&self.state).acknowledged;
-        if unreported != lock(&self.state).counted {
+        let unreported = gone - &self.state.lock().acknowledged;
+        if unreported != self.state.lock().counted {
             let mut copies = 0;
             let mut after = None;
             while !unreported.is_empty()
@@ -123,7 +124,7 @@ impl LostDevices {
             {
                 copies += page.len() as u64;
             }
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.counted = unreported;
             state.copies = copies;
         }
@@ -141,7 +142,7 @@ impl LostDevices {
             is_removed || since.elapsed() >= self.lost_after
         });
         let due: BTreeSet<DeviceId> = due.map(|(device, _)| *device).collect();
-        &due - &lock(&self.state).acknowledged
+        &due - &self.state.lock().acknowledged
     }
 
     async fn report_lost(&self, lost: &BTreeSet<DeviceId>) -> Result<(), AgentError> {
@@ -158,14 +159,14 @@ impl LostDevices {
                 }
                 last = Some(entry.copy);
                 copies += 1;
-                let mut state = lock(&self.state);
+                let mut state = self.state.lock();
                 state.copies = state.copies.saturating_sub(1);
             }
         }
         while last.is_some_and(|copy| damage.is_pending(copy)) {
             sleep(POLL_INTERVAL).await;
         }
-        lock(&self.state).acknowledged.extend(lost);
+        self.state.lock().acknowledged.extend(lost);
         tracing::error!(
             devices = names(lost),
             copies,
@@ -183,10 +184,10 @@ impl LostDevices {
         let indexed = self.storage.blocking(|storage| storage.fat.devices()).await?;
         // If the index was rebuilt while a device was offline, the comparison with the FAT reports its copies lost.
         let mut to_verify = &offline - &indexed;
-        if std::mem::take(&mut lock(&self.state).is_search_due) {
+        if std::mem::take(&mut self.state.lock().is_search_due) {
             to_verify.extend(indexed);
         }
-        let recorded = lock(&self.storage.data_dir).lost_devices();
+        let recorded = self.storage.data_dir.lock().lost_devices();
         if !to_verify.is_subset(&recorded) {
             self.save_lost_devices(&to_verify, &BTreeSet::new()).await?;
         }

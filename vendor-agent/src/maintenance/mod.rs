@@ -23,7 +23,6 @@ use crate::environment::AgentEnvironment;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use crate::sync::Shared;
 use audits::{Auditor, Audits};
 use compare::Comparer;
 use deletion::Deleter;
@@ -32,6 +31,7 @@ use lost_devices::LostDevices;
 use offering::Offers;
 use offload::Offload;
 use orders::Orders;
+use parking_lot::Mutex;
 use quarantine::Quarantine;
 use rebuilding::Rebuilder;
 use scrub::{ScrubTiming, Scrubber};
@@ -76,8 +76,8 @@ impl Maintenance {
         } = data_path;
         let orders = Arc::new(Orders::new(metrics.deletion_backlog.clone()));
         let quarantine = Arc::new(Quarantine {
-            totals: Shared::default(),
-            leftovers: Shared::default(),
+            totals: Mutex::default(),
+            leftovers: Mutex::default(),
             responses: Default::default(),
             ends: AtomicU16::new(0),
             lost_chunks: AtomicU64::new(0),
@@ -131,7 +131,7 @@ impl Maintenance {
                 report,
             ),
             lost_devices: LostDevices {
-                state: Shared::default(),
+                state: Mutex::default(),
                 storage: Arc::clone(storage),
                 membership: Arc::clone(membership),
                 reader: Arc::clone(reader),
@@ -157,7 +157,7 @@ impl Maintenance {
                 report: Arc::clone(report),
             },
             offload: Offload {
-                request: Shared::default(),
+                request: Mutex::default(),
                 storage: Arc::clone(storage),
                 intake: Arc::clone(intake),
                 clients: Arc::clone(clients),

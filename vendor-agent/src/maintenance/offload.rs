@@ -5,7 +5,7 @@ use crate::data_path::clients::ClientActivity;
 use crate::data_path::ingest::Intake;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ fn device_pressure(devices: &[DeviceReport], high_water_percent: u64) -> Option<
 
 /// Maintains the vendor's request to offload copies.
 pub(crate) struct Offload {
-    pub(super) request: Shared<Option<OffloadRequest>>,
+    pub(super) request: Mutex<Option<OffloadRequest>>,
     pub(super) storage: Arc<Storage>,
     pub(super) intake: Arc<Intake>,
     pub(super) clients: Arc<ClientActivity>,
@@ -61,7 +61,7 @@ pub(crate) struct Offload {
 impl Offload {
     /// The request for the next heartbeat, if there is one.
     pub(crate) fn request(&self) -> Option<OffloadRequest> {
-        lock(&self.request).clone()
+        self.request.lock().clone()
     }
 
     /// Keeps the offload request up to date, until it is dropped.
@@ -109,7 +109,7 @@ impl Offload {
                     }
                 },
             };
-            *lock(&self.request) = request;
+            *self.request.lock() = request;
         }
     }
 

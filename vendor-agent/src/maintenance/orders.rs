@@ -2,18 +2,17 @@
 //! the orders so that heartbeats continue meanwhile. An outcome is repeated in every heartbeat until one that
 //! carried it gets a response.
 
-use crate::sync::{Shared, lock};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::IntGauge;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::MutexGuard;
 use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, LeaseId};
 use ullage_model::limits::COPIES_PER_BATCH;
 use ullage_protocol::agent::{CommandOutcome, HeartbeatReply};
 
 pub(crate) struct Orders {
-    pub(super) pending: Shared<PendingOrders>,
+    pub(super) pending: Mutex<PendingOrders>,
     pub(super) deletion_work: Notify,
     pub(super) close_work: Notify,
     deletion_backlog: IntGauge,
@@ -43,7 +42,7 @@ pub(crate) struct OrdersUpdate<'a> {
 impl Orders {
     pub(super) fn new(deletion_backlog: IntGauge) -> Self {
         Self {
-            pending: Shared::default(),
+            pending: Mutex::default(),
             deletion_work: Notify::new(),
             close_work: Notify::new(),
             deletion_backlog,
@@ -52,7 +51,7 @@ impl Orders {
 
     /// Starts applying `reply`. Returns `None` if a later leader has already responded.
     pub(crate) fn begin_update(&self, reply: &HeartbeatReply) -> Option<OrdersUpdate<'_>> {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         let leader = Leader::of(reply);
         if leader.is_before(pending.newest) {
             tracing::warn!(
@@ -73,7 +72,7 @@ impl Orders {
     /// Resets the orders when a new incarnation of the metadata begins. Its Raft terms are unrelated to
     /// earlier ones, and earlier orders may concern copies that it needs.
     pub(crate) fn forget_leader(&self) {
-        let mut pending = lock(&self.pending);
+        let mut pending = self.pending.lock();
         pending.newest = Leader::default();
         pending.delete.clear();
         pending.close.clear();
@@ -83,14 +82,14 @@ impl Orders {
     /// The outcomes for the next heartbeat, and the number to pass to [`Orders::acknowledged`] after its
     /// response.
     pub(crate) fn outcomes(&self) -> (Vec<CommandOutcome>, u64) {
-        let pending = lock(&self.pending);
+        let pending = self.pending.lock();
         let outcomes = pending.outcomes.iter().map(|(_, outcome)| outcome.clone());
         (outcomes.collect(), pending.next)
     }
 
     /// Drops the outcomes with sequence numbers below `end`, which makes space for more deletions.
     pub(crate) fn acknowledged(&self, end: u64) {
-        lock(&self.pending).outcomes.retain(|(number, _)| *number >= end);
+        self.pending.lock().outcomes.retain(|(number, _)| *number >= end);
         self.deletion_work.notify_one();
     }
 

@@ -11,7 +11,7 @@ use crate::environment::MetadClient;
 use crate::error::AgentError;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -49,8 +49,8 @@ impl QuarantineTotals {
 
 /// The quarantined copies, and the queries that decide whether a copy is kept.
 pub(crate) struct Quarantine {
-    pub(super) totals: Shared<QuarantineTotals>,
-    pub(super) leftovers: Shared<Leftovers>,
+    pub(super) totals: Mutex<QuarantineTotals>,
+    pub(super) leftovers: Mutex<Leftovers>,
     /// Changes with every heartbeat response.
     pub(super) responses: watch::Sender<()>,
     /// Copies from epochs before this one may be deleted.
@@ -68,8 +68,8 @@ pub(crate) struct Quarantine {
 impl Quarantine {
     /// Applies a heartbeat response, and returns whether closed leases must be reconciled again.
     pub(crate) fn follow(&self, orders: &WitnessOrders, unevaluated: impl FnOnce() -> Vec<LeaseId>) -> bool {
-        let has_unknown = lock(&self.totals).unknown > 0;
-        let mut leftovers = lock(&self.leftovers);
+        let has_unknown = self.totals.lock().unknown > 0;
+        let mut leftovers = self.leftovers.lock();
         if has_unknown && leftovers.released != orders.released {
             self.recount();
         }
@@ -80,8 +80,8 @@ impl Quarantine {
 
     /// Returns the report for a heartbeat, and notes whether `devices` are short of space.
     pub(crate) fn witness_report(&self, devices: &[DeviceReport]) -> WitnessReport {
-        let unknown_copies = lock(&self.totals).unknown;
-        let mut leftovers = lock(&self.leftovers);
+        let unknown_copies = self.totals.lock().unknown;
+        let mut leftovers = self.leftovers.lock();
         leftovers.set_space(devices);
         WitnessReport {
             is_present: true,
@@ -94,7 +94,7 @@ impl Quarantine {
     /// Whether the operator has allowed the deletion of `copy`, which has the verdict `Delete`. A copy from an
     /// earlier epoch gets that verdict only after the operator has ended the quarantine.
     pub(super) fn is_released(&self, copy: CopyId) -> bool {
-        let leftovers = lock(&self.leftovers);
+        let leftovers = self.leftovers.lock();
         !leftovers.is_suspended && (self.applies_to(copy) || leftovers.released.is_closed(copy.lease))
     }
 
@@ -103,8 +103,8 @@ impl Quarantine {
     /// # Errors
     /// If heartbeats get no response.
     pub(super) async fn may_delete_leftovers(&self, lease: LeaseId) -> Result<bool, AgentError> {
-        let may_delete = || !lock(&self.leftovers).must_wait(lease);
-        if may_delete() && lock(&self.leftovers).leadership.is_some() {
+        let may_delete = || !self.leftovers.lock().must_wait(lease);
+        if may_delete() && self.leftovers.lock().leadership.is_some() {
             // The verdict may be from a new leadership. The first response may still be older than the verdict.
             let mut responses = self.responses.subscribe();
             for _ in 0..2 {
@@ -139,7 +139,7 @@ impl Quarantine {
 
     /// Returns the epoch in which the last complete comparison began.
     pub(crate) fn compared(&self) -> Epoch {
-        lock(&self.totals).epoch
+        self.totals.lock().epoch
     }
 
     /// Returns the metadata service's verdicts on copies under closed leases, in the same order.
@@ -183,14 +183,14 @@ impl Quarantine {
     pub(crate) fn set_totals(&self, totals: QuarantineTotals) {
         let totals_report = totals.to_report();
         self.metrics.set_quarantined(totals_report);
-        *lock(&self.totals) = totals;
+        *self.totals.lock() = totals;
         self.report.notify_one();
     }
 
     /// Returns the totals for a heartbeat, and subtracts the quarantined bytes from the capacity that
     /// `devices` report.
     pub(crate) fn quarantined(&self, devices: &mut [DeviceReport]) -> QuarantineUsage {
-        let totals = lock(&self.totals);
+        let totals = self.totals.lock();
         for report in devices {
             let kept = totals.bytes.get(&report.device).copied().unwrap_or(0);
             report.capacity = report.capacity.saturating_sub(kept);

@@ -21,9 +21,9 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::storage::Storage;
 use crate::storage::local_fat::CopyEntry;
-use crate::sync::{Shared, lock};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use state::{KnownDamage, Pass, State, Step, StepEnd};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,7 +74,7 @@ impl ScrubTiming {
 
 pub(crate) struct Scrubber {
     /// The state that heartbeats report.
-    published: Shared<State>,
+    published: Mutex<State>,
     timing: ScrubTiming,
     storage: Arc<Storage>,
     membership: Arc<Membership>,
@@ -95,14 +95,14 @@ impl Scrubber {
         metrics: &Arc<Metrics>,
         report: &Arc<Notify>,
     ) -> Self {
-        let saved = lock(&storage.data_dir).scrubs().unwrap_or_else(|error| {
+        let saved = storage.data_dir.lock().scrubs().unwrap_or_else(|error| {
             tracing::error!(%error, "cannot resume scrubs; periodic scrubs start again from the beginning");
             Some(State::after_loss())
         });
         let mut state: State = saved.unwrap_or_default();
         state.running.retain(|pass| timing.rate_for(pass) > 0);
         Self {
-            published: Shared::new(state),
+            published: Mutex::new(state),
             timing,
             storage: Arc::clone(storage),
             membership: Arc::clone(membership),
@@ -117,7 +117,7 @@ impl Scrubber {
     pub(crate) fn urgent_scrubs(&self) -> ScrubReport {
         let report = match self.timing.urgent_rate {
             0 => ScrubReport::default(),
-            _ => lock(&self.published).report(),
+            _ => self.published.lock().report(),
         };
         ScrubReport {
             rate: Some(self.timing.urgent_rate),
@@ -126,14 +126,14 @@ impl Scrubber {
     }
 
     pub(crate) fn ages(&self) -> ScrubAges {
-        lock(&self.published).ages(self.timing.now_s())
+        self.published.lock().ages(self.timing.now_s())
     }
 
     /// The progress of the vendor as a whole.
     pub(crate) fn summary(&self) -> ScrubState {
         let ages = self.ages();
         let is_complete = ages.devices.iter().all(|age| age.was_scrubbed);
-        let state = lock(&self.published);
+        let state = self.published.lock();
         ScrubState {
             finished_ago_s: ages.oldest_s().filter(|_| is_complete),
             copies: state.running.iter().map(|pass| pass.progress.copies).sum(),
@@ -145,7 +145,7 @@ impl Scrubber {
         while !self.membership.is_ready() {
             sleep(POLL_INTERVAL).await;
         }
-        let mut state = lock(&self.published).clone();
+        let mut state = self.published.lock().clone();
         let mut known = KnownDamage::default();
         let mut steps = FuturesUnordered::new();
         // For each device with a step in `steps`, whether that step is urgent.
@@ -209,7 +209,7 @@ impl Scrubber {
 
     async fn publish(&self, state: &State, saved: &mut Instant) {
         let (has_changed, has_new_dates) = {
-            let published = lock(&self.published);
+            let published = self.published.lock();
             (
                 state.differs_beyond_progress(&published),
                 state.schedule != published.schedule,
@@ -220,7 +220,7 @@ impl Scrubber {
             self.save_scrubs(state.clone()).await;
             *saved = Instant::now();
         }
-        lock(&self.published).clone_from(state);
+        self.published.lock().clone_from(state);
         if has_changed {
             self.report.notify_one();
         }

@@ -15,9 +15,9 @@ use crate::data_path::traffic::Traffic;
 use crate::environment::{ChunkParts, HopReports, PeerSender};
 use crate::metrics::Metrics;
 use crate::storage::Storage;
-use crate::sync::{Shared, lock};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -42,7 +42,7 @@ fn key(order: &SendOrder) -> Option<OrderKey> {
 /// The send orders and their outcomes.
 #[derive(Default)]
 pub(crate) struct SendQueue {
-    inner: Shared<Inner>,
+    inner: Mutex<Inner>,
     work: Notify,
 }
 
@@ -61,7 +61,7 @@ impl SendQueue {
     /// Replaces the orders with the leader's latest list. Orders that it no longer lists and that have not
     /// started are dropped.
     pub(crate) fn set_orders(&self, orders: Vec<SendOrder>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let orders = orders.into_iter().filter_map(|order| Some((key(&order)?, order)));
         let waiting: BTreeMap<OrderKey, SendOrder> =
             orders.filter(|(key, _)| !inner.started.contains(key)).collect();
@@ -75,7 +75,7 @@ impl SendQueue {
 
     /// Returns the outcomes for the next heartbeat.
     pub(crate) fn outcomes(&self) -> Vec<SendResult> {
-        lock(&self.inner).outcomes.clone()
+        self.inner.lock().outcomes.clone()
     }
 
     /// Returns the progress of the moves in flight.
@@ -86,7 +86,7 @@ impl SendQueue {
             lease,
             received_bytes,
         };
-        lock(&self.inner).progress.iter().map(report).collect()
+        self.inner.lock().progress.iter().map(report).collect()
     }
 
     /// Waits for the outcome of the move `key` of `length` stored bytes, for as long as its target reports
@@ -113,7 +113,7 @@ impl SendQueue {
                     received_bytes,
                 }) if vendor == to => {
                     let bytes = received_bytes.min(length);
-                    lock(&self.inner).progress.insert(key, bytes);
+                    self.inner.lock().progress.insert(key, bytes);
                     if bytes >= step_bytes + MOVE_STEP_BYTES {
                         (step_bytes, step_at) = (bytes, Instant::now());
                     }
@@ -130,7 +130,7 @@ impl SendQueue {
 
     /// Drops the first `number` outcomes, which the leader has acknowledged.
     pub(crate) fn acknowledged(&self, number: usize) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let acknowledged: Vec<SendResult> = inner.outcomes.drain(..number).collect();
         for sent in acknowledged {
             inner.started.remove(&(sent.copy, sent.to, sent.lease));
@@ -139,7 +139,7 @@ impl SendQueue {
 
     /// Takes the next order, an urgent one if there is any.
     fn next(&self, traffic: &Traffic) -> Option<SendOrder> {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let waiting = inner.waiting.iter();
         let (&key, _) = waiting.min_by_key(|(_, order)| !traffic.is_urgent(order.header.chunk))?;
         let order = inner.waiting.remove(&key)?;
@@ -179,7 +179,7 @@ impl Sender {
             tokio::select! {
                 biased;
                 Some(sent) = in_flight.next(), if !in_flight.is_empty() => {
-                    let mut inner = lock(&self.queue.inner);
+                    let mut inner = self.queue.inner.lock();
                     inner.progress.remove(&(sent.copy, sent.to, sent.lease));
                     inner.outcomes.push(sent);
                     drop(inner);
@@ -209,7 +209,7 @@ impl Sender {
     async fn transfer(&self, order: SendOrder, key: OrderKey) -> Result<SignedReceipts, ChunkRejection> {
         self.traffic.check_move(order.header.chunk)?;
         // Records a problem with the local copy, which the target sees only as a truncated stream.
-        let fault = Arc::new(Shared::default());
+        let fault = Arc::new(Mutex::default());
         let parts = match self.verified_parts(order.copy, order.digest, &fault).await {
             Err(refusal @ ChunkRejection::NotFound(_)) => {
                 // The FAT relies on this copy, so the leader must learn that it is missing.
@@ -222,7 +222,7 @@ impl Sender {
         let parts = self.traffic.pace_upload(order.header.chunk, parts);
         let reports = self.peers.move_chunk(key.1, order.header, parts).await;
         let outcome = self.queue.outcome(key, length, reports).await;
-        outcome.map_err(|refusal| lock(&fault).take().unwrap_or(refusal))
+        outcome.map_err(|refusal| fault.lock().take().unwrap_or(refusal))
     }
 
     /// Streams the stored bytes of a copy with each frame verified, followed by their digest if it equals
@@ -231,7 +231,7 @@ impl Sender {
         &self,
         copy: CopyId,
         expected: Digest,
-        fault: &Arc<Shared<Option<ChunkRejection>>>,
+        fault: &Arc<Mutex<Option<ChunkRejection>>>,
     ) -> Result<ChunkParts, ChunkRejection> {
         let bytes = self.reader.read_own(copy).await?;
         let (storage, fault) = (Arc::clone(&self.storage), Arc::clone(fault));
@@ -255,7 +255,7 @@ impl Sender {
                         Err(ChunkRejection::CopyDamaged(copy))
                     }
                 };
-                *lock(&fault) = part.as_ref().err().cloned();
+                *fault.lock() = part.as_ref().err().cloned();
                 Some((part, (None, digest)))
             }
         });

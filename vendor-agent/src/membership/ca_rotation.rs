@@ -10,7 +10,6 @@ use crate::network::NetworkMetad;
 use crate::storage::Storage;
 use crate::storage::device::key_copy::KeyCopy;
 use crate::storage::device::mounts::Mounts;
-use crate::sync::lock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -89,7 +88,7 @@ impl CaFollower {
         // Enrolling again cannot add a CA that this vendor has retired.
         let saved = self
             .storage
-            .blocking(|storage| lock(&storage.data_dir).credentials());
+            .blocking(|storage| storage.data_dir.lock().credentials());
         let retired = saved.await??.map(|saved| saved.retired).unwrap_or_default();
         let wanted: Vec<Fingerprint> = row.in_use().filter(|ca| !retired.contains(ca)).collect();
         if wanted.is_empty() || wanted == cas {
@@ -126,7 +125,7 @@ impl CaFollower {
     async fn update_key_copies(&self) -> Result<(), AgentError> {
         let name = self.name.clone();
         let update = move |storage: &Storage| {
-            let data_dir = lock(&storage.data_dir);
+            let data_dir = storage.data_dir.lock();
             let (copy, paths) = (Arc::new(KeyCopy::of(&name, &data_dir)?), data_dir.device_paths());
             drop(data_dir);
             let mut result = Ok(());

@@ -1,7 +1,7 @@
 //! Cluster time, extrapolated from the last heartbeat response.
 
 use crate::environment::MonotonicClock;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use ullage_model::cluster_time::ClusterTime;
 
@@ -13,7 +13,7 @@ const MAX_EXTRAPOLATION_MS: u64 = 10_000;
 pub struct ClusterClock {
     clock: Arc<dyn MonotonicClock>,
     /// The cluster time of the last response, and the monotonic time at which it arrived.
-    last: Shared<(ClusterTime, u64)>,
+    last: Mutex<(ClusterTime, u64)>,
 }
 
 impl ClusterClock {
@@ -22,28 +22,28 @@ impl ClusterClock {
     pub fn new(clock: Arc<dyn MonotonicClock>) -> Self {
         Self {
             clock,
-            last: Shared::default(),
+            last: Mutex::default(),
         }
     }
 
     /// Updates the clock from a heartbeat response. Never moves it backwards.
     pub fn advance_to(&self, time: ClusterTime) {
         let now = self.now();
-        let mut last = lock(&self.last);
+        let mut last = self.last.lock();
         *last = (time.max(now), self.clock.now_ms());
     }
 
     /// Resets the clock to the time of a new incarnation of the metadata. That time may be much earlier if an
     /// old backup was restored, and the incarnation's access tokens are dated in it.
     pub(crate) fn reset_to(&self, time: ClusterTime) {
-        *lock(&self.last) = (time, self.clock.now_ms());
+        *self.last.lock() = (time, self.clock.now_ms());
     }
 
     /// Returns the current cluster time, extrapolated at most [`MAX_EXTRAPOLATION_MS`] past the last
     /// response.
     #[must_use]
     pub fn now(&self) -> ClusterTime {
-        let (time, at) = *lock(&self.last);
+        let (time, at) = *self.last.lock();
         if time == ClusterTime::default() {
             return time;
         }

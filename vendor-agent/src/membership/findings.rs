@@ -1,7 +1,7 @@
 //! Logs the leader's health findings about this vendor, because the vendor's owner may not have access to the
 //! cluster's status.
 
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
 use ullage_model::health::{Code, Finding};
@@ -9,7 +9,7 @@ use ullage_model::health_log::FindingLog;
 
 pub(crate) struct Findings {
     started: Instant,
-    log: Shared<FindingLog>,
+    log: Mutex<FindingLog>,
     unreachable: AtomicBool,
 }
 
@@ -17,7 +17,7 @@ impl Default for Findings {
     fn default() -> Self {
         Self {
             started: Instant::now(),
-            log: Shared::default(),
+            log: Mutex::default(),
             unreachable: AtomicBool::new(false),
         }
     }
@@ -32,7 +32,7 @@ impl Findings {
     pub(crate) fn report(&self, current: &[Finding]) {
         let unreachable = current.iter().any(|finding| finding.is(Code::VendorUnreachable));
         self.unreachable.store(unreachable, Ordering::Relaxed);
-        let changes = lock(&self.log).update(current, self.started.elapsed());
+        let changes = self.log.lock().update(current, self.started.elapsed());
         for Finding {
             code,
             cause,

@@ -2,7 +2,7 @@
 //! metadata nodes, and the revision of the service directory that this agent has. The clients that call those
 //! services keep their own copies of the addresses.
 
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use ullage_model::ids::VendorId;
@@ -12,21 +12,21 @@ use ullage_protocol::agent::Directory;
 #[derive(Default)]
 pub(crate) struct KnownServices {
     revision: AtomicU64,
-    metad: Shared<Vec<String>>,
-    revoked: Shared<BTreeSet<VendorId>>,
+    metad: Mutex<Vec<String>>,
+    revoked: Mutex<BTreeSet<VendorId>>,
 }
 
 impl KnownServices {
     /// Records the directory that was passed to the clients.
     pub(crate) fn set_directory(&self, directory: Directory) {
-        *lock(&self.metad) = directory.metad;
+        *self.metad.lock() = directory.metad;
         self.revision.store(directory.revision, Ordering::Relaxed);
     }
 
     /// Returns the last known addresses of the metadata nodes. The list is empty until a directory has been
     /// received.
     pub(crate) fn metad(&self) -> Vec<String> {
-        lock(&self.metad).clone()
+        self.metad.lock().clone()
     }
 
     /// Returns the revision of the last directory that was passed to the clients, or 0 before the first.
@@ -35,10 +35,10 @@ impl KnownServices {
     }
 
     pub(crate) fn set_revoked(&self, revoked: Vec<VendorId>) {
-        *lock(&self.revoked) = revoked.into_iter().collect();
+        *self.revoked.lock() = revoked.into_iter().collect();
     }
 
     pub(crate) fn is_revoked(&self, vendor: VendorId) -> bool {
-        lock(&self.revoked).contains(&vendor)
+        self.revoked.lock().contains(&vendor)
     }
 }

@@ -17,10 +17,10 @@ mod witness;
 use crate::environment::MonotonicClock;
 use crate::error::AgentError;
 use crate::storage::Storage;
-use crate::sync::{Shared, lock};
 use clock::ClusterClock;
 use findings::Findings;
 use known_services::KnownServices;
+use parking_lot::Mutex;
 use readmission::RegistrationStatus;
 use removal::Removal;
 use shutdown_approval::ApprovalState;
@@ -33,9 +33,9 @@ use witness::Witness;
 pub(crate) struct Membership {
     storage: Arc<Storage>,
     name: String,
-    identity: Shared<Option<(ClusterId, VendorId)>>,
+    identity: Mutex<Option<(ClusterId, VendorId)>>,
     /// The incarnation of the metadata that this vendor follows, as recorded in the data directory.
-    incarnation: Shared<ClusterIncarnation>,
+    incarnation: Mutex<ClusterIncarnation>,
     ready: AtomicBool,
     active: AtomicBool,
     stopping: AtomicBool,
@@ -55,14 +55,14 @@ impl Membership {
         name: String,
         clock: Arc<dyn MonotonicClock>,
     ) -> Result<Self, AgentError> {
-        let identity = lock(&storage.data_dir).identity()?;
-        let incarnation = lock(&storage.data_dir).incarnation();
+        let identity = storage.data_dir.lock().identity()?;
+        let incarnation = storage.data_dir.lock().incarnation();
         Ok(Self {
             witness: Witness::load(Arc::clone(&storage)),
             storage,
             name,
-            identity: Shared::new(identity),
-            incarnation: Shared::new(incarnation),
+            identity: Mutex::new(identity),
+            incarnation: Mutex::new(incarnation),
             ready: AtomicBool::new(false),
             active: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
@@ -77,18 +77,18 @@ impl Membership {
 
     /// Returns the vendor's id, or `None` before it is registered.
     pub(crate) fn vendor(&self) -> Option<VendorId> {
-        lock(&self.identity).map(|(_, vendor)| vendor)
+        self.identity.lock().map(|(_, vendor)| vendor)
     }
 
     pub(crate) fn identity(&self) -> Result<(ClusterId, VendorId), ChunkRejection> {
-        lock(&self.identity).ok_or(ChunkRejection::NotReady)
+        self.identity.lock().ok_or(ChunkRejection::NotReady)
     }
 
     /// Adopts an identity that is already recorded in the data directory.
     pub(crate) fn set_identity(&self, cluster: ClusterId, vendor: VendorId) {
         self.storage.signer.set_identity(cluster, vendor);
         ullage_transport::vendor_names::record(vendor, &self.name);
-        *lock(&self.identity) = Some((cluster, vendor));
+        *self.identity.lock() = Some((cluster, vendor));
     }
 
     /// Returns whether this agent has registered, and no clone is known to have registered since.
@@ -124,7 +124,7 @@ impl Membership {
 
     /// Returns the incarnation of the metadata that this vendor follows.
     pub(crate) fn incarnation(&self) -> ClusterIncarnation {
-        *lock(&self.incarnation)
+        *self.incarnation.lock()
     }
 
     /// Switches to a later incarnation. It is persisted first, so that a restart cannot revert to an earlier
@@ -133,7 +133,7 @@ impl Membership {
         self.storage
             .save(move |data_dir| data_dir.save_incarnation(incarnation))
             .await?;
-        *lock(&self.incarnation) = incarnation;
+        *self.incarnation.lock() = incarnation;
         self.storage.epoch.store(incarnation.epoch.0, Ordering::Relaxed);
         Ok(())
     }

@@ -6,7 +6,6 @@ use super::Membership;
 use crate::error::AgentError;
 use crate::membership::enrol::{Enroller, EnrolmentResult};
 use crate::storage::Storage;
-use crate::sync::lock;
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -89,7 +88,7 @@ async fn rejoin(
     let (owned_membership, stored) = (Arc::clone(membership), enrolled.stored.clone());
     let registered = enrolled.reply.registered.clone();
     let persist = move |storage: &Storage| -> Result<(), AgentError> {
-        let mut data_dir = lock(&storage.data_dir);
+        let mut data_dir = storage.data_dir.lock();
         data_dir.rebind(registered.cluster, registered.vendor)?;
         enroller.install(&data_dir, stored, &credentials)?;
         drop(data_dir);

@@ -4,7 +4,7 @@
 //! keeps serving until the leader approves, but no longer than the shutdown timeout.
 
 use crate::environment::MetadClient;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -19,7 +19,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) struct ApprovalState {
     requested: AtomicBool,
     /// `Some(None)` if the responding node does not support shutdown approval.
-    response: Shared<Option<Option<ShutdownApproval>>>,
+    response: Mutex<Option<Option<ShutdownApproval>>>,
     responded: Notify,
 }
 
@@ -31,7 +31,7 @@ impl ApprovalState {
 
     /// Records the response to a heartbeat that requested approval.
     pub(crate) fn record_response(&self, response: Option<ShutdownApproval>) {
-        *lock(&self.response) = Some(response);
+        *self.response.lock() = Some(response);
         self.responded.notify_one();
     }
 
@@ -63,7 +63,7 @@ impl ApprovalState {
                 tracing::warn!(reason, "stopping without the leader's approval");
                 return;
             }
-            let Some(Some(ShutdownApproval::NotYet(reason))) = lock(&self.response).take() else {
+            let Some(Some(ShutdownApproval::NotYet(reason))) = self.response.lock().take() else {
                 return;
             };
             if Instant::now() >= deadline {

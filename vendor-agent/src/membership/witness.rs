@@ -5,7 +5,7 @@
 //! idle disk can sleep. A missing, damaged or stale file only makes this vendor a weaker witness.
 
 use crate::storage::Storage;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -16,30 +16,30 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) struct Witness {
     storage: Arc<Storage>,
-    seen: Shared<Option<SignedPosition>>,
+    seen: Mutex<Option<SignedPosition>>,
     new_leadership: Notify,
 }
 
 impl Witness {
     pub(super) fn load(storage: Arc<Storage>) -> Self {
-        let seen = lock(&storage.data_dir).witness().unwrap_or_else(|error| {
+        let seen = storage.data_dir.lock().witness().unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read the last position of the metadata; replacing it");
             None
         });
         Self {
             storage,
-            seen: Shared::new(seen),
+            seen: Mutex::new(seen),
             new_leadership: Notify::new(),
         }
     }
 
     pub(crate) fn seen(&self) -> Option<SignedPosition> {
-        lock(&self.seen).clone()
+        self.seen.lock().clone()
     }
 
     pub(crate) fn advance(&self, to: SignedPosition) {
         let leadership = to.position.leadership;
-        let before = lock(&self.seen).replace(to);
+        let before = self.seen.lock().replace(to);
         if before.is_none_or(|before| before.position.leadership != leadership) {
             self.new_leadership.notify_one();
         }

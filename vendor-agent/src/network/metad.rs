@@ -1,9 +1,9 @@
 //! The network client for the metadata service. It uses any node that responds.
 
 use crate::environment::{MetadClient, MetadError};
-use crate::sync::{Shared, lock};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::codec::Versioned;
@@ -31,7 +31,7 @@ pub struct NetworkMetad {
     nodes: MetadNodes,
     /// The allowance for a slow link at the last successful heartbeat. It is used until the link to a
     /// different node has been measured.
-    last_allowance: Shared<Duration>,
+    last_allowance: Mutex<Duration>,
     instance: Option<AgentInstance>,
 }
 
@@ -48,7 +48,7 @@ impl NetworkMetad {
                 addresses,
                 Box::new(random),
             ),
-            last_allowance: Shared::default(),
+            last_allowance: Mutex::default(),
             instance: None,
         }
     }
@@ -124,7 +124,7 @@ impl MetadClient for NetworkMetad {
             heartbeat.instance.clone_from(&self.instance);
             let result = self.call(routes::HEARTBEAT, &heartbeat, CALL_TIMEOUT).await;
             if result.is_ok() {
-                *lock(&self.last_allowance) = self.nodes.allowance(HEARTBEAT_BYTES);
+                *self.last_allowance.lock() = self.nodes.allowance(HEARTBEAT_BYTES);
             }
             result.map_err(to_agent_error)
         }
@@ -159,7 +159,7 @@ impl MetadClient for NetworkMetad {
     }
 
     fn allowance(&self) -> Duration {
-        let last = *lock(&self.last_allowance);
+        let last = *self.last_allowance.lock();
         self.nodes.allowance(HEARTBEAT_BYTES).max(last)
     }
 

@@ -4,7 +4,7 @@
 //! A gateway relays to vendors that have no address because they are outbound-only, and to vendors whose
 //! address this agent cannot reach, such as one in the cluster's private network.
 
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -29,7 +29,7 @@ const CHUNK_CHANNEL: u8 = 0;
 
 #[derive(Default)]
 pub(super) struct Routes {
-    vendors: Shared<BTreeMap<VendorId, String>>,
+    vendors: Mutex<BTreeMap<VendorId, String>>,
     gateways: watch::Sender<Vec<String>>,
     /// Wakes waiting transfers in a fixed order. A `watch` channel wakes them in random order, which a
     /// simulation cannot replay.
@@ -37,7 +37,7 @@ pub(super) struct Routes {
     /// Triggers a heartbeat.
     pub(super) address_needed: Notify,
     /// The time of each route's last failure, by destination and by the address that was called.
-    failures: Shared<BTreeMap<(VendorId, String), Instant>>,
+    failures: Mutex<BTreeMap<(VendorId, String), Instant>>,
     /// Distributes relayed copies over the gateways in round-robin order.
     next_gateway: AtomicUsize,
 }
@@ -47,7 +47,7 @@ impl Routes {
         let addresses = addresses
             .iter()
             .filter(|(_, address)| address != OUTBOUND_ONLY_ADDRESS);
-        *lock(&self.vendors) = addresses.cloned().collect();
+        *self.vendors.lock() = addresses.cloned().collect();
         self.changed.notify_waiters();
     }
 
@@ -91,7 +91,7 @@ impl Routes {
             channel: CHUNK_CHANNEL,
         });
         let mut routes: Vec<Target> = self.direct_now(vendor).into_iter().chain(relayed).collect();
-        let mut failures = lock(&self.failures);
+        let mut failures = self.failures.lock();
         failures.retain(|_, at| at.elapsed() < AVOID_FOR);
         routes.sort_by_key(|route| failures.get(&(vendor, route.address.clone())).copied());
         routes.truncate(ROUTES_MAX);
@@ -105,7 +105,9 @@ impl Routes {
 
     /// Records that `vendor` could not be reached through `route`.
     pub(super) fn failed(&self, vendor: VendorId, route: &Target) {
-        lock(&self.failures).insert((vendor, route.address.clone()), Instant::now());
+        self.failures
+            .lock()
+            .insert((vendor, route.address.clone()), Instant::now());
     }
 
     async fn wait_until(&self, condition: impl Fn() -> bool + Send) {
@@ -119,12 +121,12 @@ impl Routes {
     }
 
     fn has_address(&self, vendor: VendorId) -> bool {
-        lock(&self.vendors).contains_key(&vendor)
+        self.vendors.lock().contains_key(&vendor)
     }
 
     fn direct_now(&self, vendor: VendorId) -> Option<Target> {
         Some(Target {
-            address: lock(&self.vendors).get(&vendor)?.clone(),
+            address: self.vendors.lock().get(&vendor)?.clone(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
             channel: CHUNK_CHANNEL,
         })

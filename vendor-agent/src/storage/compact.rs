@@ -19,7 +19,7 @@ use crate::storage::device::scan::ScannedBody;
 use crate::storage::device::{Device, Location, SegmentInfo, Wait};
 use crate::storage::local_fat::{IndexUpdate, LocalFat};
 use crate::storage::writer::{DeviceWriter, MovedPiece, WriteJob};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +60,7 @@ pub struct Compactor {
     fat: Arc<LocalFat>,
     exists: Arc<dyn SegmentsExist>,
     rate_bytes: u64,
-    work: Shared<Work>,
+    work: Mutex<Work>,
     wake: Notify,
     stopping: AtomicBool,
 }
@@ -92,7 +92,7 @@ impl Compactor {
             fat,
             exists,
             rate_bytes: rate_bytes.max(1),
-            work: Shared::default(),
+            work: Mutex::default(),
             wake: Notify::new(),
             stopping: AtomicBool::new(false),
         }
@@ -100,7 +100,7 @@ impl Compactor {
 
     /// Queues dead records whose space can be reclaimed.
     pub fn queue_dead(&self, locations: impl IntoIterator<Item = Location>) {
-        let mut work = lock(&self.work);
+        let mut work = self.work.lock();
         work.dead.extend(locations);
         work.dead.truncate(DEAD_MAX);
         work.woken = true;
@@ -110,7 +110,7 @@ impl Compactor {
 
     /// Starts a round immediately.
     pub fn kick(&self) {
-        lock(&self.work).woken = true;
+        self.work.lock().woken = true;
         self.wake.notify_one();
     }
 
@@ -135,14 +135,14 @@ impl Compactor {
     /// Waits for the next round, and returns the records that have become dead since the last one. Returns
     /// `None` once the compactor is stopped.
     async fn next_dead(&self) -> Option<Vec<Location>> {
-        if !lock(&self.work).woken && !self.stopping.load(Ordering::Relaxed) {
+        if !self.work.lock().woken && !self.stopping.load(Ordering::Relaxed) {
             // A round is due after either a wakeup or the timeout.
             let _ = timeout(POLL_INTERVAL, self.wake.notified()).await;
         }
         if self.stopping.load(Ordering::Relaxed) {
             return None;
         }
-        let mut work = lock(&self.work);
+        let mut work = self.work.lock();
         work.woken = false;
         Some(std::mem::take(&mut work.dead))
     }
@@ -189,7 +189,7 @@ impl Compactor {
             }
             self.compact(state, victim, urgent).await?;
             // Punching holes frees space at once, so it does not wait for the remaining segments.
-            let dead = std::mem::take(&mut lock(&self.work).dead);
+            let dead = std::mem::take(&mut self.work.lock().dead);
             self.device.release(&dead)?;
         }
         Ok(())

@@ -16,7 +16,6 @@ use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
 use crate::storage::local_fat::LocalFat;
 use crate::storage::opening::{identify, marker, open_devices, read_marker, replay_at};
-use crate::sync::lock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -197,7 +196,7 @@ impl ConfiguredDevices {
             return Err(unresponsive(id).into());
         }
         let check_marker = move |storage: &Storage| {
-            let expected = marker(id, &lock(&storage.data_dir));
+            let expected = marker(id, &storage.data_dir.lock());
             let checked = path.clone();
             mounts.run(&path, move || data_dir::check_device(&checked, &expected))
         };
@@ -216,7 +215,7 @@ impl ConfiguredDevices {
         let opening = move |storage: &Storage| {
             // The data directory is never locked while the device's file system is accessed.
             let found = read_marker(&config, &mounts);
-            let identified = identify(&name, &config, found, &mut lock(&storage.data_dir), &taken)?;
+            let identified = identify(&name, &config, found, &mut storage.data_dir.lock(), &taken)?;
             let id = identified.id();
             let start = if storage.devices.is_blocked(id) {
                 let class = config.class.clone();
@@ -228,7 +227,7 @@ impl ConfiguredDevices {
             } else {
                 identified.open(&mounts)?
             };
-            lock(&storage.data_dir).save_devices()?;
+            storage.data_dir.lock().save_devices()?;
             let start = replay_at(&config.path, &mounts, &storage.fat, start, &storage.metrics);
             storage.devices.put(start).map(|()| id)
         };

@@ -3,7 +3,7 @@
 
 use super::scrub_inbox::ScrubInbox;
 use crate::metrics::{DeviceErrorKind, Metrics};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Notify;
@@ -19,9 +19,9 @@ pub(crate) const LOST_MAX: usize = DAMAGED_MAX / 2;
 
 pub(crate) struct Damage {
     /// The value is `true` if the copy is lost.
-    damaged: Shared<BTreeMap<CopyId, bool>>,
+    damaged: Mutex<BTreeMap<CopyId, bool>>,
     /// Copies that were reported lost and are readable again.
-    recovered: Shared<BTreeSet<CopyId>>,
+    recovered: Mutex<BTreeSet<CopyId>>,
     pub(crate) scrubs: ScrubInbox,
     report: Arc<Notify>,
     metrics: Arc<Metrics>,
@@ -30,8 +30,8 @@ pub(crate) struct Damage {
 impl Damage {
     pub(super) fn new(report: Arc<Notify>, metrics: Arc<Metrics>) -> Self {
         Self {
-            damaged: Shared::default(),
-            recovered: Shared::default(),
+            damaged: Mutex::default(),
+            recovered: Mutex::default(),
             scrubs: ScrubInbox::default(),
             report,
             metrics,
@@ -54,7 +54,7 @@ impl Damage {
     /// Queues a damaged or lost copy for the next heartbeat. If the queue is full, the copy is detected again
     /// later.
     pub(crate) fn record_damaged(&self, copy: CopyId, lost: bool) {
-        let known = lock(&self.damaged).contains_key(&copy);
+        let known = self.damaged.lock().contains_key(&copy);
         if self.try_queue_damaged(copy, lost, DAMAGED_MAX) && !known {
             tracing::warn!(%copy, lost, "copy is damaged");
         }
@@ -63,12 +63,12 @@ impl Damage {
     /// Queues a damaged or lost copy, unless `limit` copies are already waiting. Returns whether it will be
     /// reported.
     pub(crate) fn try_queue_damaged(&self, copy: CopyId, lost: bool, limit: usize) -> bool {
-        let mut damaged = lock(&self.damaged);
+        let mut damaged = self.damaged.lock();
         if damaged.len() >= limit {
             return damaged.contains_key(&copy);
         }
         // The leader applies the recovered copies of a heartbeat last, which would undo this report.
-        lock(&self.recovered).remove(&copy);
+        self.recovered.lock().remove(&copy);
         if damaged.insert(copy, lost).is_none() {
             self.metrics.damaged_copies.inc();
             self.report.notify_one();
@@ -78,14 +78,14 @@ impl Damage {
 
     /// Records that a copy that was reported lost has been verified.
     pub(crate) fn record_recovered(&self, copy: CopyId) {
-        lock(&self.damaged).remove(&copy);
-        lock(&self.recovered).insert(copy);
+        self.damaged.lock().remove(&copy);
+        self.recovered.lock().insert(copy);
         self.report.notify_one();
     }
 
     /// Stops reporting `copies` as damaged.
     pub(super) fn forget(&self, copies: &[CopyId]) {
-        let mut damaged = lock(&self.damaged);
+        let mut damaged = self.damaged.lock();
         for copy in copies {
             damaged.remove(copy);
         }
@@ -93,23 +93,24 @@ impl Damage {
 
     /// Returns whether the leader has yet to acknowledge the damage of `copy`.
     pub(crate) fn is_pending(&self, copy: CopyId) -> bool {
-        lock(&self.damaged).contains_key(&copy)
+        self.damaged.lock().contains_key(&copy)
     }
 
     /// Returns the number of recovered copies that the leader has yet to acknowledge.
     pub(crate) fn recovered_count(&self) -> usize {
-        lock(&self.recovered).len()
+        self.recovered.lock().len()
     }
 
     /// Returns the damaged copies for the next heartbeat.
     pub(crate) fn damaged(&self) -> Vec<DamagedCopy> {
         let report = |(&copy, &lost): (&CopyId, &bool)| DamagedCopy { copy, lost };
-        lock(&self.damaged).iter().map(report).collect()
+        self.damaged.lock().iter().map(report).collect()
     }
 
     /// Returns the recovered copies for the next heartbeat.
     pub(crate) fn recovered(&self) -> Vec<CopyId> {
-        lock(&self.recovered)
+        self.recovered
+            .lock()
             .iter()
             .take(COPIES_PER_BATCH)
             .copied()
@@ -119,7 +120,7 @@ impl Damage {
     /// Records that the leader has responded to a heartbeat that listed these copies.
     pub(crate) fn acknowledged(&self, damaged: &[CopyId], recovered: &[CopyId]) {
         self.forget(damaged);
-        let mut pending = lock(&self.recovered);
+        let mut pending = self.recovered.lock();
         for copy in recovered {
             pending.remove(copy);
         }

@@ -13,8 +13,8 @@ use crate::storage::local_fat::LocalFat;
 use crate::storage::signer::Signer;
 use crate::storage::worker::Worker;
 use crate::storage::writer::{DeviceWriter, WriterListener};
-use crate::sync::{Shared, lock};
 use crate::workers::Workers;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -55,7 +55,7 @@ pub struct OpenDevice {
     pub monitor: Arc<Monitor>,
     pub writer: Arc<DeviceWriter>,
     pub compactor: Arc<Compactor>,
-    workers: Shared<Vec<Worker>>,
+    workers: Mutex<Vec<Worker>>,
 }
 
 impl OpenDevice {
@@ -70,20 +70,20 @@ impl OpenDevice {
     fn stop(&self) -> Vec<Worker> {
         self.compactor.stop();
         self.writer.stop();
-        std::mem::take(&mut *lock(&self.workers))
+        std::mem::take(&mut *self.workers.lock())
     }
 }
 
 /// All devices of the vendor.
 pub struct Devices {
     /// In the order in which they were configured.
-    slots: Shared<Arc<Vec<Arc<Slot>>>>,
+    slots: Mutex<Arc<Vec<Arc<Slot>>>>,
     links: Arc<DeviceLinks>,
     round_robin: AtomicUsize,
-    spaces: Shared<BTreeMap<DeviceId, Space>>,
-    retired: Shared<BTreeMap<DeviceId, RetiredDevice>>,
+    spaces: Mutex<BTreeMap<DeviceId, Space>>,
+    retired: Mutex<BTreeMap<DeviceId, RetiredDevice>>,
     /// Why each offline device could not be reopened at the last attempt.
-    offline_causes: Shared<BTreeMap<DeviceId, String>>,
+    offline_causes: Mutex<BTreeMap<DeviceId, String>>,
     parts: DeviceParts,
 }
 
@@ -98,14 +98,14 @@ pub struct DeviceToStart {
 /// Connects the device writers and compactors to each other and to the agent.
 struct DeviceLinks {
     /// The references are weak, because the writers and compactors hold this struct.
-    opened: Shared<BTreeMap<DeviceId, Weak<OpenDevice>>>,
+    opened: Mutex<BTreeMap<DeviceId, Weak<OpenDevice>>>,
     signer: Arc<Signer>,
     report: Arc<Notify>,
 }
 
 impl DeviceLinks {
     fn opened(&self, device: DeviceId) -> Option<Arc<OpenDevice>> {
-        lock(&self.opened).get(&device)?.upgrade()
+        self.opened.lock().get(&device)?.upgrade()
     }
 }
 
@@ -163,17 +163,17 @@ impl Devices {
     /// Fails if a worker cannot be started.
     pub fn start(devices: Vec<DeviceToStart>, parts: DeviceParts) -> Result<Self, AgentError> {
         let links = Arc::new(DeviceLinks {
-            opened: Shared::default(),
+            opened: Mutex::default(),
             signer: Arc::clone(&parts.signer),
             report: Arc::clone(&parts.report),
         });
         let started = Self {
-            slots: Shared::default(),
+            slots: Mutex::default(),
             links,
             round_robin: AtomicUsize::new(0),
-            spaces: Shared::default(),
-            retired: Shared::default(),
-            offline_causes: Shared::default(),
+            spaces: Mutex::default(),
+            retired: Mutex::default(),
+            offline_causes: Mutex::default(),
             parts,
         };
         // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
@@ -196,11 +196,11 @@ impl Devices {
         if let Some(opened) = &slot.opened {
             let space = opened.space();
             self.update(&slot, Some(&space));
-            lock(&self.spaces).insert(start.id, space);
+            self.spaces.lock().insert(start.id, space);
         }
         self.replace(slot);
         if let Some(link) = link {
-            lock(&self.links.opened).insert(start.id, link);
+            self.links.opened.lock().insert(start.id, link);
         }
         self.parts.report.notify_one();
         Ok(())
@@ -209,7 +209,7 @@ impl Devices {
     fn open(&self, device: Arc<dyn Device>) -> Result<Arc<OpenDevice>, AgentError> {
         let parts = &self.parts;
         parts.fat.check_segments(&*device);
-        lock(&self.offline_causes).remove(&device.id());
+        self.offline_causes.lock().remove(&device.id());
         let monitor = Monitor::new(Arc::clone(&device), parts.workers)?;
         let (device_writer, writer_worker) = DeviceWriter::start(
             Arc::clone(&device),
@@ -242,7 +242,7 @@ impl Devices {
             device,
             writer: device_writer,
             compactor,
-            workers: Shared::new(vec![
+            workers: Mutex::new(vec![
                 compactor_worker.on_device(&monitor),
                 writer_worker.on_device(&monitor),
             ]),
@@ -251,7 +251,7 @@ impl Devices {
     }
 
     fn replace(&self, slot: Arc<Slot>) {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         let mut changed: Vec<Arc<Slot>> = slots.as_ref().clone();
         match changed.iter_mut().find(|known| known.id == slot.id) {
             Some(known) => *known = slot,
@@ -267,13 +267,13 @@ impl Devices {
             return Vec::new();
         };
         self.replace(Slot::new(id, slot.class.clone(), None));
-        lock(&self.links.opened).remove(&id);
-        lock(&self.spaces).remove(&id);
+        self.links.opened.lock().remove(&id);
+        self.spaces.lock().remove(&id);
         self.parts.report.notify_one();
         let Some(opened) = &slot.opened else {
             return Vec::new();
         };
-        lock(&self.retired).insert(id, opened.monitor.retired());
+        self.retired.lock().insert(id, opened.monitor.retired());
         opened.stop()
     }
 
@@ -285,7 +285,8 @@ impl Devices {
     /// Returns whether calls on the retired device `id` are still blocked. It must not be reopened before
     /// they have returned.
     pub(crate) fn is_blocked(&self, id: DeviceId) -> bool {
-        lock(&self.retired)
+        self.retired
+            .lock()
             .get(&id)
             .is_some_and(RetiredDevice::is_blocked)
     }
@@ -297,7 +298,7 @@ impl Devices {
 
     /// Stops reporting a retired device. Its copies remain in the index and count as lost.
     pub(crate) fn forget(&self, id: DeviceId) {
-        let mut slots = lock(&self.slots);
+        let mut slots = self.slots.lock();
         let others = slots.iter().filter(|slot| slot.id != id).cloned().collect();
         *slots = Arc::new(others);
         drop(slots);
@@ -306,7 +307,7 @@ impl Devices {
     }
 
     fn slots(&self) -> Arc<Vec<Arc<Slot>>> {
-        Arc::clone(&lock(&self.slots))
+        Arc::clone(&self.slots.lock())
     }
 
     fn slot(&self, id: DeviceId) -> Option<Arc<Slot>> {
@@ -370,7 +371,7 @@ impl Devices {
     #[must_use]
     pub fn writable(&self) -> Vec<DeviceId> {
         let slots = self.slots();
-        let spaces = lock(&self.spaces);
+        let spaces = self.spaces.lock();
         slots
             .iter()
             .filter(|slot| {
@@ -390,7 +391,7 @@ impl Devices {
     #[must_use]
     pub fn offline(&self) -> BTreeSet<DeviceId> {
         let slots = self.slots();
-        let spaces = lock(&self.spaces);
+        let spaces = self.spaces.lock();
         let is_offline = |id: &DeviceId| {
             let space = spaces.get(id);
             space.is_none_or(|space| matches!(space.fault, Some(Fault::Gone(_))))
@@ -402,7 +403,7 @@ impl Devices {
     #[must_use]
     pub fn gone(&self) -> BTreeSet<DeviceId> {
         let mut with_pieces = self.parts.fat.devices();
-        let spaces = lock(&self.spaces);
+        let spaces = self.spaces.lock();
         with_pieces.retain(|id| {
             let space = spaces.get(id);
             space.is_none_or(|space| matches!(space.fault, Some(Fault::Gone(_))))
@@ -449,7 +450,7 @@ impl Devices {
         for slot in slots.iter() {
             self.update(slot, fresh.get(&slot.id));
         }
-        *lock(&self.spaces) = fresh.clone();
+        *self.spaces.lock() = fresh.clone();
         fresh
     }
 
@@ -508,7 +509,7 @@ impl Devices {
 
     /// Returns the state of the devices' file systems as of the last poll.
     pub(crate) fn disks(&self) -> DiskReport {
-        let spaces = lock(&self.spaces).clone();
+        let spaces = self.spaces.lock().clone();
         let disk = |slot: &Arc<Slot>| {
             let space = spaces
                 .get(&slot.id)
@@ -523,16 +524,16 @@ impl Devices {
 
     /// Records why the device `id` cannot be reopened. Returns whether the cause has changed.
     pub(crate) fn set_offline_cause(&self, id: DeviceId, cause: &str) -> bool {
-        lock(&self.offline_causes).insert(id, cause.to_owned()).as_deref() != Some(cause)
+        self.offline_causes.lock().insert(id, cause.to_owned()).as_deref() != Some(cause)
     }
 
     /// Returns why the device `id` was offline or accepted no writes at the last poll.
     pub(crate) fn fault_cause(&self, id: DeviceId) -> Option<String> {
         let Ok(opened) = self.get(id) else {
-            let cause = lock(&self.offline_causes).get(&id).cloned();
+            let cause = self.offline_causes.lock().get(&id).cloned();
             return Some(cause.unwrap_or_else(|| "it cannot be opened".to_owned()));
         };
-        let space = lock(&self.spaces).get(&id)?.clone();
+        let space = self.spaces.lock().get(&id)?.clone();
         match space.fault {
             Some(Fault::Gone(cause) | Fault::Poisoned(cause)) => Some(cause),
             Some(Fault::Full) => Some(format!(
@@ -559,7 +560,7 @@ impl Devices {
         let Some(opened) = &slot.opened else { return };
         let space = opened.space();
         self.update(&slot, Some(&space));
-        lock(&self.spaces).insert(id, space);
+        self.spaces.lock().insert(id, space);
     }
 
     /// Signals all workers to stop after writing all queued records, and returns them so that the caller can

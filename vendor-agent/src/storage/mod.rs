@@ -22,7 +22,6 @@ pub(crate) mod writer;
 
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
-use crate::sync::{Shared, lock};
 use crate::workers::Workers;
 use damage::Damage;
 use device::Wait;
@@ -30,6 +29,7 @@ use device::data_dir::DataDir;
 use device::record::RecordBody;
 use devices::{DeviceParts, DeviceToStart, Devices};
 use local_fat::{CopyEntry, IndexUpdate, LocalFat, LookupError};
+use parking_lot::Mutex;
 use signer::Signer;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +45,7 @@ use writer::WriteJob;
 /// The open disks and their workers. Every task that needs a disk holds a reference to this, so the workers
 /// keep running and the data directory stays locked until the last such task has finished.
 pub(crate) struct Storage {
-    pub(crate) data_dir: Shared<DataDir>,
+    pub(crate) data_dir: Mutex<DataDir>,
     pub(crate) fat: Arc<LocalFat>,
     pub(crate) devices: Devices,
     pub(crate) signer: Arc<Signer>,
@@ -55,7 +55,7 @@ pub(crate) struct Storage {
     pub(crate) workers: Workers,
     report: Arc<Notify>,
     metrics: Arc<Metrics>,
-    signer_worker: Shared<Option<Worker>>,
+    signer_worker: Mutex<Option<Worker>>,
 }
 
 impl Storage {
@@ -86,7 +86,7 @@ impl Storage {
         };
         Ok(Self {
             devices: Devices::start(devices, parts)?,
-            data_dir: Shared::new(data_dir),
+            data_dir: Mutex::new(data_dir),
             fat,
             signer,
             damage: Damage::new(Arc::clone(&report), Arc::clone(&metrics)),
@@ -94,7 +94,7 @@ impl Storage {
             workers,
             report,
             metrics,
-            signer_worker: Shared::new(Some(signer_worker)),
+            signer_worker: Mutex::new(Some(signer_worker)),
         })
     }
 
@@ -112,7 +112,7 @@ impl Storage {
         self: &Arc<Self>,
         write: impl FnOnce(&mut DataDir) -> Result<(), AgentError> + Send + 'static,
     ) -> Result<(), AgentError> {
-        self.blocking(move |storage| write(&mut lock(&storage.data_dir)))
+        self.blocking(move |storage| write(&mut storage.data_dir.lock()))
             .await?
     }
 
@@ -124,7 +124,7 @@ impl Storage {
     /// Returns the faults for a heartbeat that reports `devices`. May block.
     pub(crate) fn faults(&self, devices: &[DeviceReport], offline_copies: u64) -> DeviceFaultReport {
         let fault = |report: &DeviceReport| {
-            let paths = lock(&self.data_dir).device_paths();
+            let paths = self.data_dir.lock().device_paths();
             let (device, path) = paths.into_iter().find(|(id, _)| *id == report.device)?;
             Some(DeviceFault {
                 device,
@@ -211,7 +211,7 @@ impl Storage {
     pub(crate) fn close(&self) {
         self.devices.stop().into_iter().for_each(Worker::join);
         self.signer.stop();
-        if let Some(worker) = lock(&self.signer_worker).take() {
+        if let Some(worker) = self.signer_worker.lock().take() {
             worker.join();
         }
         self.fat.flush();
@@ -221,7 +221,7 @@ impl Storage {
     pub(crate) async fn shut_down(self: &Arc<Self>) -> Result<(), AgentError> {
         self.join_workers(self.devices.stop()).await?;
         self.signer.stop();
-        let signer = lock(&self.signer_worker).take();
+        let signer = self.signer_worker.lock().take();
         self.join_workers(signer).await?;
         self.blocking(|storage| storage.fat.flush()).await
     }

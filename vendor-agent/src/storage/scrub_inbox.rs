@@ -1,7 +1,7 @@
 //! Collects the triggers for urgent scrubs: damage that a read has detected, and the leader's orders. The
 //! scrub task consumes them.
 
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use tokio::sync::Notify;
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
@@ -15,7 +15,7 @@ type DamagedCopies = BTreeSet<(CopyId, Option<DeviceId>)>;
 
 #[derive(Default)]
 pub(crate) struct ScrubInbox {
-    inbox: Shared<Inbox>,
+    inbox: Mutex<Inbox>,
     /// Notified whenever something is added.
     pub(crate) work: Notify,
 }
@@ -31,7 +31,7 @@ impl ScrubInbox {
     /// Starts a scrub of `device`, or of all devices that store a piece of `copy`, unless the damage is
     /// already known.
     pub(crate) fn damage_found(&self, copy: CopyId, device: Option<DeviceId>) {
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         if inbox.damaged.len() < WAITING_MAX {
             inbox.damaged.insert((copy, device));
         }
@@ -41,7 +41,7 @@ impl ScrubInbox {
     /// Stores the leader's orders from a heartbeat response.
     pub(crate) fn set_orders(&self, mut orders: ScrubOrders, next_lease: LeaseId) {
         orders.damaged.truncate(DAMAGED_PER_ORDER);
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         inbox.next_lease = next_lease;
         inbox.orders = orders;
         // Notify even without new orders, because a device that has returned may have damaged records.
@@ -50,18 +50,18 @@ impl ScrubInbox {
 
     /// Returns the next lease id as of the last heartbeat. No lease with this or a higher id existed then.
     pub(crate) fn next_lease(&self) -> LeaseId {
-        lock(&self.inbox).next_lease
+        self.inbox.lock().next_lease
     }
 
     /// Returns the number of the operator's latest request for a scrub of all devices.
     pub(crate) fn request(&self) -> u64 {
-        lock(&self.inbox).orders.request
+        self.inbox.lock().orders.request
     }
 
     /// Removes and returns the damage that was found locally, and returns the damaged copies that the leader
     /// lists.
     pub(crate) fn take_damage(&self) -> (DamagedCopies, Vec<CopyId>) {
-        let mut inbox = lock(&self.inbox);
+        let mut inbox = self.inbox.lock();
         (std::mem::take(&mut inbox.damaged), inbox.orders.damaged.clone())
     }
 }

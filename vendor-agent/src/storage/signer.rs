@@ -4,10 +4,10 @@
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
 use crate::storage::worker::Worker;
-use crate::sync::{Shared, lock};
 use crate::workers::Workers;
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{Notify, oneshot};
@@ -56,7 +56,7 @@ struct Queue {
 
 pub struct Signer {
     key: SigningKey,
-    queue: Shared<Queue>,
+    queue: Mutex<Queue>,
     wake: Notify,
     metrics: Arc<Metrics>,
 }
@@ -73,7 +73,7 @@ impl Signer {
     ) -> Result<(Arc<Self>, Worker), AgentError> {
         let signer = Arc::new(Self {
             key,
-            queue: Shared::default(),
+            queue: Mutex::default(),
             wake: Notify::new(),
             metrics,
         });
@@ -96,17 +96,17 @@ impl Signer {
 
     /// Sets the cluster and vendor on whose behalf receipts are signed.
     pub fn set_identity(&self, cluster: ClusterId, vendor: VendorId) {
-        lock(&self.queue).identity = Some((cluster, vendor));
+        self.queue.lock().identity = Some((cluster, vendor));
     }
 
     /// Queues a receipt. It is signed after the next [`Signer::wake`].
     pub fn push(&self, pending: PendingReceipt) {
-        lock(&self.queue).pending.push(pending);
+        self.queue.lock().pending.push(pending);
     }
 
     /// Wakes the worker to sign the queued receipts.
     pub fn wake(&self) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if !queue.pending.is_empty() {
             queue.woken = true;
             drop(queue);
@@ -116,7 +116,7 @@ impl Signer {
 
     /// Signals the worker to stop.
     pub fn stop(&self) {
-        lock(&self.queue).stopping = true;
+        self.queue.lock().stopping = true;
         self.wake.notify_one();
     }
 
@@ -125,7 +125,7 @@ impl Signer {
     async fn next(&self) -> Option<(Vec<PendingReceipt>, Option<(ClusterId, VendorId)>)> {
         loop {
             {
-                let mut queue = lock(&self.queue);
+                let mut queue = self.queue.lock();
                 if queue.stopping && queue.pending.is_empty() {
                     return None;
                 }

@@ -14,9 +14,9 @@ use crate::storage::device::record::{PieceHeader, Record, RecordBody};
 use crate::storage::device::{Device, DurableBatch, Location, Wait, WritePurpose};
 use crate::storage::local_fat::{IndexUpdate, LocalFat};
 use crate::storage::worker::Worker;
-use crate::sync::{Shared, lock};
 use crate::workers::Workers;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
@@ -92,11 +92,11 @@ pub struct DeviceWriter {
     monitor: Arc<Monitor>,
     fat: Arc<LocalFat>,
     epoch: Arc<AtomicU16>,
-    queue: Shared<Queue>,
+    queue: Mutex<Queue>,
     wake: Notify,
     workers: Workers,
     queued_bytes: AtomicU64,
-    index_failure: Shared<Option<String>>,
+    index_failure: Mutex<Option<String>>,
     listener: Arc<dyn WriterListener>,
     metrics: Arc<Metrics>,
 }
@@ -121,11 +121,11 @@ impl DeviceWriter {
             monitor,
             fat,
             epoch,
-            queue: Shared::default(),
+            queue: Mutex::default(),
             wake: Notify::new(),
             workers,
             queued_bytes: AtomicU64::new(0),
-            index_failure: Shared::default(),
+            index_failure: Mutex::default(),
             listener,
             metrics,
         });
@@ -138,7 +138,7 @@ impl DeviceWriter {
     /// jobs by the protocol's batch sizes.
     pub fn submit(&self, job: WriteJob) {
         let bytes = job_bytes(&job) as u64;
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         if queue.stopping {
             drop(queue);
             reject(job, &self.stopped());
@@ -160,12 +160,12 @@ impl DeviceWriter {
     /// index becomes degraded and later recovers.
     #[must_use]
     pub fn index_failure(&self) -> Option<String> {
-        lock(&self.index_failure).clone()
+        self.index_failure.lock().clone()
     }
 
     /// Stops the worker once the queue is empty. Later jobs are rejected.
     pub fn stop(&self) {
-        lock(&self.queue).stopping = true;
+        self.queue.lock().stopping = true;
         self.wake.notify_one();
     }
 
@@ -173,7 +173,7 @@ impl DeviceWriter {
     /// release their memory and use other devices. If the blocked write completes later, its records are
     /// found by the replay when the device returns.
     pub fn abort(&self) {
-        let mut queue = lock(&self.queue);
+        let mut queue = self.queue.lock();
         queue.stopping = true;
         let (jobs, writing) = (std::mem::take(&mut queue.jobs), queue.writing.take());
         drop(queue);
@@ -227,7 +227,7 @@ impl DeviceWriter {
     async fn next_group(&self) -> Option<Vec<WriteJob>> {
         loop {
             {
-                let mut queue = lock(&self.queue);
+                let mut queue = self.queue.lock();
                 if !queue.jobs.is_empty() {
                     return Some(take_group(&mut queue));
                 }
@@ -279,7 +279,7 @@ impl DeviceWriter {
             }
         }
         {
-            let mut queue = lock(&self.queue);
+            let mut queue = self.queue.lock();
             if self.monitor.is_hung() {
                 drop(queue);
                 return completions
@@ -291,7 +291,7 @@ impl DeviceWriter {
         let durable = self.write_records(&records, purpose).await;
         // After an abort, the pieces may have been stored on another device, and the index must keep pointing
         // there.
-        let Some(completions) = lock(&self.queue).writing.take() else {
+        let Some(completions) = self.queue.lock().writing.take() else {
             return;
         };
         let indexed = durable
@@ -344,7 +344,7 @@ impl DeviceWriter {
             Err(error) => {
                 let reason = error.to_string();
                 tracing::error!(device = %self.device.id(), reason, "index update failed; the device accepts no more writes");
-                *lock(&self.index_failure) = Some(reason.clone());
+                *self.index_failure.lock() = Some(reason.clone());
                 Err(DeviceError::Poisoned {
                     device: self.device.id(),
                     reason,

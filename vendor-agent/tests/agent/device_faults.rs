@@ -2,11 +2,12 @@
 
 use crate::support::cluster::until;
 use crate::support::*;
+use parking_lot::{Condvar, Mutex};
 use std::io::{IoSliceMut, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Condvar, Mutex};
 use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
@@ -302,16 +303,12 @@ impl BlockableDevice {
     }
 
     fn set_hanging(&self, hangs: bool) {
-        *self.hangs.lock().unwrap() = hangs;
+        *self.hangs.lock() = hangs;
         self.released.notify_all();
     }
 
     fn medium(&self) -> &MemoryDevice {
-        drop(
-            self.released
-                .wait_while(self.hangs.lock().unwrap(), |hangs| *hangs)
-                .unwrap(),
-        );
+        self.released.wait_while(&mut self.hangs.lock(), |hangs| *hangs);
         std::thread::sleep(Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)));
         &self.inner
     }

@@ -237,7 +237,7 @@ async fn directory_copied_at_any_time_contains_every_acknowledged_copy() {
     let dir = TempDir::new().unwrap();
     let metad = FakeMetad::new(1);
     let running = start(&dir.path().join("live"), 2, &metad).await;
-    let acknowledged = Arc::new(std::sync::Mutex::new(Vec::new()));
+    let acknowledged = Arc::new(parking_lot::Mutex::new(Vec::new()));
     let mut writers = Vec::new();
     for writer in 0..8u32 {
         let agent = running.agent.clone();
@@ -247,13 +247,13 @@ async fn directory_copied_at_any_time_contains_every_acknowledged_copy() {
                 let plaintext = if round % 10 == 0 { 300_000 } else { 6000 };
                 let name = copy(1, writer * 1000 + round);
                 put_ok(&agent, name, plaintext, 1 + round % 3).await;
-                acknowledged.lock().unwrap().push((name, plaintext));
+                acknowledged.lock().push((name, plaintext));
             }
         }));
     }
     let mut trees = Vec::new();
     for round in 0..4 {
-        let before: Vec<_> = acknowledged.lock().unwrap().clone();
+        let before: Vec<_> = acknowledged.lock().clone();
         let to = dir.path().join(format!("crash-{round}"));
         // The devices are copied last, so they contain everything that was acknowledged earlier.
         let from = dir.path().join("live");

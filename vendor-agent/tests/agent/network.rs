@@ -10,8 +10,9 @@ use futures::{FutureExt, StreamExt};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -301,7 +302,7 @@ async fn forwarded_header_reveals_nothing_about_earlier_hops() {
         async move {
             let mut reader = FrameReader::new(request.into_body());
             let header = reader.message(1 << 20).await.unwrap().unwrap();
-            *recorded_header.lock().unwrap() = header.to_vec();
+            *recorded_header.lock() = header.to_vec();
             error_response(&ChunkRejection::Full { needed: 1 }, codec::FORMAT_LEVEL)
         }
         .boxed()
@@ -338,7 +339,7 @@ async fn forwarded_header_reveals_nothing_about_earlier_hops() {
             ..
         }
     ));
-    let bytes = recorded_header.lock().unwrap().clone();
+    let bytes = recorded_header.lock().clone();
     let forwarded: ChunkHeader = codec::decode(&bytes).unwrap();
     let hops: Vec<VendorId> = forwarded.route.iter().map(|hop| hop.vendor).collect();
     assert_eq!(hops, [VendorId(2), VendorId(3)]);
@@ -394,7 +395,7 @@ async fn certificate_past_half_its_lifetime_is_renewed_with_the_registered_key()
     let cluster = Cluster::new(dir.path(), 1).await;
     let config = cluster.config_with_token("v1");
     cluster.start(config.clone()).await.shutdown().await;
-    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 1);
+    assert_eq!(*cluster.registry.enrolled.lock(), 1);
     let credentials = config.data.join("credentials");
     let before = std::fs::read(&credentials).unwrap();
     std::fs::remove_file(config.join_token_file.as_ref().unwrap()).unwrap();
@@ -403,14 +404,14 @@ async fn certificate_past_half_its_lifetime_is_renewed_with_the_registered_key()
     // for renewal immediately.
     let registry = Arc::clone(&cluster.registry);
     let later = RunEnvironment {
-        wall: Arc::new(move || match *registry.enrolled.lock().unwrap() {
+        wall: Arc::new(move || match *registry.enrolled.lock() {
             1 => SystemTime::now() + CERTIFICATE_LIFETIME / 2 + Duration::from_secs(3600),
             _ => SystemTime::now(),
         }),
         ..cluster::environment()
     };
     let service = Service::start(config, later, stop.clone()).await.unwrap();
-    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 2);
+    assert_eq!(*cluster.registry.enrolled.lock(), 2);
     assert_ne!(
         std::fs::read(&credentials).unwrap(),
         before,
@@ -420,7 +421,7 @@ async fn certificate_past_half_its_lifetime_is_renewed_with_the_registered_key()
     stop.cancel();
     service.wait().await.unwrap();
     assert_eq!(
-        *cluster.registry.enrolled.lock().unwrap(),
+        *cluster.registry.enrolled.lock(),
         2,
         "the certificate should be renewed only once"
     );
@@ -532,7 +533,7 @@ async fn join_token_works_once_and_the_registered_key_is_used_afterwards() {
     let stored = || std::fs::read_to_string(config.data.join("credentials")).unwrap();
     until("the new address is saved", || stored().contains(&moved)).await;
     again.shutdown().await;
-    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 1);
+    assert_eq!(*cluster.registry.enrolled.lock(), 1);
     // If the credentials are lost, the agent enrols again with its registered key, whether or not the token
     // is valid.
     std::fs::write(&token, cluster.invite()).unwrap();
@@ -540,7 +541,7 @@ async fn join_token_works_once_and_the_registered_key_is_used_afterwards() {
     let reenrolled = cluster.start(config.clone()).await;
     assert_eq!(reenrolled.vendor(), vendor);
     reenrolled.shutdown().await;
-    assert_eq!(*cluster.registry.enrolled.lock().unwrap(), 2);
+    assert_eq!(*cluster.registry.enrolled.lock(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -210,7 +210,7 @@ async fn spare_replaces_source_that_lies_or_is_unreachable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn spare_replaces_source_that_stalls() {
     let stripe = Stripe::store(&[]).await;
-    *stripe.peers.stalled.lock().unwrap() = Some(vendor_of(1));
+    *stripe.peers.stalled.lock() = Some(vendor_of(1));
     let result = stripe.rebuild(stripe.order(0)).await;
     assert!(
         matches!(result.faults[..], [(1, SourceFault::Unavailable(_))]),
@@ -330,7 +330,7 @@ async fn rebuilder_that_has_used_up_its_monthly_limit_reads_no_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn order_is_not_started_while_another_rebuild_uses_all_reads() {
     let stripe = Stripe::store(&[]).await;
-    *stripe.peers.stalled.lock().unwrap() = Some(vendor_of(1));
+    *stripe.peers.stalled.lock() = Some(vendor_of(1));
     let mut slow = stripe.order(0);
     slow.shape.data_shards = 4;
     slow.sources = vec![slow.sources[0].clone(); 4];

@@ -3,9 +3,10 @@
 use super::files::{CheckoutFiles, CheckoutStage, DownloadCheckpoint};
 use super::{Checkout, CheckoutOutcome, Client, S3Options, check_out, receipts};
 use crate::admin::credentials::Credentials;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
@@ -39,7 +40,7 @@ impl MockS3 {
                 let head = String::from_utf8_lossy(&head).into_owned();
                 let line = head.lines().next().unwrap_or_default().to_owned();
                 let (status, text) = respond(&line);
-                seen.lock().expect("lines").push(line);
+                seen.lock().push(line);
                 let length = text.len();
                 let head =
                     format!("HTTP/1.1 {status} x\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n");
@@ -124,7 +125,7 @@ async fn receipts_are_fetched_once_after_all_have_arrived() -> anyhow::Result<()
     let files = completed_download(directory.path())?;
     let requests = Mutex::new(0);
     let s3 = MockS3::start(move |line| {
-        let mut requests = requests.lock().expect("request counter");
+        let mut requests = requests.lock();
         *requests += 1;
         let text = match (
             line.contains("after=18446744073709551615"),
@@ -138,7 +139,7 @@ async fn receipts_are_fetched_once_after_all_have_arrived() -> anyhow::Result<()
     })
     .await?;
     s3.checkout(directory.path()).await?;
-    let lines = s3.lines.lock().expect("lines").clone();
+    let lines = s3.lines.lock().clone();
     let fetched: Vec<&String> = lines.iter().filter(|line| !line.contains("after=184")).collect();
     assert_eq!(fetched.len(), 2, "{lines:?}");
     let saved: Value = serde_json::from_str(&std::fs::read_to_string(files.receipts("aa"))?)?;

@@ -4,8 +4,9 @@
 use crate::api::context::ApiContext;
 use crate::api::metrics::ServerMetrics;
 use crate::environment::Clock;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use ullage_admin_api::gateway::{RequestSample, RequestTotals};
@@ -94,7 +95,7 @@ impl Sampler {
     }
 
     fn history(&self) -> MutexGuard<'_, VecDeque<RequestSample>> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

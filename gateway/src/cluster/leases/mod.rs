@@ -24,8 +24,9 @@ use crate::limits::{
 };
 
 use allocation::Stage;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::cluster_time::ClusterTime;
@@ -437,7 +438,7 @@ impl LeasePool {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<String, ClassLeases>> {
-        self.classes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.classes.lock()
     }
 }
 

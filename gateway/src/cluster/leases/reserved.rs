@@ -1,8 +1,9 @@
 //! Each reservation has its own pool of leases, separate from the session's general pool.
 
 use super::{LeasePool, Now};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use ullage_model::ids::{ReservationId, UserId};
 
 /// A reservation, and the user who writes under it. The metadata service checks whether that user is allowed
@@ -37,6 +38,6 @@ impl ReservationPools {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<ReservationKey, Arc<LeasePool>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

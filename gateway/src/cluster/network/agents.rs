@@ -18,9 +18,10 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use ullage_model::codec;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
@@ -85,7 +86,7 @@ impl NetworkAgents {
     }
 
     fn target(&self, vendor: VendorId, channel: u8) -> Option<Target> {
-        let addresses = self.addresses.read().unwrap_or_else(PoisonError::into_inner);
+        let addresses = self.addresses.read();
         Some(Target {
             address: addresses.get(&vendor)?.clone(),
             expect: Expect::Exactly(Identity::Vendor(vendor)),
@@ -203,15 +204,12 @@ impl AgentClient for NetworkAgents {
         let addresses_by_vendor: BTreeMap<VendorId, String> = addresses(vendors).collect();
         self.prober
             .retain_vendors(|vendor| addresses_by_vendor.contains_key(&vendor));
-        *self.addresses.write().unwrap_or_else(PoisonError::into_inner) = addresses_by_vendor;
+        *self.addresses.write() = addresses_by_vendor;
         self.port.update_vendors(vendors, &self.client);
     }
 
     fn add_vendors(&self, vendors: &[VendorInfo], revoked: &[VendorId]) {
-        self.addresses
-            .write()
-            .unwrap_or_else(PoisonError::into_inner)
-            .extend(addresses(vendors));
+        self.addresses.write().extend(addresses(vendors));
         self.port.add_vendors(vendors, revoked, &self.client);
     }
 

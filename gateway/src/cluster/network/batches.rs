@@ -2,8 +2,9 @@
 //! further calls are queued, and they are sent as one message as soon as a response frees a slot. A call that
 //! finds a free slot is sent at once, so batching never delays a lone call.
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use ullage_protocol::metad::MetadError;
@@ -158,7 +159,7 @@ where
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue<Req, Resp>> {
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+        self.queue.lock()
     }
 }
 
@@ -235,7 +236,7 @@ mod tests {
     )]
 
     use super::{Arc, BATCHES_IN_FLIGHT_MAX, BatchLimits, Batches, Duration, MetadError};
-    use std::sync::Mutex;
+    use parking_lot::Mutex;
     use tokio::sync::Semaphore;
 
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -256,13 +257,13 @@ mod tests {
         }
 
         async fn send(self, message: Vec<u32>) -> Vec<Result<u32, MetadError>> {
-            self.messages.lock().unwrap().push(message.clone());
+            self.messages.lock().push(message.clone());
             self.permits.acquire().await.unwrap().forget();
             message.into_iter().map(|number| Ok(number * 10)).collect()
         }
 
         fn messages(&self) -> Vec<Vec<u32>> {
-            self.messages.lock().unwrap().clone()
+            self.messages.lock().clone()
         }
     }
 

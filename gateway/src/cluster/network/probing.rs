@@ -5,10 +5,11 @@
 use crate::cluster::agent_client::PathMeasurement;
 use crate::environment::{Clock, Randomness};
 use crate::limits::{PROBES_PER_UDP_RETRY, RPC_PROBE_TIMEOUT, UDP_PROBE_TIMEOUT, UDP_PROBES_LOST_MAX};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -191,7 +192,7 @@ impl PathProber {
             nonce: self.random.number(),
             pending: Arc::clone(&self.pending),
         };
-        lock(&self.pending).insert(guard.nonce, sender);
+        self.pending.lock().insert(guard.nonce, sender);
         let probe = Probe {
             reply: false,
             ttl_left: 0,
@@ -256,7 +257,7 @@ impl PathProber {
     }
 
     fn paths(&self) -> MutexGuard<'_, HashMap<VendorId, ProbeState>> {
-        lock(&self.paths)
+        self.paths.lock()
     }
 }
 
@@ -268,7 +269,7 @@ struct PendingProbeGuard {
 
 impl Drop for PendingProbeGuard {
     fn drop(&mut self) {
-        lock(&self.pending).remove(&self.nonce);
+        self.pending.lock().remove(&self.nonce);
     }
 }
 
@@ -289,14 +290,10 @@ async fn receive(datagrams: Arc<dyn Datagrams>, pending: PendingProbes, clock: A
         let Some(probe) = probe.filter(|probe| probe.reply) else {
             continue;
         };
-        if let Some(reply_tx) = lock(&pending).remove(&probe.nonce) {
+        if let Some(reply_tx) = pending.lock().remove(&probe.nonce) {
             let ttl = received.ttl;
             // The caller may have just timed out.
             let _ = reply_tx.send(ProbeReply { at, probe, ttl });
         }
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

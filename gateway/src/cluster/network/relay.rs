@@ -16,11 +16,12 @@ use futures::{StreamExt as _, stream};
 use http::HeaderMap;
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
+use parking_lot::{Mutex, MutexGuard};
 use prometheus::{IntCounter, Registry};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::timeout;
@@ -92,7 +93,7 @@ impl Relay {
     }
 
     fn running(&self) -> MutexGuard<'_, BTreeMap<VendorId, usize>> {
-        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+        self.running.lock()
     }
 
     /// Handles `CHUNK_PUT` from a vendor.

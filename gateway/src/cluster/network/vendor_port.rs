@@ -10,10 +10,11 @@ use super::{CHANNEL_CALLS, NetworkAgents};
 use crate::error::Error;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::RwLock;
 use prometheus::{IntGauge, Registry};
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use ullage_model::fat::rows::VendorState;
@@ -65,7 +66,7 @@ impl PortState {
 
     /// `None` for a vendor that this gateway has not learned of yet.
     pub(super) fn is_revoked(&self, vendor: VendorId) -> Option<bool> {
-        let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
+        let revoked = self.revoked.read();
         revoked.get(&vendor).copied()
     }
 
@@ -81,15 +82,14 @@ impl PortState {
         let Some((_, connected)) = self.open.get() else {
             return;
         };
-        *self.revoked.write().unwrap_or_else(PoisonError::into_inner) =
-            disconnect_revoked(vendors, &[], client);
+        *self.revoked.write() = disconnect_revoked(vendors, &[], client);
         connected.set(i64::try_from(client.count_reversed(CHANNEL_CALLS)).unwrap_or(i64::MAX));
     }
 
     /// Like [`PortState::update_vendors`], but keeps the vendors that are already known.
     pub(super) fn add_vendors(&self, vendors: &[VendorInfo], revoked: &[VendorId], client: &Client) {
         if self.open.get().is_some() {
-            let mut known = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
+            let mut known = self.revoked.write();
             known.extend(disconnect_revoked(vendors, revoked, client));
         }
     }
@@ -211,10 +211,10 @@ mod tests {
     async fn notices_the_revocation_of_a_vendor_while_waiting() {
         let (port, vendor) = (PortState::default(), VendorId(1));
         let wait = 3 * REVOCATION_POLL_INTERVAL;
-        *port.revoked.write().unwrap() = BTreeMap::from([(vendor, false), (VendorId(2), true)]);
+        *port.revoked.write() = BTreeMap::from([(vendor, false), (VendorId(2), true)]);
         let mut revocation = std::pin::pin!(port.revocation_of(vendor));
         assert!(timeout(wait, &mut revocation).await.is_err());
-        port.revoked.write().unwrap().insert(vendor, true);
+        port.revoked.write().insert(vendor, true);
         assert!(timeout(wait, revocation).await.is_ok());
     }
 }

@@ -2,7 +2,7 @@
 //! slow.
 
 use super::{Path, PathTable};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use ullage_model::ids::VendorId;
@@ -31,14 +31,14 @@ impl PathTable {
     /// The round trip to `vendor` without queueing delay, if it has responded to a probe.
     #[must_use]
     pub fn lowest_round_trip(&self, vendor: VendorId) -> Option<Duration> {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         paths.get(&vendor)?.distance.lowest_round_trip
     }
 
     /// The cell that lets the first writes to `vendor` share one measurement of its distance.
     #[must_use]
     pub fn first_probe(&self, vendor: VendorId) -> Arc<OnceCell<()>> {
-        let mut paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paths = self.paths.lock();
         let path: &Path = paths.entry(vendor).or_default();
         Arc::clone(&path.distance.first_probe)
     }

@@ -2,7 +2,6 @@
 //! in chunk rows.
 
 use super::{Path, PathTable};
-use std::sync::PoisonError;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
 
@@ -11,7 +10,7 @@ impl PathTable {
     /// is no measurement.
     #[must_use]
     pub fn write_ms(&self, vendors: &[VendorId]) -> Vec<u64> {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         let ms = |vendor: &VendorId| paths.get(vendor)?.write.ms.0;
         vendors
             .iter()
@@ -26,7 +25,7 @@ impl PathTable {
         let Some(max_ms) = class.bounds.max_latency_ms else {
             return Vec::new();
         };
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         let far = |(vendor, path): (&VendorId, &Path)| {
             let ms = path.round_trip_ms.0.filter(|ms| *ms > f64::from(max_ms))?;
             Some((*vendor, ceil_ms(ms)))

@@ -5,7 +5,6 @@ use super::score::{self, PeerBaseline};
 use super::{Direction, Path, PathTable};
 use crate::cluster::flow::Flows;
 use std::fmt;
-use std::sync::PoisonError;
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
@@ -149,7 +148,7 @@ impl PathTable {
     /// metadata service.
     #[must_use]
     pub fn rank(&self, vendors: &[(VendorId, VendorState)], direction: Direction, now: Duration) -> Ranking {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);
         let baseline = PeerBaseline::of(vendors.iter().map(|(vendor, _)| path_of(vendor)), direction);
@@ -184,7 +183,7 @@ impl PathTable {
     /// Returns the paths to `vendors` for display to operators.
     #[must_use]
     pub fn view(&self, vendors: &[(VendorId, VendorState)], now: Duration) -> Vec<PathView> {
-        let paths = self.paths.lock().unwrap_or_else(PoisonError::into_inner);
+        let paths = self.paths.lock();
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);
         let baseline = PeerBaseline::of(

@@ -8,8 +8,9 @@ use super::{ClusterView, Session};
 use crate::cluster::class_verdicts::ClassVerdictCache;
 use crate::error::Error;
 use crate::limits::SUBMIT_TIMEOUT;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::metad::{MetadError, RenewSessionReply, RenewSessionRequest, VendorSelection};
@@ -26,20 +27,18 @@ pub(crate) struct VendorsInUse {
     pub(crate) updating: tokio::sync::Mutex<()>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl VendorsInUse {
     /// Forgets idle vendors, and returns the others for a renewal.
     pub(crate) fn selection(&self, now: Duration) -> VendorSelection {
-        let mut last_needed = lock(&self.last_needed);
+        let mut last_needed = self.last_needed.lock();
         last_needed.retain(|_, at| now.saturating_sub(*at) < IDLE_TIMEOUT);
         VendorSelection::InUse(last_needed.keys().copied().collect())
     }
 
     fn record(&self, vendors: impl Iterator<Item = VendorId>, now: Duration) {
-        lock(&self.last_needed).extend(vendors.map(|vendor| (vendor, now)));
+        self.last_needed
+            .lock()
+            .extend(vendors.map(|vendor| (vendor, now)));
     }
 }
 
@@ -76,12 +75,12 @@ impl Session {
             .partition(|vendor| view.vendors.contains_key(vendor));
         self.vendors_in_use
             .record(known.into_iter(), self.context.clock.monotonic());
-        lock(&self.vendors_in_use.missing).extend(&missing);
+        self.vendors_in_use.missing.lock().extend(&missing);
         !missing.is_empty()
     }
 
     async fn look_up_missing(&self) -> Result<(), Error> {
-        let missing = std::mem::take(&mut *lock(&self.vendors_in_use.missing));
+        let missing = std::mem::take(&mut *self.vendors_in_use.missing.lock());
         let request = RenewSessionRequest {
             session: self.id,
             acknowledged_below: 0,

@@ -16,8 +16,8 @@ use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::memory::PooledBuffer;
+use parking_lot::Mutex;
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::time::timeout;
 use ullage_model::fat::rows::{ChunkRow, Contents, CopyRow};
 use ullage_model::ids::{Digest, VendorId};
@@ -94,7 +94,7 @@ impl<'a> Gather<'a> {
     }
 
     async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source, String> {
-        let mut candidate = lock(claims).claim(self.row)?;
+        let mut candidate = claims.lock().claim(self.row)?;
         loop {
             let interruption = match self.read(candidate, claims).await {
                 Ok(stored) => {
@@ -103,7 +103,7 @@ impl<'a> Gather<'a> {
                 }
                 Err(interruption) => interruption,
             };
-            let mut claims = lock(claims);
+            let mut claims = claims.lock();
             claims.release(candidate, &interruption);
             candidate = claims.claim(self.row)?;
         }
@@ -117,7 +117,7 @@ impl<'a> Gather<'a> {
         let (engine, copy) = (self.engine, candidate.copy);
         let receiver = SourceReceiver::new(&self.row.contents(copy), &self.frames, self.check);
         let bytes = receiver.expected_bytes();
-        let should_replace = |pace: &Pace| self.should_replace(candidate, pace, bytes, &lock(claims));
+        let should_replace = |pace: &Pace| self.should_replace(candidate, pace, bytes, &claims.lock());
         let permit = self.admit(copy, bytes, &should_replace).await?;
         let failed = |fault: ReadFault| {
             record_read_failure(engine, self.session, self.row, copy, &fault);
@@ -239,10 +239,6 @@ impl<'a> Claims<'a> {
             }
         }
     }
-}
-
-fn lock<'m, 'a>(claims: &'m Mutex<Claims<'a>>) -> MutexGuard<'m, Claims<'a>> {
-    claims.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Receives the stored bytes of one source, keeps the wanted ones, and checks the digest if required.

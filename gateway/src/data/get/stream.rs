@@ -23,8 +23,9 @@ use crate::limits::{
 use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, stream};
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
@@ -542,16 +543,12 @@ fn in_background(fetching: SegmentFuture) -> SegmentFuture {
     let handover = Arc::downgrade(&inline);
     let continuing = async move {
         tokio::time::sleep(INLINE_TIME).await;
-        let fetching = handover
-            .upgrade()?
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .take()?;
+        let fetching = handover.upgrade()?.lock().take()?;
         Some(fetching.await)
     };
     let mut task = AbortOnDropHandle::new(tokio::spawn(continuing.in_current_span()));
     Box::pin(std::future::poll_fn(move |cx| {
-        let mut inline = inline.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inline = inline.lock();
         if let Some(Poll::Ready(fetched)) = inline.as_mut().map(|fetching| fetching.poll_unpin(cx)) {
             *inline = None;
             return Poll::Ready(fetched);

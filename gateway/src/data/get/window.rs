@@ -21,9 +21,10 @@ use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, Stream};
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -142,7 +143,7 @@ impl ReadWindow {
     /// `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, which the caller checks. Returns the number of bytes of memory
     /// that were freed.
     fn evict(&self) -> u64 {
-        let Ok(mut state) = self.0.try_lock() else {
+        let Some(mut state) = self.0.try_lock() else {
             return 0;
         };
         if state.idle_since.is_none() {
@@ -171,13 +172,13 @@ impl ReadWindow {
 
     /// Returns since when the window has been idle, or `None` if it cannot be evicted.
     fn idle_since(&self) -> Option<Duration> {
-        let state = self.0.try_lock().ok()?;
+        let state = self.0.try_lock()?;
         let holds = state.own.is_some() || !state.in_flight.is_empty() || !state.head.is_empty();
         state.idle_since.filter(|_| holds)
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
@@ -244,7 +245,7 @@ impl WindowRegistry {
     }
 
     fn state(&self) -> MutexGuard<'_, RegistryState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -305,7 +306,7 @@ impl BufferGate {
     }
 
     fn state(&self) -> MutexGuard<'_, GateState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -5,8 +5,9 @@ use crate::cluster::leases::Placement;
 use crate::limits::VERIFIED_BATCHES;
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use ullage_model::codec;
 use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyKind, CopyRow, CopyState};
 use ullage_model::ids::{ClusterId, CopyId, Digest, SessionId, VendorId};
@@ -221,7 +222,7 @@ impl VerifiedBatches {
 
     fn cached_outcome(&self, vendor: VendorId, key: &PublicKey, signed: &SignedReceipts) -> Outcome {
         let shard = signed.signature.0.first().copied().unwrap_or_default() as usize % self.shards.len();
-        let mut shard = self.shards[shard].lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shard = self.shards[shard].lock();
         let same =
             |it: &&CachedBatch| it.vendor == vendor && it.key == *key && same_batch(&it.signed, signed);
         if let Some(it) = shard.iter().rev().find(same) {

@@ -8,8 +8,9 @@ use super::context::{File, WorkerContext};
 use super::report_metrics::ReportMetrics;
 use crate::data::settings::Bucket;
 use futures::StreamExt as _;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::sleep;
@@ -95,7 +96,7 @@ impl AccessLogs {
     }
 
     fn buffer(&self) -> MutexGuard<'_, LogBuffer> {
-        self.buffer.lock().unwrap_or_else(PoisonError::into_inner)
+        self.buffer.lock()
     }
 }
 

@@ -18,8 +18,8 @@ use crate::data::store::encryption::Sealing;
 use crate::data::store::{CompleteRequest, DeleteRequest, NewUpload};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::{HeaderMap, Method};
+use parking_lot::Mutex;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Mutex, PoisonError};
 use ullage_model::checksum::{self as stored, Etag};
 use ullage_model::ids::{KmsKeyId, UploadRef};
 use ullage_model::limits::PART_BYTES_MAX;
@@ -445,7 +445,7 @@ impl Transfer<'_> {
             Some(Etag::Md5(_)) if !self.is_encrypted => return Err(Failure::Mismatch("ETag")),
             // Copied parts and SSE-S3 have arbitrary ETags in some stores. A second read rules out damage in transit.
             Some(_) => {
-                let mut last = self.last_digest.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut last = self.last_digest.lock();
                 if last.replace(computed) != Some(computed) {
                     return Err(Failure::Mismatch("ETag"));
                 }

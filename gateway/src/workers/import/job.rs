@@ -8,8 +8,9 @@ use crate::data::store::Store;
 use crate::data::store::encryption::Sealing;
 use crate::error::Error;
 use crate::workers::context::WorkerContext;
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::namespace::import::{Import, ImportRow, JobState, PassKind, Run};
@@ -92,7 +93,7 @@ impl Job {
             return;
         };
         let until = {
-            let mut next = self.next_read.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut next = self.next_read.lock();
             *next = (*next).max(Instant::now() - BURST) + Duration::from_nanos(cost);
             *next
         };

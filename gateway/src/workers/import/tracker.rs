@@ -3,8 +3,9 @@
 
 use super::failure::Result;
 use crate::data::store::Store;
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use tokio::time::Instant;
 use ullage_model::namespace::import::{
     ENTRIES_PER_PAGE, ImportCommand, Pass, Progress, ReportEntry, ReportList, Run,
@@ -129,7 +130,7 @@ impl Tracker {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -21,7 +21,7 @@ const SHORT_INTERVAL_MS: u64 = 10;
 impl Agents {
     /// Registers the vendors, in two zones. Their ids start at 1.
     pub async fn register(&self, service: &Service) {
-        let unregistered = std::mem::take(&mut *self.unregistered.lock().unwrap());
+        let unregistered = std::mem::take(&mut *self.unregistered.lock());
         for (at, agent) in unregistered.into_iter().enumerate() {
             let request = RegisterRequest {
                 public_key: PublicKey(agent.key.verifying_key().to_bytes()),
@@ -33,7 +33,7 @@ impl Agents {
                 devices: agent.devices(),
             };
             let vendor = Box::pin(service.register(request)).await.unwrap().vendor;
-            self.agents.lock().unwrap().insert(vendor, agent);
+            self.agents.lock().insert(vendor, agent);
         }
     }
 

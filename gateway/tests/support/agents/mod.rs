@@ -11,9 +11,10 @@ use bytes::{Bytes, BytesMut};
 use ed25519_dalek::{Signer, SigningKey};
 use futures::future::BoxFuture;
 use futures::{FutureExt, StreamExt, stream};
+use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use ullage_gateway::cluster::agent_client::{
@@ -142,15 +143,15 @@ impl Agents {
     }
 
     pub fn vendors(&self) -> Vec<VendorId> {
-        self.agents.lock().unwrap().keys().copied().collect()
+        self.agents.lock().keys().copied().collect()
     }
 
     pub fn set_write_faults(&self, percent: u64, faults: &[Fault]) {
-        *self.write_faults.lock().unwrap() = (percent, faults.to_vec());
+        *self.write_faults.lock() = (percent, faults.to_vec());
     }
 
     pub fn set_read_faults(&self, percent: u64) {
-        *self.read_faults.lock().unwrap() = percent;
+        *self.read_faults.lock() = percent;
     }
 
     pub fn set_down(&self, vendor: VendorId, down: bool) {
@@ -182,18 +183,18 @@ impl Agents {
     }
 
     fn with<T>(&self, vendor: VendorId, change: impl FnOnce(&mut Agent) -> T) -> T {
-        change(self.agents.lock().unwrap().get_mut(&vendor).unwrap())
+        change(self.agents.lock().get_mut(&vendor).unwrap())
     }
 
     /// Injects `fault` into every chunk that `vendor` receives. Other vendors work normally.
     pub fn set_faulty(&self, vendor: VendorId, fault: Fault) {
-        *self.faulty.lock().unwrap() = Some(vendor);
+        *self.faulty.lock() = Some(vendor);
         self.set_write_faults(100, &[fault]);
     }
 
     /// Returns every chunk that a vendor stored or rejected, with the remaining hops of its route.
     pub fn sent(&self) -> Vec<(VendorId, ChunkId, Vec<VendorId>)> {
-        let sent = self.sent.lock().unwrap();
+        let sent = self.sent.lock();
         let hops = |route: &[Hop]| route.iter().map(|hop| hop.vendor).collect();
         sent.iter()
             .map(|(vendor, chunk, route)| (*vendor, *chunk, hops(route)))
@@ -207,7 +208,7 @@ impl Agents {
 
     /// Suspends or resumes `vendor`. While suspended, it neither accepts data nor responds.
     pub fn set_stopped(&self, vendor: VendorId, stopped: bool) {
-        let mut all = self.stopped.lock().unwrap();
+        let mut all = self.stopped.lock();
         if stopped {
             all.insert(vendor);
         } else {
@@ -217,23 +218,23 @@ impl Agents {
 
     /// Returns the times at which `vendor` was probed.
     pub fn probes(&self, vendor: VendorId) -> Vec<tokio::time::Instant> {
-        let probes = self.probes.lock().unwrap();
+        let probes = self.probes.lock();
         let of_vendor = probes.iter().filter(|(probed, _)| *probed == vendor);
         of_vendor.map(|(_, at)| *at).collect()
     }
 
     pub async fn wait_while_stopped(&self, vendor: VendorId) {
-        while self.stopped.lock().unwrap().contains(&vendor) {
+        while self.stopped.lock().contains(&vendor) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
 
     fn write_fault(&self, vendor: VendorId) -> Option<Fault> {
-        let faulty = *self.faulty.lock().unwrap();
+        let faulty = *self.faulty.lock();
         if faulty.is_some_and(|faulty| faulty != vendor) {
             return None;
         }
-        let faults = self.write_faults.lock().unwrap();
+        let faults = self.write_faults.lock();
         if !self.random.percent(faults.0) {
             return None;
         }
@@ -301,7 +302,6 @@ impl Agents {
         let needed = disk_space(header.plaintext_bytes, header.pieces);
         self.sent
             .lock()
-            .unwrap()
             .push((vendor, header.chunk, header.route.clone()));
         match fault {
             Some(Fault::Overloaded) => return Err(ChunkRejection::Overloaded),
@@ -335,7 +335,7 @@ impl Agents {
             chunk: header.chunk,
             lease,
         };
-        let mut agents = self.agents.lock().unwrap();
+        let mut agents = self.agents.lock();
         let agent = agents.get_mut(&vendor).unwrap();
         if agent.down {
             return Err(ChunkRejection::Link("down".to_owned()));
@@ -498,11 +498,7 @@ impl AgentClient for MockAgentClient {
     fn probe(&self, to: VendorId) -> Option<BoxFuture<'static, Result<PathMeasurement, ChunkRejection>>> {
         let agents = Arc::clone(&self.0);
         let probe = async move {
-            agents
-                .probes
-                .lock()
-                .unwrap()
-                .push((to, tokio::time::Instant::now()));
+            agents.probes.lock().push((to, tokio::time::Instant::now()));
             if agents.with(to, |agent| agent.down) {
                 tokio::time::sleep(Duration::from_secs(4)).await;
                 return Err(ChunkRejection::Link("down".to_owned()));
@@ -555,7 +551,7 @@ impl AgentClient for MockAgentClient {
             agents.wait_while_stopped(to).await;
             tokio::time::sleep(Duration::from_millis(agents.random.below(3))).await;
             let mut bytes = agents.read_frames(to, &request)?;
-            let faults = *agents.read_faults.lock().unwrap();
+            let faults = *agents.read_faults.lock();
             if agents.random.percent(faults) {
                 match agents.random.below(5) {
                     0 => return Err(ChunkRejection::NotReady),

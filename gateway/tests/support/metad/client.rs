@@ -104,7 +104,7 @@ impl MetadClient for Metad {
             }
             self.change_settings(&request.command).await;
             let loss = match request.command {
-                SessionCommand::FinalizeObject(_) => self.faults.lock().unwrap().finalizes.pop_front(),
+                SessionCommand::FinalizeObject(_) => self.faults.lock().finalizes.pop_front(),
                 _ => None,
             };
             let session = request.session;
@@ -291,12 +291,12 @@ impl Metad {
     }
 
     fn faults(&self) -> MetadFaults {
-        self.faults.lock().unwrap().clone()
+        self.faults.lock().clone()
     }
 
     /// Uses up one occurrence of a counted fault. Returns false if none is left.
     fn take_fault(&self, counter: fn(&mut MetadFaults) -> &mut u32) -> bool {
-        let mut faults = self.faults.lock().unwrap();
+        let mut faults = self.faults.lock();
         let left = counter(&mut faults);
         let is_due = *left > 0;
         *left -= u32::from(is_due);

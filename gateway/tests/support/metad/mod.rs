@@ -13,11 +13,12 @@ pub use client::{Loss, MetadFaults};
 
 use super::agents::{Agents, CLUSTER};
 use super::random::Random;
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngCore as _, SeedableRng as _};
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
@@ -124,7 +125,7 @@ impl Metad {
         for vendor in self.agents.vendors() {
             let heartbeats = Arc::clone(&self.agents).send_heartbeats(Arc::clone(&self.service), vendor);
             let task = tokio::spawn(heartbeats);
-            self.heartbeats.lock().unwrap().insert(vendor, task);
+            self.heartbeats.lock().insert(vendor, task);
         }
     }
 
@@ -152,7 +153,7 @@ impl Metad {
 
     /// Returns when no heartbeat is in flight, because one would make a stale vendor healthy again.
     async fn stop_heartbeats(&self, vendor: VendorId) {
-        let task = self.heartbeats.lock().unwrap().remove(&vendor).unwrap();
+        let task = self.heartbeats.lock().remove(&vendor).unwrap();
         task.abort();
         assert!(task.await.unwrap_err().is_cancelled());
     }
@@ -189,7 +190,7 @@ impl Metad {
     }
 
     pub fn set_faults(&self, faults: MetadFaults) {
-        *self.faults.lock().unwrap() = faults;
+        *self.faults.lock() = faults;
     }
 
     /// Commits any command, without faults. Tests use it to act as an operator, as another gateway or as the leader.

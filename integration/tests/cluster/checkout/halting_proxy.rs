@@ -1,8 +1,9 @@
 //! A proxy between a client and the S3 API that forwards everything up to a chosen step, and then hangs.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -85,11 +86,7 @@ impl HaltingProxy {
 
     /// Returns the requests received so far, each with the value of its `Range` header.
     pub(super) fn requests(&self) -> Vec<(Step, String)> {
-        self.state
-            .requests
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.state.requests.lock().clone()
     }
 }
 
@@ -112,7 +109,7 @@ async fn relay(
                 if matches!(halt, Halt::Before(halt_step, number) if step == (halt_step, number)) {
                     state.hang().await;
                 }
-                *current.lock().unwrap_or_else(PoisonError::into_inner) = (step.0, 0);
+                *current.lock() = (step.0, 0);
                 to_gateway.write_all(&head).await?;
             }
         }
@@ -126,7 +123,7 @@ async fn relay(
                 return Ok(());
             }
             let (step, all) = {
-                let mut current = current.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut current = current.lock();
                 current.1 += read as u64;
                 *current
             };
@@ -148,7 +145,7 @@ impl ProxyState {
     fn record(&self, head: &str) -> (Step, usize) {
         let step = Step::of(head);
         let range = head.lines().find_map(|line| line.strip_prefix("range: "));
-        let mut requests = self.requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.requests.lock();
         requests.push((step, range.unwrap_or_default().to_owned()));
         (
             step,

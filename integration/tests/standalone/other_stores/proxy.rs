@@ -1,7 +1,7 @@
 //! An HTTP proxy that responds to some requests itself and forwards the others unchanged.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{Method, Request, Response};
@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::task::AbortOnDropHandle;
 use ullage_integration::s3::content_md5;
@@ -59,7 +60,7 @@ impl Proxy {
         Self::start(upstream, move |request| {
             let (method, query) = (request.method(), request.uri().query().unwrap_or_default());
             let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
-            let mut lengths = part_lengths.lock().expect("the mutex is not poisoned");
+            let mut lengths = part_lengths.lock();
             if query.contains("partNumber=") {
                 lengths.push(request.body().len());
             }

@@ -1,13 +1,14 @@
 //! Tests objects and events that a target initially rejects, and the entries that are queued behind them.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::Method;
+use parking_lot::Mutex;
 use serde_json::Value;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::http1::Body;
@@ -264,7 +265,7 @@ async fn rejected_events_do_not_block_other_keys() -> anyhow::Result<()> {
             Some("unavailable") if broken.load(Ordering::Relaxed) => 503,
             _ => 200,
         };
-        let mut events = events.lock().expect("the mutex is not poisoned");
+        let mut events = events.lock();
         events.extend((status == 200).then(|| (key, object["size"].as_u64())));
         Some((status, ""))
     })
@@ -290,7 +291,7 @@ async fn rejected_events_do_not_block_other_keys() -> anyhow::Result<()> {
     is_broken.store(false, Ordering::Relaxed);
     let target = source.wait_for_target(|it| it["waiting"] == 0).await?;
     assert!(target["failed"] == 0 && target["error"].is_null(), "{target}");
-    let accepted = accepted.lock().expect("the mutex is not poisoned");
+    let accepted = accepted.lock();
     assert_eq!(
         accepted.len(),
         1 + 3 * MANY + 3,

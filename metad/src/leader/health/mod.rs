@@ -4,10 +4,11 @@ mod name_conflicts;
 mod scans;
 
 use name_conflicts::NameConflicts;
+use parking_lot::Mutex;
 use scans::{ClassSearch, UnreadableScan};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -64,10 +65,6 @@ impl Default for HealthState {
     }
 }
 
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl HealthState {
     pub(crate) fn is_past_warm_up(&self) -> bool {
         self.started.elapsed() >= WARM_UP
@@ -90,14 +87,14 @@ impl HealthState {
                 by_vendor.entry(vendor).or_default().push(finding.clone());
             }
         }
-        *lock(&self.by_vendor) = by_vendor;
+        *self.by_vendor.lock() = by_vendor;
         self.report.send_replace(Some(Arc::new(report)));
-        *lock(&self.validity) = Some((Instant::now() + ttl, counts));
+        *self.validity.lock() = Some((Instant::now() + ttl, counts));
     }
 
     /// Returns the last report, unless it has expired or a count of unhealthy chunks has since left or reached zero.
     pub(crate) fn current_report(&self, counts: ChunkCounts) -> Option<Arc<HealthReport>> {
-        let (expires, evaluated) = (*lock(&self.validity))?;
+        let (expires, evaluated) = (*self.validity.lock())?;
         let problems = |it: ChunkCounts| [it.misplaced, it.degraded, it.last, it.lost].map(|count| count > 0);
         self.last_report()
             .filter(|_| Instant::now() < expires && problems(evaluated) == problems(counts))
@@ -109,7 +106,7 @@ impl HealthState {
 
     /// Returns the findings about `vendor` and its devices from the last periodic evaluation.
     pub(crate) fn findings_about(&self, vendor: VendorId) -> Vec<Finding> {
-        lock(&self.by_vendor).get(&vendor).cloned().unwrap_or_default()
+        self.by_vendor.lock().get(&vendor).cloned().unwrap_or_default()
     }
 
     /// Whether new data must be rejected, because it could only be committed with a follower whose disk is
@@ -120,22 +117,23 @@ impl HealthState {
 
     /// Returns the voter to hand over to while another follower's disk is full.
     pub(crate) fn successor(&self) -> Option<u64> {
-        *lock(&self.successor)
+        *self.successor.lock()
     }
 
     pub(crate) fn is_disk_full(&self, node: u64) -> bool {
-        lock(&self.full_disks)
+        self.full_disks
+            .lock()
             .as_ref()
             .is_some_and(|full| full.contains(&node))
     }
 
     pub(crate) fn unreadable(&self, offline: &Offline) -> Unreadable {
-        lock(&self.unreadable).result(offline)
+        self.unreadable.lock().result(offline)
     }
 
     pub(crate) fn is_class_in_use(&self, rows: &impl Read, class: &str) -> Result<bool, StoreError> {
         let (evidence, is_undecided) = {
-            let search = lock(&self.classes);
+            let search = self.classes.lock();
             (search.evidence(class), search.is_undecided())
         };
         evidence.map_or(Ok(is_undecided), |evidence| evidence.uses(rows, class))

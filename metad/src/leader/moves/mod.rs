@@ -21,8 +21,8 @@ mod progress;
 mod rebuilders;
 mod tally;
 
+use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
@@ -170,7 +170,7 @@ impl Inner {
 
 impl Moves {
     pub(crate) fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Returns the orders for the copies that `vendor` must send.

@@ -14,10 +14,11 @@ use crate::store::{Step, Steps};
 use openraft::EntryPayload;
 use openraft::StorageHelper;
 use openraft::storage::{RaftLogReader, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
+use parking_lot::Mutex;
 use std::io;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use tempfile::TempDir;
 use ullage_model::store::{Column, Direction, KeyRange, Memory, Overlay, Read};
 
@@ -47,12 +48,12 @@ impl CrashInjector {
     }
 
     fn at(&self, step: Step) -> io::Result<()> {
-        let mut after = self.after.lock().unwrap();
+        let mut after = self.after.lock();
         match &mut *after {
             Some(0) => {
                 *after = None;
                 copy_tree(self.data_dir.path(), self.crash_copy.path());
-                *self.crashed.lock().unwrap() = Some(step);
+                *self.crashed.lock() = Some(step);
                 Err(io::Error::other("crashed here"))
             }
             Some(left) => {
@@ -64,18 +65,17 @@ impl CrashInjector {
     }
 
     fn arm(&self, after: usize) {
-        *self.after.lock().unwrap() = Some(after);
+        *self.after.lock() = Some(after);
     }
 
     fn disarm(&self) {
-        *self.after.lock().unwrap() = None;
+        *self.after.lock() = None;
     }
 
     /// Returns the step of the crash and the directory as the crash left it.
     fn result(&self) -> Option<(Step, PathBuf)> {
         self.crashed
             .lock()
-            .unwrap()
             .map(|step| (step, self.crash_copy.path().to_path_buf()))
     }
 }

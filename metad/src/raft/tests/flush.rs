@@ -6,9 +6,10 @@ use crate::raft::types::{TypeConfig, Vote};
 use crate::store::{Step, Steps};
 use openraft::storage::{IOFlushed, RaftLogReader, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
+use parking_lot::Mutex;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 fn vote(term: u64) -> Vote {
@@ -41,7 +42,7 @@ async fn appends_complete_in_order_after_their_sync() {
         let (order, syncs) = (Arc::clone(&order), Arc::clone(&syncs));
         waiting.push(async move {
             receiver.await.unwrap().unwrap();
-            order.lock().unwrap().push(index);
+            order.lock().push(index);
             assert!(
                 syncs.load(Ordering::SeqCst) > syncs_before,
                 "the append completed without a later sync"
@@ -55,7 +56,7 @@ async fn appends_complete_in_order_after_their_sync() {
     for one in waiting {
         one.await;
     }
-    assert_eq!(*order.lock().unwrap(), (0..50).collect::<Vec<_>>());
+    assert_eq!(*order.lock(), (0..50).collect::<Vec<_>>());
     assert!(syncs.load(Ordering::SeqCst) < 50, "appends should share syncs");
 }
 

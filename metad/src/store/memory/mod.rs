@@ -19,9 +19,10 @@ use super::files::remove_tree;
 use super::high_water::Mark;
 use crate::error::Error;
 use log::LogDisk;
+use parking_lot::{Mutex, MutexGuard};
 use state::StateDisk;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The behaviour of a simulated disk. By default, syncs are instant and nothing is flushed automatically.
@@ -142,7 +143,7 @@ impl MemoryDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -4,10 +4,11 @@ use super::MemoryDisk;
 use crate::error::Error;
 use crate::store::StateWrite;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read, StoreError, Visit};
 
 /// This Raft row stands for a damaged block. Its value is 1 if a checksum covers the block.
@@ -173,12 +174,12 @@ impl MemoryState {
 
     /// Returns the current state.
     pub(in crate::store) fn image(&self) -> Arc<Image> {
-        Arc::clone(&self.live.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.live.lock())
     }
 
     /// Writes a batch atomically. It becomes durable with the next flush.
     pub(in crate::store) fn write(&self, write: &StateWrite) {
-        Arc::make_mut(&mut self.live.lock().unwrap_or_else(PoisonError::into_inner)).apply(write);
+        Arc::make_mut(&mut self.live.lock()).apply(write);
         let flushes = {
             let mut disk = self.disk.lock();
             let one_in = disk.behaviour.flush_one_in;
@@ -191,7 +192,7 @@ impl MemoryState {
 
     /// Makes everything written so far durable.
     pub(in crate::store) fn flush(&self) {
-        let mut live = self.live.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live = self.live.lock();
         let mut disk = self.disk.lock();
         if disk.state.handle == self.handle {
             // A flush does not rewrite existing files.

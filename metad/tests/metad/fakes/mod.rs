@@ -5,13 +5,14 @@
 
 use bytes::Bytes;
 use ed25519_dalek::{Signer, SigningKey};
+use parking_lot::Mutex;
 use prometheus::Registry;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use ullage_metad::clock::{Clock, SystemClock};
 use ullage_metad::config::MetadConfig;
@@ -326,7 +327,7 @@ impl Vendor {
 
     /// Sends a heartbeat with all pending outcomes, but does not carry out the orders in the reply.
     pub async fn report(&self, node: &Node) -> Result<HeartbeatReply, MetadError> {
-        let outcomes: Vec<CommandOutcome> = self.outcomes.lock().unwrap().clone();
+        let outcomes: Vec<CommandOutcome> = self.outcomes.lock().clone();
         let taken = outcomes.len();
         let gone = DeviceReport {
             device: DeviceId(1),
@@ -336,11 +337,11 @@ impl Vendor {
         let gone = self.has_offline_device.load(Ordering::Relaxed).then_some(gone);
         let heartbeat = Heartbeat {
             outcomes,
-            audits: self.audits.lock().unwrap().clone(),
+            audits: self.audits.lock().clone(),
             ..Heartbeat::new(self.id, [device(self.capacity)].into_iter().chain(gone).collect())
         };
         let reply = node.metad.heartbeat(heartbeat).await?;
-        self.outcomes.lock().unwrap().drain(..taken);
+        self.outcomes.lock().drain(..taken);
         Ok(reply)
     }
 
@@ -352,13 +353,13 @@ impl Vendor {
             self.close(node, *lease).await;
         }
         if !reply.deletions.is_empty() {
-            let mut stored = self.stored_copies.lock().unwrap();
+            let mut stored = self.stored_copies.lock();
             for copy in &reply.deletions {
                 stored.remove(copy);
             }
             drop(stored);
             let signed = self.deletion_receipt(reply.deletions.clone());
-            self.outcomes.lock().unwrap().push(signed);
+            self.outcomes.lock().push(signed);
         }
         reply.close.len() + reply.deletions.len()
     }
@@ -366,9 +367,9 @@ impl Vendor {
     /// Closes a lease as an agent does: it first has the leader evaluate the copies that were stored under
     /// the lease.
     async fn close(&self, node: &Node, lease: LeaseId) {
-        self.closed.lock().unwrap().insert(lease);
+        self.closed.lock().insert(lease);
         let copies: Vec<CopyId> = {
-            let stored = self.stored_copies.lock().unwrap();
+            let stored = self.stored_copies.lock();
             stored
                 .iter()
                 .filter(|copy| copy.lease == lease)
@@ -387,7 +388,7 @@ impl Vendor {
                 .await
                 .expect("the copies should be evaluated")
                 .verdicts;
-            let mut stored = self.stored_copies.lock().unwrap();
+            let mut stored = self.stored_copies.lock();
             for (copy, verdict) in copies.iter().zip(verdicts) {
                 assert_ne!(
                     verdict,
@@ -399,10 +400,7 @@ impl Vendor {
                 }
             }
         }
-        self.outcomes
-            .lock()
-            .unwrap()
-            .push(CommandOutcome::LeaseClosed { lease });
+        self.outcomes.lock().push(CommandOutcome::LeaseClosed { lease });
     }
 
     pub fn deletion_receipt(&self, copies: Vec<CopyId>) -> CommandOutcome {
@@ -560,11 +558,7 @@ impl Gateway {
             .expect("the chunk counter should fit in a u32");
         let chunk = ChunkId { lease, counter };
         let copy = |vendor: &&Vendor| {
-            vendor
-                .stored_copies
-                .lock()
-                .unwrap()
-                .insert(CopyId { chunk, lease });
+            vendor.stored_copies.lock().insert(CopyId { chunk, lease });
             CopyRow {
                 vendor: vendor.id,
                 lease,

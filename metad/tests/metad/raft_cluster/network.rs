@@ -2,11 +2,12 @@
 //! time out. Responses can also be paused or delayed.
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -44,7 +45,7 @@ struct FaultState {
 impl NetworkFaults {
     /// Records that `node` listens at `address`.
     pub fn register_listener(&self, address: &str, node: usize) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         let address = state
             .names
             .get(address)
@@ -56,13 +57,13 @@ impl NetworkFaults {
 
     /// Makes the name `alias` resolve to `address` from now on.
     pub fn alias(&self, alias: &str, address: &str) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.names.insert(alias.to_owned(), address.to_owned());
     }
 
     /// Resolves `address` if it is a registered name, and returns it unchanged otherwise.
     fn resolve_name(&self, address: &str) -> String {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         state
             .names
             .get(address)
@@ -72,20 +73,16 @@ impl NetworkFaults {
 
     /// Drops all further traffic between `one` and `other`.
     pub fn partition(&self, one: usize, other: usize) {
-        self.0
-            .lock()
-            .unwrap()
-            .partitions
-            .insert((one.min(other), one.max(other)));
+        self.0.lock().partitions.insert((one.min(other), one.max(other)));
     }
 
     /// After `bytes` more bytes have been sent to `node`, partitions it from every node that sends to it.
     pub fn partition_after(&self, node: usize, bytes: usize) {
-        self.0.lock().unwrap().bytes_until_partition.insert(node, bytes);
+        self.0.lock().bytes_until_partition.insert(node, bytes);
     }
 
     fn count_sent(&self, (from, to): (usize, usize), bytes: usize) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         if let Some(left) = state.bytes_until_partition.get_mut(&to) {
             *left = left.saturating_sub(bytes);
             if *left == 0 {
@@ -97,23 +94,23 @@ impl NetworkFaults {
     /// Drops everything that `from` sends to `node` on connections that `from` opened. Responses from `node`
     /// are still delivered.
     pub fn drop_requests(&self, node: usize, from: usize) {
-        self.0.lock().unwrap().dropping_requests.insert((node, from));
+        self.0.lock().dropping_requests.insert((node, from));
     }
 
     /// Returns the number of request bytes from `from` to `node` that were dropped.
     pub fn dropped_bytes(&self, node: usize, from: usize) -> usize {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         state.dropped_bytes.get(&(node, from)).copied().unwrap_or(0)
     }
 
     /// Pauses the responses from `node` on connections that `to` opened, until they are resumed.
     pub fn pause_responses(&self, node: usize, to: usize) {
-        self.0.lock().unwrap().paused_responses.insert((node, to));
+        self.0.lock().paused_responses.insert((node, to));
     }
 
     /// Delivers the responses that [`NetworkFaults::pause_responses`] paused.
     pub fn resume_responses(&self, node: usize, to: usize) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.paused_responses.remove(&(node, to));
         for waiting in state.paused_readers.drain(..) {
             waiting.wake();
@@ -122,12 +119,12 @@ impl NetworkFaults {
 
     /// Delays the responses from `node` on connections that `to` opened.
     pub fn delay_responses(&self, node: usize, to: usize, by: Duration) {
-        self.0.lock().unwrap().response_delays.insert((node, to), by);
+        self.0.lock().response_delays.insert((node, to), by);
     }
 
     /// Removes all faults. Connections that have already lost bytes stay broken.
     pub fn heal(&self) {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         state.partitions.clear();
         state.bytes_until_partition.clear();
         state.dropping_requests.clear();
@@ -140,7 +137,7 @@ impl NetworkFaults {
 
     /// Returns the number of connection attempts to `node` so far.
     pub fn connect_attempts(&self, node: usize) -> usize {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         state
             .connect_attempts
             .iter()
@@ -151,13 +148,12 @@ impl NetworkFaults {
     pub fn is_partitioned(&self, one: usize, other: usize) -> bool {
         self.0
             .lock()
-            .unwrap()
             .partitions
             .contains(&(one.min(other), one.max(other)))
     }
 
     fn node_at(&self, address: &str) -> Option<usize> {
-        let state = self.0.lock().unwrap();
+        let state = self.0.lock();
         let found = state.addresses.iter().find(|(known, _)| known == address);
         found.map(|(_, node)| *node)
     }
@@ -177,7 +173,7 @@ impl Network for FaultyNetwork {
             let Some(other) = self.faults.node_at(address) else {
                 return TokioNetwork.connect(address).await;
             };
-            self.faults.0.lock().unwrap().connect_attempts.push(other);
+            self.faults.0.lock().connect_attempts.push(other);
             if self.faults.is_partitioned(self.node, other) {
                 std::future::pending::<()>().await;
             }
@@ -229,7 +225,7 @@ impl FaultyStream {
     /// Returns the response delay, or `None` if responses are paused.
     fn response_delay(&self, context: &Context<'_>) -> Option<Duration> {
         let pair = (self.link.1, self.link.0);
-        let mut state = self.faults.0.lock().unwrap();
+        let mut state = self.faults.0.lock();
         if state.paused_responses.contains(&pair) {
             state.paused_readers.push(context.waker().clone());
             return None;
@@ -240,7 +236,7 @@ impl FaultyStream {
     /// Returns whether the next `bytes` bytes must be dropped, and counts them if so.
     fn should_drop(&mut self, bytes: usize) -> bool {
         let pair = (self.link.1, self.link.0);
-        let mut state = self.faults.0.lock().unwrap();
+        let mut state = self.faults.0.lock();
         self.is_dropping |= state.dropping_requests.contains(&pair);
         if self.is_dropping {
             *state.dropped_bytes.entry(pair).or_default() += bytes;

@@ -99,7 +99,7 @@ impl AuditedVendor {
         let responses = reply.audits.iter();
         let responses = responses.filter_map(|order| self.behaviour.respond(order, &mut self.first));
         let responses = (self.behaviour != AuditBehaviour::Unsupported).then(|| responses.collect());
-        *self.vendor.audits.lock().unwrap() = responses;
+        *self.vendor.audits.lock() = responses;
         reply.audits
     }
 }

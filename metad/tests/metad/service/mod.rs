@@ -131,7 +131,7 @@ async fn stores_finds_and_deletes_an_object_and_frees_its_space() {
     gateway.renew(&node, deleted_at + 1).await.unwrap();
     let erase = vendors[0].report(&node).await.unwrap().deletions;
     assert_eq!(erase.len(), 1);
-    assert!(vendors[0].stored_copies.lock().unwrap().contains(&erase[0]));
+    assert!(vendors[0].stored_copies.lock().contains(&erase[0]));
     send_heartbeats(&node, &vendors).await;
     send_heartbeats(&node, &vendors).await;
     assert_eq!(node.space(vendors[0].id).await.deleting, 0);
@@ -145,7 +145,7 @@ async fn stores_finds_and_deletes_an_object_and_frees_its_space() {
         assert!(
             matches!(node.query(copies).await, QueryResponse::Copies(copies, false) if copies.is_empty())
         );
-        assert!(vendor.stored_copies.lock().unwrap().is_empty());
+        assert!(vendor.stored_copies.lock().is_empty());
     }
     let returned = SessionCommand::ReturnLease { lease: fat.lease };
     assert_eq!(gateway.submit(&node, returned).await, Ok(Reply::Done));
@@ -173,7 +173,7 @@ async fn closed_lease_frees_space_per_vendor_and_deletes_uncommitted_copies() {
         .await;
     // This chunk is sent but never finalized.
     gateway.chunk(fat.lease, 1 << 20, &[&vendors[0]]);
-    assert_eq!(vendors[0].stored_copies.lock().unwrap().len(), 2);
+    assert_eq!(vendors[0].stored_copies.lock().len(), 2);
     let returned = SessionCommand::ReturnLease { lease: fat.lease };
     assert_eq!(gateway.submit(&node, returned).await, Ok(Reply::Done));
     let late = gateway.chunk(fat.lease, 1 << 20, &[&vendors[1], &vendors[0]]);
@@ -193,7 +193,7 @@ async fn closed_lease_frees_space_per_vendor_and_deletes_uncommitted_copies() {
     send_heartbeats(&node, &vendors[..1]).await;
     send_heartbeats(&node, &vendors[..1]).await;
     assert_eq!(
-        vendors[0].stored_copies.lock().unwrap().len(),
+        vendors[0].stored_copies.lock().len(),
         1,
         "only the committed copy should remain"
     );
@@ -294,7 +294,7 @@ async fn forged_deletion_receipt_and_invalid_close_do_not_block_valid_outcomes()
         lease: other_lease.lease,
     };
     gateway.submit(&node, returned).await.unwrap();
-    *vendors[0].outcomes.lock().unwrap() = vec![
+    *vendors[0].outcomes.lock() = vec![
         forged,
         // This lease is still open, so the vendor's report is wrong.
         CommandOutcome::LeaseClosed { lease: fat.lease },
@@ -314,7 +314,6 @@ async fn forged_deletion_receipt_and_invalid_close_do_not_block_valid_outcomes()
     vendors[0]
         .outcomes
         .lock()
-        .unwrap()
         .push(vendors[0].deletion_receipt(erase));
     vendors[0].report(&node).await.unwrap();
     assert_eq!(node.space(vendors[0].id).await.deleting, 0);
@@ -398,7 +397,7 @@ async fn expired_session_leaves_nothing_behind() {
     assert!(
         vendors
             .iter()
-            .all(|vendor| vendor.stored_copies.lock().unwrap().is_empty())
+            .all(|vendor| vendor.stored_copies.lock().is_empty())
     );
     assert_eq!(node.metad.status().unwrap().leases, 0);
     node.stop(data_dir.path()).await;

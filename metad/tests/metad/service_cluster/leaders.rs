@@ -214,7 +214,7 @@ async fn new_leader_orders_no_deletions_until_sessions_have_reported() {
     for vendor in &vendors {
         vendor.heartbeat(&node).await;
         vendor.heartbeat(&node).await;
-        assert!(vendor.stored_copies.lock().unwrap().is_empty());
+        assert!(vendor.stored_copies.lock().is_empty());
     }
     drop(node);
     cluster.stop().await;

@@ -70,6 +70,7 @@ struct Inbox {
     bytes: usize,
 }
 
+/// These are the standard mutexes, because poisoning reveals a digest that a panic has left incomplete.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -5,8 +5,8 @@ use crate::error::{ErrorCode, Result, S3Error};
 use crate::limits::SIGNING_KEYS_PER_GENERATION;
 use crate::sha256::sha256;
 use crate::time::UnixMs;
+use parking_lot::Mutex;
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -54,7 +54,7 @@ impl SigningKeys {
             secret_digest,
             key: key.clone(),
         };
-        let mut generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut generations = self.generations.lock();
         if generations.young.len() >= SIGNING_KEYS_PER_GENERATION {
             generations.old = std::mem::take(&mut generations.young);
         }
@@ -63,7 +63,7 @@ impl SigningKeys {
     }
 
     fn cached(&self, full_scope: &str, secret_digest: &[u8; 32]) -> Option<SigningKey> {
-        let generations = self.generations.lock().unwrap_or_else(PoisonError::into_inner);
+        let generations = self.generations.lock();
         let entry = generations
             .young
             .get(full_scope)
@@ -103,7 +103,7 @@ mod tests {
         for number in 0..SIGNING_KEYS_PER_GENERATION * 3 {
             keys.signing_key(&scope(number), "a").unwrap();
         }
-        let generations = keys.generations.lock().unwrap();
+        let generations = keys.generations.lock();
         assert!(generations.young.len() <= SIGNING_KEYS_PER_GENERATION);
         assert!(generations.old.len() <= SIGNING_KEYS_PER_GENERATION);
     }

@@ -2,10 +2,11 @@
 //! paused time.
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf, duplex, split};
 use tokio::sync::{Semaphore, mpsc};
@@ -58,7 +59,7 @@ impl SimulatedLink {
 
     /// Queues `bytes` and returns their arrival time.
     fn transmit(&self, direction: usize, bytes: u32) -> Instant {
-        let mut free_at = self.free_at[direction].lock().unwrap();
+        let mut free_at = self.free_at[direction].lock();
         *free_at = Instant::now().max(*free_at) + Duration::from_secs(1) * bytes / self.shape.bytes_per_s;
         *free_at + self.shape.round_trip / 2
     }

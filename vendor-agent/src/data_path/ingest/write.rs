@@ -8,7 +8,7 @@ use crate::storage::device::Location;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt, PieceFailure, Signer};
 use crate::storage::writer::WriteJob;
 use crate::storage::{Storage, delete};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 use ullage_model::ids::{DeviceId, Digest, SessionId};
@@ -19,7 +19,7 @@ use ullage_protocol::chunk::{ChunkRejection, PieceReceipt, Receipt, SignedReceip
 struct CopyWrite {
     signer: Arc<Signer>,
     session: SessionId,
-    state: Shared<State>,
+    state: Mutex<State>,
 }
 
 struct State {
@@ -32,7 +32,7 @@ struct State {
 
 impl CopyWrite {
     fn complete_piece(&self, piece: usize, device: DeviceId, result: Result<Location, DeviceError>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         match result {
             Ok(_) => {
                 if let Some(receipt) = state.receipt.pieces.get_mut(piece) {
@@ -97,7 +97,7 @@ pub(super) async fn write(
         let copy_write = Arc::new(CopyWrite {
             signer: Arc::clone(&storage.signer),
             session: admitted.header.owner,
-            state: Shared::new(state),
+            state: Mutex::new(state),
         });
         for (piece, device) in placed {
             submit(storage, &copy_write, &pieces[piece], piece, device);
@@ -106,7 +106,7 @@ pub(super) async fn write(
             Ok(CopyWriteOutcome::Signed(receipts)) => return Ok(receipts),
             Ok(CopyWriteOutcome::Failed(failures)) => {
                 recheck_devices(storage, &failures).await?;
-                receipt = lock(&copy_write.state).receipt.clone();
+                receipt = copy_write.state.lock().receipt.clone();
                 todo = failures.iter().map(|failure| failure.piece).collect();
                 failed.extend(failures);
             }

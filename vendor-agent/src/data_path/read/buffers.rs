@@ -1,8 +1,8 @@
 //! A pool of read buffers. Newly allocated memory would have to be zeroed and faulted in page by page.
 
 use super::PART_BYTES;
-use crate::sync::{Shared, lock};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::sync::Arc;
 
 /// The maximum number of idle buffers: 8 MiB in total.
@@ -11,7 +11,7 @@ const IDLE_MAX: usize = 32;
 /// Idle buffers of `PART_BYTES` each.
 #[derive(Default)]
 pub(crate) struct Buffers {
-    idle: Shared<Vec<Vec<u8>>>,
+    idle: Mutex<Vec<Vec<u8>>>,
 }
 
 /// A buffer for one part. It initially contains data from its previous use.
@@ -26,7 +26,7 @@ impl Buffers {
     pub(super) fn take(self: &Arc<Self>, bytes: usize) -> Buffer {
         // A small part would tie up a large buffer while it is in transit.
         let is_large = (PART_BYTES / 2..=PART_BYTES).contains(&bytes);
-        let idle = if is_large { lock(&self.idle).pop() } else { None };
+        let idle = if is_large { self.idle.lock().pop() } else { None };
         let memory = idle.unwrap_or_else(|| vec![0; if is_large { PART_BYTES } else { bytes }]);
         Buffer {
             memory,
@@ -57,7 +57,7 @@ impl From<Buffer> for Bytes {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let memory = std::mem::take(&mut self.memory);
-        let mut idle = lock(&self.pool.idle);
+        let mut idle = self.pool.idle.lock();
         if memory.len() == PART_BYTES && idle.len() < IDLE_MAX {
             idle.push(memory);
         }
@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     fn idle(buffers: &Buffers) -> usize {
-        lock(&buffers.idle).len()
+        buffers.idle.lock().len()
     }
 
     #[test]

@@ -19,11 +19,11 @@ pub(crate) use usage::record_usage;
 use crate::config::Config;
 use crate::environment::{ChunkParts, StoredBytes};
 use crate::storage::device::data_dir::DataDir;
-use crate::sync::{Shared, lock};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use pacer::Pacer;
+use parking_lot::Mutex;
 use prometheus::{IntGaugeVec, Opts, Registry};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,9 +43,9 @@ pub(crate) struct Traffic {
     limits: TrafficReport,
     upload: Option<Arc<Pacer>>,
     download: Option<Arc<Pacer>>,
-    usage: Shared<Usage>,
+    usage: Mutex<Usage>,
     /// The chunks with only one copy left that this vendor must send or receive.
-    urgent: Arc<Shared<BTreeSet<ChunkId>>>,
+    urgent: Arc<Mutex<BTreeSet<ChunkId>>>,
     month_bytes: IntGaugeVec,
 }
 
@@ -72,7 +72,7 @@ impl Traffic {
             },
             upload: Pacer::new(config.upload_rate).map(Arc::new),
             download: Pacer::new(config.download_rate).map(Arc::new),
-            usage: Shared::new(usage.unwrap_or_default()),
+            usage: Mutex::new(usage.unwrap_or_default()),
             urgent: Arc::default(),
             month_bytes,
         };
@@ -82,7 +82,7 @@ impl Traffic {
 
     /// The limits and this month's usage.
     pub(crate) fn report(&self) -> TrafficReport {
-        let usage = *lock(&self.usage);
+        let usage = *self.usage.lock();
         TrafficReport {
             sent_bytes: usage.sent_bytes,
             received_bytes: usage.received_bytes,
@@ -100,14 +100,14 @@ impl Traffic {
     /// Adds the bytes sent and received, and returns the new usage.
     fn record(&self, now: SystemTime, bytes: (u64, u64)) -> Usage {
         let before = self.state();
-        lock(&self.usage).add(now, bytes);
+        self.usage.lock().add(now, bytes);
         let report = self.report();
         self.update_metrics(&report);
         if report.state() != before {
             let (state, used) = (report.state().name(), format_bytes(report.used_bytes()));
             tracing::info!(state, used, "the state of the monthly traffic limit has changed");
         }
-        *lock(&self.usage)
+        *self.usage.lock()
     }
 
     fn update_metrics(&self, report: &TrafficReport) {
@@ -119,12 +119,12 @@ impl Traffic {
 
     /// Replaces the list of urgent chunks with that of the latest heartbeat response.
     pub(crate) fn set_urgent(&self, chunks: Vec<ChunkId>) {
-        *lock(&self.urgent) = chunks.into_iter().collect();
+        *self.urgent.lock() = chunks.into_iter().collect();
     }
 
     /// Whether the leader has listed `chunk` as having only one copy left.
     pub(crate) fn is_urgent(&self, chunk: ChunkId) -> bool {
-        lock(&self.urgent).contains(&chunk)
+        self.urgent.lock().contains(&chunk)
     }
 
     /// Rejects a client's read at the monthly limit.
@@ -203,7 +203,7 @@ impl Traffic {
             return parts;
         };
         let urgent = Arc::clone(&self.urgent);
-        let is_urgent = move || lock(&urgent).contains(&chunk);
+        let is_urgent = move || urgent.lock().contains(&chunk);
         let data = |part| match part {
             ChunkPart::Data(bytes) => Ok(bytes),
             end @ ChunkPart::End(_) => Err(end),

@@ -5,8 +5,8 @@
 //! transfer waits, so one whose peer has stopped reading blocks no other. An urgent transfer reserves larger
 //! slices, so that the urgent transfers together get about half of the rate however many others there are.
 
-use crate::sync::{Shared, lock};
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -21,7 +21,7 @@ const BURST: Duration = Duration::from_millis(50);
 pub(super) struct Pacer {
     /// Bytes per second; never zero.
     rate: u64,
-    state: Shared<State>,
+    state: Mutex<State>,
 }
 
 #[derive(Default)]
@@ -40,7 +40,7 @@ struct WaitGuard<'a> {
 
 impl Drop for WaitGuard<'_> {
     fn drop(&mut self) {
-        lock(&self.pacer.state).waiting[usize::from(self.is_urgent)] -= 1;
+        self.pacer.state.lock().waiting[usize::from(self.is_urgent)] -= 1;
     }
 }
 
@@ -49,7 +49,7 @@ impl Pacer {
     pub(super) fn new(rate: u64) -> Option<Self> {
         (rate > 0).then(|| Self {
             rate,
-            state: Shared::default(),
+            state: Mutex::default(),
         })
     }
 
@@ -68,7 +68,7 @@ impl Pacer {
     }
 
     fn reserve(&self, bytes: &mut Bytes, is_urgent: bool, now: Instant) -> (Bytes, Instant) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.waiting[usize::from(is_urgent)] += 1;
         let [ordinary, urgent] = state.waiting;
         let weight = if is_urgent {

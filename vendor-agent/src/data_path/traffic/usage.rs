@@ -4,7 +4,6 @@
 
 use super::{Meter, Traffic};
 use crate::storage::Storage;
-use crate::sync::lock;
 use chrono::{DateTime, Datelike as _};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -82,7 +81,7 @@ pub(crate) async fn record_usage(
         None => SAVE_INTERVAL,
         Some(_) => SAVE_INTERVAL_WITH_LIMIT,
     };
-    let (mut saved, mut saved_at) = (*lock(&traffic.usage), Instant::now());
+    let (mut saved, mut saved_at) = (*traffic.usage.lock(), Instant::now());
     loop {
         let is_last = stop.is_cancelled();
         let usage = traffic.record(wall(), meter.take());

@@ -4,7 +4,7 @@
 //! until it is acknowledged, and its order is not started again before then.
 
 use crate::data_path::traffic::Traffic;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use tokio::sync::Notify;
 use ullage_model::ids::CopyId;
@@ -14,7 +14,7 @@ use ullage_protocol::rebuild::{RebuildOrder, RebuildProgress, RebuildReport, Reb
 /// Orders are identified by the id of the new copy.
 #[derive(Default)]
 pub(crate) struct RebuildQueue {
-    inner: Shared<Inner>,
+    inner: Mutex<Inner>,
     pub(super) work: Notify,
 }
 
@@ -30,7 +30,7 @@ struct Inner {
 impl RebuildQueue {
     /// Replaces the waiting orders with the leader's latest list.
     pub(crate) fn set_orders(&self, orders: Vec<RebuildOrder>) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let is_started = |copy: &CopyId| {
             inner.running.contains_key(copy) || inner.finished.iter().any(|result| result.copy == *copy)
         };
@@ -45,7 +45,7 @@ impl RebuildQueue {
 
     /// Returns the report for the next heartbeat.
     pub(crate) fn report(&self) -> RebuildReport {
-        let inner = lock(&self.inner);
+        let inner = self.inner.lock();
         let progress = |(&copy, &received_bytes)| RebuildProgress { copy, received_bytes };
         RebuildReport {
             running: inner.running.iter().map(progress).collect(),
@@ -55,12 +55,12 @@ impl RebuildQueue {
 
     /// Drops the first `number` results, which the leader has acknowledged.
     pub(crate) fn acknowledged(&self, number: usize) {
-        lock(&self.inner).finished.drain(..number);
+        self.inner.lock().finished.drain(..number);
     }
 
     /// Takes the next order, an urgent one if there is any.
     pub(super) fn start_next(&self, traffic: &Traffic) -> Option<(CopyId, RebuildOrder)> {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         let waiting = inner.waiting.keys().copied();
         let copy = waiting.min_by_key(|copy| !traffic.is_urgent(copy.chunk))?;
         inner.running.insert(copy, 0);
@@ -68,13 +68,13 @@ impl RebuildQueue {
     }
 
     pub(super) fn count_received(&self, copy: CopyId, bytes: u64) {
-        if let Some(received) = lock(&self.inner).running.get_mut(&copy) {
+        if let Some(received) = self.inner.lock().running.get_mut(&copy) {
             *received += bytes;
         }
     }
 
     pub(super) fn finish(&self, result: RebuildResult) {
-        let mut inner = lock(&self.inner);
+        let mut inner = self.inner.lock();
         inner.running.remove(&result.copy);
         inner.finished.push(result);
     }

@@ -5,7 +5,6 @@ use super::{POLL_INTERVAL, Scrubber};
 use crate::error::AgentError;
 use crate::metrics::DeviceErrorKind;
 use crate::storage::damage::LOST_MAX;
-use crate::sync::lock;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::fat::rows::DeviceState;
@@ -45,7 +44,7 @@ impl Scrubber {
         }
         self.wait_until_reported(&step.damaged).await;
         if step.end == StepEnd::Offline {
-            if pass.is_urgent() && lock(&self.storage.data_dir).lost_devices().contains(&step.device) {
+            if pass.is_urgent() && self.storage.data_dir.lock().lost_devices().contains(&step.device) {
                 step.end = StepEnd::Lost;
             } else if pass.progress.offline {
                 sleep(RETRY_INTERVAL).await;

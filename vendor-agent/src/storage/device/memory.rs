@@ -5,7 +5,7 @@ use super::record::{HEADER_BYTES, Record, is_aligned, record_span};
 use super::scan::{PayloadCheck, ScanSummary, ScannedRecord, Source, walk};
 use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::DeviceError;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io::IoSliceMut;
 use ullage_model::ids::DeviceId;
@@ -43,7 +43,7 @@ pub struct MemoryDevice {
     id: DeviceId,
     capacity: u64,
     segment_bytes: u64,
-    state: Shared<State>,
+    state: Mutex<State>,
 }
 
 impl MemoryDevice {
@@ -60,19 +60,19 @@ impl MemoryDevice {
             id,
             capacity,
             segment_bytes,
-            state: Shared::new(state),
+            state: Mutex::new(state),
         }
     }
 
     pub fn set_faults(&self, faults: Faults) {
-        lock(&self.state).faults = faults;
+        self.state.lock().faults = faults;
     }
 
     /// Returns the device as it would be after a restart: without faults, not poisoned, and with no active
     /// segment.
     #[must_use]
     pub fn restarted(&self) -> Self {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let segments = state
             .segments
             .iter()
@@ -97,13 +97,13 @@ impl MemoryDevice {
             id: self.id,
             capacity: self.capacity,
             segment_bytes: self.segment_bytes,
-            state: Shared::new(fresh),
+            state: Mutex::new(fresh),
         }
     }
 
     /// Corrupts one stored byte. Returns whether that byte exists.
     pub fn flip(&self, segment: u64, offset: usize) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let byte = state
             .segments
             .get_mut(&segment)
@@ -116,7 +116,7 @@ impl MemoryDevice {
 
     /// Cuts a segment off after `bytes`.
     pub fn truncate(&self, segment: u64, bytes: usize) {
-        if let Some(segment) = lock(&self.state).segments.get_mut(&segment) {
+        if let Some(segment) = self.state.lock().segments.get_mut(&segment) {
             segment.bytes.truncate(bytes);
         }
     }
@@ -187,7 +187,9 @@ impl MemoryDevice {
         from: u64,
         each: &mut dyn FnMut(ScannedRecord) -> Result<(), DeviceError>,
     ) -> Result<ScanSummary, DeviceError> {
-        let bytes = lock(&self.state)
+        let bytes = self
+            .state
+            .lock()
             .segments
             .get(&segment)
             .map(|found| found.bytes.clone());
@@ -228,7 +230,7 @@ impl Device for MemoryDevice {
     }
 
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.faults.gone {
             return Err(self.gone());
         }
@@ -268,7 +270,7 @@ impl Device for MemoryDevice {
         into: &mut [IoSliceMut<'_>],
         _: Wait,
     ) -> Result<(), DeviceError> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         if state.faults.gone {
             return Err(self.gone());
         }
@@ -288,7 +290,7 @@ impl Device for MemoryDevice {
     }
 
     fn release(&self, locations: &[Location]) -> Result<u64, DeviceError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let mut released = 0;
         for location in locations
             .iter()
@@ -316,10 +318,12 @@ impl Device for MemoryDevice {
         let from = from.unwrap_or_default();
         {
             // The index may know segments that a rolled-back device lacks. Their numbers must not be reused.
-            let mut state = lock(&self.state);
+            let mut state = self.state.lock();
             state.next = state.next.max(from.segment.saturating_add(1));
         }
-        let segments: Vec<u64> = lock(&self.state)
+        let segments: Vec<u64> = self
+            .state
+            .lock()
             .segments
             .range(from.segment..)
             .map(|(id, _)| *id)
@@ -341,7 +345,7 @@ impl Device for MemoryDevice {
     }
 
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.faults.gone {
             return Err(self.gone());
         }
@@ -350,7 +354,7 @@ impl Device for MemoryDevice {
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         state
             .segments
             .iter()
@@ -363,18 +367,18 @@ impl Device for MemoryDevice {
     }
 
     fn has_segment(&self, segment: u64) -> bool {
-        lock(&self.state).segments.contains_key(&segment)
+        self.state.lock().segments.contains_key(&segment)
     }
 
     fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let found = state.segments.get(&segment);
         found.is_some_and(|found| found.bytes.len() as u64 >= bytes)
     }
 
     fn space(&self) -> Space {
         let allocated = self.segments().iter().map(|segment| segment.allocated).sum();
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let fault = if state.faults.gone {
             Some(Fault::Gone("injected fault".to_owned()))
         } else if let Some(reason) = &state.poisoned {

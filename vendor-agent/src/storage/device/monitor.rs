@@ -15,9 +15,10 @@
 
 use crate::error::{AgentError, DeviceError};
 use crate::storage::device::{Device, Fault, Space};
-use crate::sync::{Shared, lock};
 use crate::workers::Workers;
-use std::sync::{Arc, Condvar, PoisonError};
+use parking_lot::Condvar;
+use parking_lot::Mutex;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
@@ -50,7 +51,7 @@ pub(crate) struct Monitor {
     /// Only its pool of blocking threads is used. `None` in a simulation.
     threads: Option<Runtime>,
     calls: Arc<Semaphore>,
-    state: Shared<State>,
+    state: Mutex<State>,
     changed: Condvar,
     hung: CancellationToken,
 }
@@ -103,7 +104,7 @@ impl Monitor {
             device,
             threads: threads.map_err(|source| AgentError::Thread { name, source })?,
             calls: Arc::new(Semaphore::new(CALLS_MAX)),
-            state: Shared::default(),
+            state: Mutex::default(),
             changed: Condvar::new(),
             hung: CancellationToken::new(),
         }))
@@ -119,7 +120,7 @@ impl Monitor {
             loop {
                 std::thread::sleep(TICK);
                 let Some(monitor) = weak.upgrade() else { return };
-                let mut state = lock(&monitor.state);
+                let mut state = monitor.state.lock();
                 if state.tick() {
                     monitor.hung.cancel();
                     drop(state);
@@ -144,13 +145,13 @@ impl Monitor {
 
     /// Returns whether the current write is taking unusually long.
     pub(crate) fn is_stalled(&self) -> bool {
-        lock(&self.state).write_ticks >= Some(STALLED_TICKS)
+        self.state.lock().write_ticks >= Some(STALLED_TICKS)
     }
 
     /// Starts a space query unless one is running.
     pub(crate) fn query_space(self: &Arc<Self>) {
         let Some(threads) = &self.threads else { return };
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if state.query.is_some() || self.is_hung() {
             return;
         }
@@ -160,7 +161,7 @@ impl Monitor {
         threads.spawn_blocking(move || {
             let started_at = Instant::now();
             let space = monitor.device.space();
-            let mut state = lock(&monitor.state);
+            let mut state = monitor.state.lock();
             state.slow = started_at.elapsed() > QUERY_WAIT;
             (state.space, state.query, state.ticks_without_progress) = (Some(space), None, 0);
             drop(state);
@@ -175,7 +176,7 @@ impl Monitor {
         if self.threads.is_none() {
             return self.device.space();
         }
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         while let Some(started_at) = state.query.filter(|_| !self.is_hung()) {
             let wait = match state.space {
                 Some(_) if state.slow => break,
@@ -185,8 +186,7 @@ impl Monitor {
             if wait.is_zero() {
                 break;
             }
-            let waited = self.changed.wait_timeout(state, wait);
-            state = waited.unwrap_or_else(PoisonError::into_inner).0;
+            self.changed.wait_for(&mut state, wait);
             if state.query != Some(started_at) {
                 break;
             }
@@ -200,9 +200,9 @@ impl Monitor {
 
     /// Runs `write` on the calling thread, which must be the device writer's, while the watchdog times it.
     pub(crate) fn write<T>(&self, write: impl FnOnce() -> Result<T, DeviceError>) -> Result<T, DeviceError> {
-        lock(&self.state).write_ticks = Some(0);
+        self.state.lock().write_ticks = Some(0);
         let written = write();
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.write_ticks = None;
         if written.is_ok() {
             state.ticks_without_progress = 0;
@@ -230,7 +230,7 @@ impl Monitor {
                 let started_at = Instant::now();
                 let result = work(&*monitor.device);
                 if result.is_ok() && started_at.elapsed() >= MIN_UNCACHED_DURATION {
-                    lock(&monitor.state).ticks_without_progress = 0;
+                    monitor.state.lock().ticks_without_progress = 0;
                 }
                 result
             });

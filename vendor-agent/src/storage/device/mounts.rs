@@ -7,7 +7,7 @@
 
 use crate::error::AgentError;
 use crate::storage::device::monitor::{HUNG_TICKS, TICK};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -16,14 +16,14 @@ use std::thread::JoinHandle;
 
 /// The paths on which work is running. Clones share the set.
 #[derive(Clone, Default)]
-pub(crate) struct Mounts(Arc<Shared<BTreeSet<PathBuf>>>);
+pub(crate) struct Mounts(Arc<Mutex<BTreeSet<PathBuf>>>);
 
 /// Marks a path as busy until it is dropped.
 struct BusyGuard(Mounts, PathBuf);
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        lock(&self.0.0).remove(&self.1);
+        self.0.0.lock().remove(&self.1);
     }
 }
 
@@ -39,7 +39,7 @@ impl Mounts {
         work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
     ) -> Result<T, AgentError> {
         let unresponsive = || AgentError::Unresponsive(path.to_owned());
-        if !lock(&self.0).insert(path.to_owned()) {
+        if !self.0.lock().insert(path.to_owned()) {
             return Err(unresponsive());
         }
         let busy = BusyGuard(self.clone(), path.to_owned());

@@ -11,7 +11,6 @@ use crate::error::AgentError;
 use crate::storage::device::record::{ClosedState, PieceHeader, Tombstone, record_span};
 use crate::storage::device::scan::ScannedBody;
 use crate::storage::device::{Location, Position, Wait};
-use crate::sync::lock;
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::codec::{decode, encode};
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
@@ -74,7 +73,7 @@ impl LocalFat {
         records: &[(Location, IndexUpdate)],
         end: Position,
     ) -> Result<Vec<(DeviceId, Location)>, AgentError> {
-        let _guard = lock(&self.write_lock);
+        let _guard = self.write_lock.lock();
         let mut changes = BatchBuilder {
             fat: self,
             batch: Batch::default(),
@@ -98,12 +97,12 @@ impl LocalFat {
         batch.put(device_key(b'm', device), encode(&PositionRow::from(end)));
         // Hold the lock until the batch is written, so that a reader of these rows also finds the pieces that
         // they count.
-        let mut published = lock(&self.segments);
+        let mut published = self.segments.lock();
         self.rows.write(batch)?;
         published.extend(segments);
         drop(published);
         // Update the counts after the rows, so that a reader of a count finds all the pieces that it covers.
-        let mut arrivals = lock(&self.unevaluated);
+        let mut arrivals = self.unevaluated.lock();
         for lease in unevaluated {
             *arrivals.entry(lease).or_default() += 1;
         }
@@ -118,7 +117,7 @@ impl LocalFat {
         location: Location,
         copies: &[CopyId],
     ) -> Result<(), AgentError> {
-        let _guard = lock(&self.write_lock);
+        let _guard = self.write_lock.lock();
         let mut batch = Batch::default();
         for &copy in copies {
             let key = tombstone_key(copy, device);
@@ -326,7 +325,7 @@ impl BatchBuilder<'_> {
     fn segment(&mut self, device: DeviceId, segment: u64, change: impl FnOnce(&mut SegmentRow)) {
         let key = (device, segment);
         let fat = self.fat;
-        let known = || lock(&fat.segments).get(&key).copied().unwrap_or_default();
+        let known = || fat.segments.lock().get(&key).copied().unwrap_or_default();
         change(self.segments.entry(key).or_insert_with(known));
     }
 

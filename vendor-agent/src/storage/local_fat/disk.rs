@@ -12,12 +12,13 @@
 
 use super::LookupError;
 use crate::error::AgentError;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use rocksdb::{DB, DBRawIterator, ErrorKind, Options, ReadOptions, WriteBatch};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard, TryLockError};
 use std::time::{Duration, Instant};
 
 /// Rows by key; `None` deletes a row.
@@ -90,11 +91,11 @@ impl Disk {
     }
 
     fn shared(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        self.state.read()
     }
 
     fn exclusive(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write().unwrap_or_else(PoisonError::into_inner)
+        self.state.write()
     }
 
     pub(super) fn is_degraded(&self) -> bool {
@@ -140,10 +141,9 @@ impl Disk {
         mut each: impl FnMut(&[u8], &[u8]) -> Result<bool, LookupError>,
     ) -> Result<(), LookupError> {
         let state = match self.state.try_read() {
-            Ok(state) => state,
-            Err(TryLockError::Poisoned(poisoned)) => poisoned.into_inner(),
-            Err(TryLockError::WouldBlock) if may_wait => self.shared(),
-            Err(TryLockError::WouldBlock) => return Err(LookupError::WouldWait),
+            Some(state) => state,
+            None if may_wait => self.shared(),
+            None => return Err(LookupError::WouldWait),
         };
         let range = (Bound::Included(from), Bound::Unbounded);
         let mut changes = state.overlay.range::<[u8], _>(range).peekable();

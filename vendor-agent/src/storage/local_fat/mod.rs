@@ -20,8 +20,8 @@ use crate::error::AgentError;
 use crate::storage::device::record::ClosedState;
 use crate::storage::device::scan::{ScanSummary, ScannedBody};
 use crate::storage::device::{Device, Position, Wait};
-use crate::sync::{Shared, lock};
 use disk::Disk;
+use parking_lot::Mutex;
 use rocksdb::{Cache, WriteBufferManager};
 use rows::{
     ClosedRow, PieceRow, PositionRow, SegmentRow, TombstoneRow, copy_prefix, device_key, lease_key,
@@ -129,14 +129,14 @@ pub struct LocalFat {
     rows: Store,
     /// Held while a batch that depends on existing rows is built and written, including any disk reads. It is
     /// acquired before the other locks, and only where the caller may block.
-    write_lock: Shared<()>,
+    write_lock: Mutex<()>,
     /// The needed bytes of each segment. Never held during a read.
-    segments: Shared<BTreeMap<(DeviceId, u64), SegmentRow>>,
+    segments: Mutex<BTreeMap<(DeviceId, u64), SegmentRow>>,
     /// The leases whose copies have not all been evaluated, each with the number of batches that added pieces
     /// under it. Held only briefly, so that async callers may lock it.
-    unevaluated: Shared<BTreeMap<LeaseId, u64>>,
+    unevaluated: Mutex<BTreeMap<LeaseId, u64>>,
     /// See [`LocalFat::take_damaged_devices`].
-    damaged_devices: Shared<BTreeSet<DeviceId>>,
+    damaged_devices: Mutex<BTreeSet<DeviceId>>,
 }
 
 impl LocalFat {
@@ -154,18 +154,18 @@ impl LocalFat {
         };
         let fat = Self {
             rows,
-            write_lock: Shared::default(),
-            segments: Shared::default(),
-            unevaluated: Shared::default(),
-            damaged_devices: Shared::default(),
+            write_lock: Mutex::default(),
+            segments: Mutex::default(),
+            unevaluated: Mutex::default(),
+            damaged_devices: Mutex::default(),
         };
         fat.load()?;
         Ok(fat)
     }
 
     fn load(&self) -> Result<(), AgentError> {
-        let mut segments = lock(&self.segments);
-        let mut unevaluated = lock(&self.unevaluated);
+        let mut segments = self.segments.lock();
+        let mut unevaluated = self.unevaluated.lock();
         let mut unreadable = 0;
         self.each_row(b"s", |key, row| {
             match (
@@ -235,7 +235,7 @@ impl LocalFat {
         }
         let summary = scanned?;
         if summary.damaged_bytes > 0 {
-            lock(&self.damaged_devices).insert(id);
+            self.damaged_devices.lock().insert(id);
         }
         Ok(summary)
     }
@@ -273,7 +273,7 @@ impl LocalFat {
         let missing = rows.find(|(segment, row)| row.live > 0 && !device.has_segment_of(*segment, row.live));
         if let Some((segment, _)) = missing {
             tracing::error!(device = %device.id(), "segments/{segment:016x}.seg is missing or truncated; scrubbing the device to find the lost copies");
-            lock(&self.damaged_devices).insert(device.id());
+            self.damaged_devices.lock().insert(device.id());
         }
     }
 
@@ -284,7 +284,7 @@ impl LocalFat {
 
     /// Returns the devices on which a replay has found damaged records since the last call.
     pub(crate) fn take_damaged_devices(&self) -> BTreeSet<DeviceId> {
-        std::mem::take(&mut lock(&self.damaged_devices))
+        std::mem::take(&mut self.damaged_devices.lock())
     }
 
     /// Returns the position up to which the records of `device` are indexed.
@@ -379,31 +379,31 @@ impl LocalFat {
     /// Returns the leases whose copies have not all been evaluated, in order.
     #[must_use]
     pub fn unevaluated(&self) -> Vec<LeaseId> {
-        lock(&self.unevaluated).keys().copied().collect()
+        self.unevaluated.lock().keys().copied().collect()
     }
 
     /// Returns whether copies under `lease` may still need to be evaluated.
     #[must_use]
     pub fn is_unevaluated(&self, lease: LeaseId) -> bool {
-        lock(&self.unevaluated).contains_key(&lease)
+        self.unevaluated.lock().contains_key(&lease)
     }
 
     /// Returns the number of batches that have added pieces under `lease` since it was marked as evaluated or
     /// the index was opened.
     #[must_use]
     pub fn arrivals(&self, lease: LeaseId) -> u64 {
-        lock(&self.unevaluated).get(&lease).copied().unwrap_or_default()
+        self.unevaluated.lock().get(&lease).copied().unwrap_or_default()
     }
 
     /// Records that all copies under `lease` have been evaluated. `arrivals` must have been read before the
     /// copies were listed. Returns false if the replay of a device has added more in the meantime, because
     /// the listing may have missed them.
     pub fn mark_evaluated(&self, lease: LeaseId, arrivals: u64) -> Result<bool, AgentError> {
-        let _guard = lock(&self.write_lock);
+        let _guard = self.write_lock.lock();
         if self.arrivals(lease) != arrivals {
             return Ok(false);
         }
-        lock(&self.unevaluated).remove(&lease);
+        self.unevaluated.lock().remove(&lease);
         let mut batch = Batch::default();
         batch.delete(lease_key(lease));
         self.rows.write(batch)?;
@@ -432,7 +432,7 @@ impl LocalFat {
     /// Returns the needed bytes of each segment of `device`.
     #[must_use]
     pub fn segment_rows(&self, device: DeviceId) -> BTreeMap<u64, SegmentRow> {
-        let rows = lock(&self.segments);
+        let rows = self.segments.lock();
         rows.range((device, 0)..=(device, u64::MAX))
             .map(|((_, segment), row)| (*segment, *row))
             .collect()
@@ -441,7 +441,7 @@ impl LocalFat {
     /// Returns the devices that have pieces.
     #[must_use]
     pub fn devices(&self) -> BTreeSet<DeviceId> {
-        let rows = lock(&self.segments);
+        let rows = self.segments.lock();
         let mut devices = BTreeSet::new();
         let mut from = Bound::Unbounded;
         // A large disk has over 100,000 segments, so the rest of each device is skipped.
@@ -456,7 +456,7 @@ impl LocalFat {
     /// Returns the total size of the pieces on `device`.
     #[must_use]
     pub fn live_bytes(&self, device: DeviceId) -> u64 {
-        let rows = lock(&self.segments);
+        let rows = self.segments.lock();
         rows.range((device, 0)..=(device, u64::MAX))
             .map(|(_, row)| row.live)
             .sum()
@@ -464,8 +464,8 @@ impl LocalFat {
 
     /// Deletes the row of a segment that was removed.
     pub fn forget_segment(&self, device: DeviceId, segment: u64) -> Result<(), AgentError> {
-        let _guard = lock(&self.write_lock);
-        let mut rows = lock(&self.segments);
+        let _guard = self.write_lock.lock();
+        let mut rows = self.segments.lock();
         rows.remove(&(device, segment));
         let mut batch = Batch::default();
         batch.delete(segment_key(device, segment));
@@ -496,7 +496,7 @@ impl LocalFat {
     /// # Errors
     /// Fails if it still cannot be written.
     pub fn recover(&self) -> Result<(), AgentError> {
-        let _guard = lock(&self.write_lock);
+        let _guard = self.write_lock.lock();
         let degraded = self.rows.disk().filter(|disk| disk.is_degraded());
         degraded.map_or(Ok(()), Disk::recover)
     }
@@ -548,7 +548,7 @@ mod tests {
     fn lease_queries_do_not_block_while_batch_is_written() {
         let temp_dir = tempfile::tempdir().unwrap();
         let fat = LocalFat::open(temp_dir.path(), &IndexBackend::OnDisk, 1 << 20).unwrap();
-        let _guard = lock(&fat.write_lock);
+        let _guard = fat.write_lock.lock();
         assert!(!fat.is_unevaluated(LeaseId(1)));
         assert!(fat.unevaluated().is_empty());
         assert_eq!(fat.live_bytes(DeviceId(0)), 0);

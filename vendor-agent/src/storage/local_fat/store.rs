@@ -6,7 +6,7 @@ use super::{IndexMemory, LookupError};
 use crate::error::AgentError;
 use crate::storage::device::Wait;
 use crate::storage::local_fat::rows::COPY_PREFIX;
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Options, ReadOptions, ReadTier, SliceTransform};
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -28,7 +28,7 @@ pub enum IndexBackend {
 
 /// An in-memory index that outlives the agent that uses it, as a disk would. Clones share the same rows.
 #[derive(Clone, Default)]
-pub struct MemoryIndex(Arc<Shared<MemoryRows>>);
+pub struct MemoryIndex(Arc<Mutex<MemoryRows>>);
 
 #[derive(Default)]
 struct MemoryRows {
@@ -39,7 +39,7 @@ struct MemoryRows {
 impl MemoryIndex {
     /// Discards unflushed rows, as a crash would. A replay of the segments restores them.
     pub fn crash(&self) {
-        let mut rows = lock(&self.0);
+        let mut rows = self.0.lock();
         rows.live = rows.flushed.clone();
     }
 }
@@ -100,7 +100,7 @@ impl Store {
     pub(super) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, AgentError> {
         match self {
             Self::Rocks(disk) => disk.get(key),
-            Self::Memory(memory) => Ok(lock(&memory.0).live.get(key).cloned()),
+            Self::Memory(memory) => Ok(memory.0.lock().live.get(key).cloned()),
         }
     }
 
@@ -123,7 +123,7 @@ impl Store {
                 })
             }
             Self::Memory(memory) => {
-                let rows = lock(&memory.0);
+                let rows = memory.0.lock();
                 for (key, row) in rows.live.range(from.to_vec()..) {
                     if !key.starts_with(prefix) || !each(key, row)? {
                         break;
@@ -139,7 +139,7 @@ impl Store {
         match self {
             Self::Rocks(disk) => disk.write(batch.0),
             Self::Memory(memory) => {
-                let mut rows = lock(&memory.0);
+                let mut rows = memory.0.lock();
                 for (key, row) in batch.0 {
                     match row {
                         Some(row) => rows.live.insert(key, row),
@@ -155,7 +155,7 @@ impl Store {
         match self {
             Self::Rocks(disk) => disk.flush(),
             Self::Memory(memory) => {
-                let mut rows = lock(&memory.0);
+                let mut rows = memory.0.lock();
                 rows.flushed = rows.live.clone();
             }
         }

@@ -8,9 +8,10 @@ use futures::{FutureExt, StreamExt};
 use http::{HeaderMap, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 use ullage_model::codec;
@@ -56,39 +57,37 @@ pub struct ClusterRegistry {
 
 impl ClusterRegistry {
     pub fn metad(&self, vendor: VendorId) -> Arc<FakeMetad> {
-        let vendors = self.vendors.lock().unwrap();
+        let vendors = self.vendors.lock();
         let entry = vendors.iter().find(|entry| entry.vendor == vendor).unwrap();
         Arc::clone(&entry.metad)
     }
 
     fn directory(&self) -> Directory {
-        let vendors = self.vendors.lock().unwrap();
+        let vendors = self.vendors.lock();
         let addresses = vendors.iter().map(|entry| (entry.vendor, entry.address.clone()));
         Directory::new(addresses.collect(), self.metad_addresses())
     }
 
     fn metad_addresses(&self) -> Vec<String> {
-        let more = self.extra_metad.lock().unwrap().clone();
-        std::iter::once(self.address.lock().unwrap().clone())
-            .chain(more)
-            .collect()
+        let more = self.extra_metad.lock().clone();
+        std::iter::once(self.address.lock().clone()).chain(more).collect()
     }
 
     /// Advertises an additional metadata node, which does not respond.
     pub fn add_metad(&self, address: String) {
-        self.extra_metad.lock().unwrap().push(address);
+        self.extra_metad.lock().push(address);
     }
 
     /// Changes the advertised address of `vendor`.
     pub fn move_vendor(&self, vendor: VendorId, address: String) {
-        let mut vendors = self.vendors.lock().unwrap();
+        let mut vendors = self.vendors.lock();
         let entry = vendors.iter_mut().find(|entry| entry.vendor == vendor).unwrap();
         entry.address = address;
     }
 
     /// Advertises the vendor `number` at `address`.
     pub fn add_vendor(&self, number: u64, address: String) {
-        self.vendors.lock().unwrap().push(RegisteredVendor {
+        self.vendors.lock().push(RegisteredVendor {
             vendor: VendorId(number),
             key: PublicKey::default(),
             address,
@@ -97,7 +96,7 @@ impl ClusterRegistry {
     }
 
     fn register(&self, request: &RegisterRequest) -> RegisterReply {
-        let mut vendors = self.vendors.lock().unwrap();
+        let mut vendors = self.vendors.lock();
         let address = request.characteristics.address.clone();
         let vendor = match vendors.iter_mut().find(|entry| entry.key == request.public_key) {
             Some(entry) => {
@@ -130,9 +129,9 @@ impl ClusterRegistry {
             .unwrap()
             .verify(&signed, &signature)
             .expect("the request is not signed by the vendor's key");
-        let is_known = self.vendors.lock().unwrap().iter().any(|entry| entry.key == key);
+        let is_known = self.vendors.lock().iter().any(|entry| entry.key == key);
         if !is_known {
-            let mut invited = self.invited.lock().unwrap();
+            let mut invited = self.invited.lock();
             let at = invited.iter().position(|secret| Some(*secret) == request.secret);
             invited.remove(at.ok_or(MetadError::Refused(Rejection::NotInvited))?);
         }
@@ -142,7 +141,7 @@ impl ClusterRegistry {
             .authority
             .issue(identity, &request.tls_key, SystemTime::now())
             .unwrap();
-        *self.enrolled.lock().unwrap() += 1;
+        *self.enrolled.lock() += 1;
         Ok(EnrolReply {
             next: None,
             retired: Vec::new(),
@@ -265,10 +264,10 @@ impl Cluster {
     /// Creates an invitation and returns its join token.
     pub fn invite(&self) -> String {
         let secret: [u8; 32] = rand::random();
-        self.registry.invited.lock().unwrap().push(secret);
+        self.registry.invited.lock().push(secret);
         let token = JoinToken {
             authority: self.registry.authority.fingerprint().0,
-            metad: vec![self.registry.address.lock().unwrap().clone()],
+            metad: vec![self.registry.address.lock().clone()],
             secret,
         };
         token.to_text()

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use ed25519_dalek::{Signer, SigningKey};
 use futures::StreamExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use tokio::sync::watch;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
@@ -147,7 +148,7 @@ impl FakeMetad {
     }
 
     pub fn with<T>(&self, act: impl FnOnce(&mut MetadState) -> T) -> T {
-        act(&mut self.state.lock().unwrap())
+        act(&mut self.state.lock())
     }
 
     /// Waits until `condition` holds.
@@ -359,15 +360,10 @@ pub struct Peers {
 
 impl PeerSender for Peers {
     fn read_shard(&self, request: ShardReadRequest) -> BoxFuture<'_, Result<StoredBytes, ChunkRejection>> {
-        let agent = self
-            .agents
-            .lock()
-            .unwrap()
-            .get(&request.source)
-            .and_then(Weak::upgrade);
+        let agent = self.agents.lock().get(&request.source).and_then(Weak::upgrade);
         Box::pin(async move {
             let agent = agent.ok_or_else(|| ChunkRejection::Link("no such vendor".to_owned()))?;
-            if *self.stalled.lock().unwrap() == Some(request.source) {
+            if *self.stalled.lock() == Some(request.source) {
                 return Ok(Box::pin(futures::stream::pending()) as StoredBytes);
             }
             agent.read_shard(request).await
@@ -380,7 +376,7 @@ impl PeerSender for Peers {
         header: ChunkHeader,
         parts: ChunkParts,
     ) -> BoxFuture<'_, HopReports> {
-        let agent = self.agents.lock().unwrap().get(&vendor).and_then(Weak::upgrade);
+        let agent = self.agents.lock().get(&vendor).and_then(Weak::upgrade);
         Box::pin(async move {
             match agent {
                 Some(agent) => agent.put_chunk(header, parts).await,
@@ -464,11 +460,7 @@ pub async fn start_with(
     peers: &Peers,
 ) -> RunningAgent {
     let agent = Agent::open(config, environment).unwrap();
-    peers
-        .agents
-        .lock()
-        .unwrap()
-        .insert(metad.vendor, Arc::downgrade(&agent));
+    peers.agents.lock().insert(metad.vendor, Arc::downgrade(&agent));
     let (stop, stopped) = watch::channel(false);
     let task = tokio::spawn(Arc::clone(&agent).run(stopped));
     cluster::until("the agent is ready", || agent.is_ready()).await;

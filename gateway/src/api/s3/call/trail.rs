@@ -11,7 +11,8 @@ use crate::workers::access_log::record::{self, Record, Signer, Subject};
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::responses::DeleteOutcome;
@@ -35,7 +36,7 @@ struct TrailState {
 
 impl Trail {
     fn state(&self) -> MutexGuard<'_, TrailState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -15,8 +15,9 @@ use crate::kek::ObjectKey;
 use crate::limits::SOURCE_CHANGED_RETRIES;
 use crate::s3_errors::s3_error;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use std::future::Future;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use ullage_model::checksum as stored;
 use ullage_model::checksum::{ChecksumKind, Etag};
 use ullage_model::ids::{VersionId, VersionName};
@@ -87,7 +88,7 @@ impl<T: Clone> DigestCache<T> {
         key: DigestCacheKey,
         compute: impl Future<Output = std::result::Result<T, E>>,
     ) -> std::result::Result<T, E> {
-        let lock = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let lock = || self.0.lock();
         let cached = lock()
             .as_ref()
             .filter(|(cached_key, _)| *cached_key == key)

@@ -5,7 +5,7 @@ use super::DirectoryDevice;
 use crate::storage::device::file_system::{is_out_of_space, is_shortage};
 use crate::storage::device::probe::{self, BlockDevice};
 use crate::storage::device::{Fault, data_dir, marker_copy, segment};
-use crate::sync::{Shared, lock};
+use parking_lot::Mutex;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
@@ -18,11 +18,11 @@ const TRIAL_SHARE: u64 = 16;
 
 /// When a periodic check last started.
 #[derive(Default)]
-pub(super) struct LastCheck(Shared<Option<Instant>>);
+pub(super) struct LastCheck(Mutex<Option<Instant>>);
 
 impl LastCheck {
     fn start_if_due(&self) -> bool {
-        let mut last = lock(&self.0);
+        let mut last = self.0.lock();
         let is_due = last.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL);
         if is_due {
             *last = Some(Instant::now());
@@ -71,13 +71,13 @@ impl DirectoryDevice {
     /// Returns a full device to service once a trial write succeeds. The `free` bytes of `statvfs` are no proof:
     /// they ignore quotas, inodes and the policies of a union file system such as mergerfs.
     pub(super) fn check_full(&self, free: u64) {
-        let is_full = *lock(&self.fault) == Some(Fault::Full);
+        let is_full = *self.fault.lock() == Some(Fault::Full);
         if !is_full || free <= 2 * self.options.segment_bytes || !self.last_trial_write.start_if_due() {
             return;
         }
         match self.trial_write() {
             Ok(()) => {
-                lock(&self.fault).take_if(|fault| *fault == Fault::Full);
+                self.fault.lock().take_if(|fault| *fault == Fault::Full);
                 tracing::info!(device = %self.id, path = %self.path().display(), "device has free space again");
             }
             // The file exists while another thread's trial is running.

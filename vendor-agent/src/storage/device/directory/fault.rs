@@ -8,7 +8,6 @@ use super::roll::ActiveSegment;
 use crate::error::DeviceError;
 use crate::storage::device::file_system::{is_disconnected, is_out_of_space, is_shortage};
 use crate::storage::device::{Fault, WritePurpose, probe, segment};
-use crate::sync::lock;
 use std::io;
 use std::time::{Duration, Instant};
 
@@ -41,7 +40,7 @@ impl DirectoryDevice {
 
     pub(super) fn record_shortage(&self, error: &io::Error) -> DeviceError {
         let reason = error.to_string();
-        let previous = lock(&self.shortage).replace((Instant::now(), reason.clone()));
+        let previous = self.shortage.lock().replace((Instant::now(), reason.clone()));
         if previous.is_none_or(|(at, _)| at.elapsed() >= SHORTAGE_TTL) {
             tracing::warn!(device = %self.id, reason, "out of file descriptors or memory; requests may fail until some are free");
         }
@@ -52,7 +51,7 @@ impl DirectoryDevice {
     }
 
     pub(super) fn set_offline(&self, reason: String) -> DeviceError {
-        let mut fault = lock(&self.fault);
+        let mut fault = self.fault.lock();
         if !matches!(*fault, Some(Fault::Gone(_))) {
             tracing::error!(device = %self.id, path = %self.path().display(), "device is offline: {reason}");
             *fault = Some(Fault::Gone(reason.clone()));
@@ -64,7 +63,7 @@ impl DirectoryDevice {
     }
 
     pub(super) fn set_poisoned(&self, reason: String) -> DeviceError {
-        let mut fault = lock(&self.fault);
+        let mut fault = self.fault.lock();
         if matches!(*fault, None | Some(Fault::Full)) {
             tracing::error!(device = %self.id, path = %self.path().display(), reason, "device failed");
             *fault = Some(Fault::Poisoned(reason.clone()));
@@ -76,7 +75,7 @@ impl DirectoryDevice {
     }
 
     pub(super) fn check_writable(&self, purpose: WritePurpose) -> Result<(), DeviceError> {
-        match &*lock(&self.fault) {
+        match &*self.fault.lock() {
             None => Ok(()),
             Some(Fault::Full) if purpose == WritePurpose::Maintenance => Ok(()),
             Some(Fault::Full) => Err(DeviceError::Full { device: self.id }),
@@ -92,7 +91,7 @@ impl DirectoryDevice {
     }
 
     pub(super) fn set_full(&self) -> DeviceError {
-        let mut fault = lock(&self.fault);
+        let mut fault = self.fault.lock();
         if fault.is_none() {
             *fault = Some(Fault::Full);
             tracing::warn!(device = %self.id, path = %self.options.path.display(), "device is full");

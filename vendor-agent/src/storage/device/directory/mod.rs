@@ -37,9 +37,9 @@ use crate::keep_free::KeepFree;
 use crate::storage::device::data_dir;
 use crate::storage::device::data_dir::DeviceMarker;
 use crate::storage::device::files::sync_directory;
-use crate::sync::{Shared, lock};
 use bytes::Bytes;
 use checks::LastCheck;
+use parking_lot::Mutex;
 use roll::ActiveSegment;
 use rustix::fs::StatVfsMountFlags;
 use rustix::io::{Errno, ReadWriteFlags};
@@ -107,14 +107,14 @@ pub struct DirectoryDevice {
     owner: OwnerGuard,
     /// The size of its file system at the last query, in bytes.
     file_system_bytes: AtomicU64,
-    table: Shared<SegmentTable>,
-    active: Shared<Option<ActiveSegment>>,
-    staging: Shared<StagingBuffer>,
-    write_rate: Shared<WriteRate>,
-    files: Shared<HashMap<u64, Arc<File>>>,
-    fault: Shared<Option<Fault>>,
+    table: Mutex<SegmentTable>,
+    active: Mutex<Option<ActiveSegment>>,
+    staging: Mutex<StagingBuffer>,
+    write_rate: Mutex<WriteRate>,
+    files: Mutex<HashMap<u64, Arc<File>>>,
+    fault: Mutex<Option<Fault>>,
     /// The time and the error of the last shortage of file descriptors or memory.
-    shortage: Shared<Option<(Instant, String)>>,
+    shortage: Mutex<Option<(Instant, String)>>,
     block_device: Option<BlockDevice>,
     last_marker_read: LastCheck,
     last_trial_write: LastCheck,
@@ -183,13 +183,13 @@ impl DirectoryDevice {
             owner: OwnerGuard::new(keep_free, metadata.dev()),
             marker_inode: (metadata.dev(), metadata.ino()),
             segments_path,
-            table: Shared::default(),
-            active: Shared::default(),
-            staging: Shared::default(),
-            write_rate: Shared::default(),
-            files: Shared::default(),
-            fault: Shared::default(),
-            shortage: Shared::default(),
+            table: Mutex::default(),
+            active: Mutex::default(),
+            staging: Mutex::default(),
+            write_rate: Mutex::default(),
+            files: Mutex::default(),
+            fault: Mutex::default(),
+            shortage: Mutex::default(),
             block_device: BlockDevice::of(metadata.dev()),
             last_marker_read: LastCheck::default(),
             last_trial_write: LastCheck::default(),
@@ -213,7 +213,7 @@ impl DirectoryDevice {
     }
 
     fn load(&self) -> Result<(), AgentError> {
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         let entries =
             std::fs::read_dir(&self.segments_path).map_err(AgentError::file("list", &self.segments_path))?;
         for entry in entries {
@@ -244,7 +244,7 @@ impl DirectoryDevice {
 
     fn cache_file(&self, segment: u64, file: &Arc<File>) {
         let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-        let mut files = lock(&self.files);
+        let mut files = self.files.lock();
         if files.len() as u64 >= OPEN_FILES_MAX.min(descriptors / OPEN_FILES_SHARE) {
             // Evict an arbitrary half. A file that is needed again costs only one `open`.
             let mut keep = false;
@@ -257,7 +257,7 @@ impl DirectoryDevice {
     }
 
     fn file(&self, segment: u64) -> Result<Arc<File>, DeviceError> {
-        if let Some(file) = lock(&self.files).get(&segment) {
+        if let Some(file) = self.files.lock().get(&segment) {
             return Ok(Arc::clone(file));
         }
         let path = self.segments_path.join(segment::file_name(segment));
@@ -273,7 +273,7 @@ impl DirectoryDevice {
 
     fn flush(&self, active: &mut ActiveSegment, batch: Batch) -> Result<(), DeviceError> {
         let grows = !self.file_system.preallocates;
-        match batch.write(&mut active.output, &mut lock(&self.staging)) {
+        match batch.write(&mut active.output, &mut self.staging.lock()) {
             Ok(()) => {}
             Err(error) if grows && is_out_of_space(&error) => return Err(self.discard_batch(active)),
             Err(error) => return Err(self.write_fault("write a segment file", &error)),
@@ -318,7 +318,7 @@ impl DirectoryDevice {
             let (offset, end) = record_span(at, record_bytes);
             let header = record.header(active.segment, u32::try_from(payload_bytes).unwrap_or(u32::MAX));
             let batch = batch.get_or_insert_with(|| Batch::new(at));
-            batch.record((offset, end), &header, &payload, &mut lock(&self.write_rate));
+            batch.record((offset, end), &header, &payload, &mut self.write_rate.lock());
             locations.push(Location {
                 segment: active.segment,
                 offset: u32::try_from(offset).unwrap_or(u32::MAX),
@@ -337,7 +337,7 @@ impl DirectoryDevice {
         }
         active.at = at;
         if !self.file_system.preallocates {
-            lock(&self.table).allocated.insert(active.segment, at);
+            self.table.lock().allocated.insert(active.segment, at);
         }
         Ok(DurableBatch {
             locations,
@@ -351,7 +351,7 @@ impl DirectoryDevice {
     /// Returns how many bytes of records are missing just before `indexed`, because its segment was truncated or
     /// replaced with an older version.
     fn missing_bytes(&self, indexed: Position) -> Result<u64, DeviceError> {
-        let Some(length) = lock(&self.table).initial_lengths.get(&indexed.segment).copied() else {
+        let Some(length) = self.table.lock().initial_lengths.get(&indexed.segment).copied() else {
             return Ok(0);
         };
         match self.scan_file(
@@ -397,7 +397,7 @@ impl Device for DirectoryDevice {
 
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
         self.check_writable(purpose)?;
-        let mut slot = lock(&self.active);
+        let mut slot = self.active.lock();
         let written = self.write_batch(&mut slot, records, purpose);
         let is_piece = |record: &Record| matches!(record.body, RecordBody::Piece(..));
         let needs_reserve = matches!(written, Err(DeviceError::Full { .. })) && !records.iter().any(is_piece);
@@ -416,7 +416,7 @@ impl Device for DirectoryDevice {
         into: &mut [IoSliceMut<'_>],
         wait: Wait,
     ) -> Result<(), DeviceError> {
-        if wait == Wait::Never && (self.file_system.is_remote() || !lock(&self.files).contains_key(&segment))
+        if wait == Wait::Never && (self.file_system.is_remote() || !self.files.lock().contains_key(&segment))
         {
             return Err(DeviceError::WouldWait { device: self.id });
         }
@@ -454,7 +454,7 @@ impl Device for DirectoryDevice {
                     _ => self.io_fault("punch a hole in a segment file", &error),
                 })?;
             let allocated = self.allocated(&file).ok();
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             if table.active != Some(location.segment)
                 && let (Some(known), Some(allocated)) =
                     (table.allocated.get_mut(&location.segment), allocated)
@@ -480,7 +480,7 @@ impl Device for DirectoryDevice {
     ) -> Result<ScanSummary, DeviceError> {
         let from = from.unwrap_or_default();
         let (segments, unsynced) = {
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             // The newest segments may have been removed, but their ids must not be reused. Records in a
             // reused id would come before the position up to which the index is complete.
             table.next = table.next.max(from.segment.saturating_add(1));
@@ -506,7 +506,7 @@ impl Device for DirectoryDevice {
                 // count as durable from now on.
                 let file = self.file(segment)?;
                 self.seal(segment, &file, found.end)?;
-                lock(&self.table).unsynced = None;
+                self.table.lock().unsynced = None;
             }
             summary.add(found);
         }
@@ -525,16 +525,16 @@ impl Device for DirectoryDevice {
 
     fn remove_segment(&self, segment: u64) -> Result<(), DeviceError> {
         let path = self.segments_path.join(segment::file_name(segment));
-        lock(&self.files).remove(&segment);
+        self.files.lock().remove(&segment);
         let directory = self.open_directory()?;
         let removed = std::fs::remove_file(&path).and_then(|()| sync_open_directory(&directory));
         removed.map_err(|error| self.io_fault("remove a segment file", &error))?;
-        lock(&self.table).allocated.remove(&segment);
+        self.table.lock().allocated.remove(&segment);
         Ok(())
     }
 
     fn segments(&self) -> Vec<SegmentInfo> {
-        let table = lock(&self.table);
+        let table = self.table.lock();
         table
             .allocated
             .iter()
@@ -547,21 +547,21 @@ impl Device for DirectoryDevice {
     }
 
     fn has_segment(&self, segment: u64) -> bool {
-        lock(&self.table).allocated.contains_key(&segment)
+        self.table.lock().allocated.contains_key(&segment)
     }
 
     fn has_segment_of(&self, segment: u64, bytes: u64) -> bool {
-        let length = lock(&self.table).initial_lengths.get(&segment).copied();
+        let length = self.table.lock().initial_lengths.get(&segment).copied();
         self.has_segment(segment) && length.is_none_or(|length| length >= bytes)
     }
 
     fn recent_shortage(&self) -> Option<String> {
-        let (at, error) = lock(&self.shortage).clone()?;
+        let (at, error) = self.shortage.lock().clone()?;
         (at.elapsed() < fault::SHORTAGE_TTL).then_some(error)
     }
 
     fn space(&self) -> Space {
-        let allocated = lock(&self.table).allocated.values().sum();
+        let allocated = self.table.lock().allocated.values().sum();
         let found = rustix::fs::statvfs(&self.segments_path);
         if found
             .as_ref()
@@ -585,7 +585,7 @@ impl Device for DirectoryDevice {
         };
         self.check_online();
         self.check_full(free);
-        let fault = lock(&self.fault).clone();
+        let fault = self.fault.lock().clone();
         Space {
             capacity: self.capacity(),
             uses_whole_file_system: self.options.capacity == 0,
@@ -613,7 +613,7 @@ impl Drop for DirectoryDevice {
             return;
         }
         // Closing a file contacts the server, and the last reference may be dropped by any thread.
-        let files = (lock(&self.active).take(), std::mem::take(&mut *lock(&self.files)));
+        let files = (self.active.lock().take(), std::mem::take(&mut *self.files.lock()));
         let closing = std::thread::Builder::new().name("close-device".to_owned());
         if let Err(error) = closing.spawn(move || drop(files)) {
             tracing::warn!(device = %self.id, %error, "cannot close the segment files in the background");

@@ -11,7 +11,6 @@ use crate::error::DeviceError;
 use crate::storage::device::file_system;
 use crate::storage::device::segment;
 use crate::storage::device::segment::WritableSegment;
-use crate::sync::lock;
 use rustix::fs::FallocateFlags;
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -55,7 +54,7 @@ impl DirectoryDevice {
     /// Turns the reserve file into the next segment. Returns `None` if there is no reserve.
     pub(super) fn take_reserve(&self) -> Result<Option<PreparedSegment>, DeviceError> {
         let segment = {
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             table.next += 1;
             table.next - 1
         };

@@ -8,7 +8,6 @@ use crate::storage::device::file_system::sync_open_directory;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::segment;
 use crate::storage::device::segment::{Batch, WritableSegment};
-use crate::sync::lock;
 use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
@@ -48,7 +47,7 @@ impl DirectoryDevice {
             (needed + self.reserved_tail() + 4096).max(SEGMENT_BYTES_MIN.min(self.options.segment_bytes));
         let mut bytes = self.options.segment_bytes.max(min_bytes);
         let (segment, allocated) = {
-            let mut table = lock(&self.table);
+            let mut table = self.table.lock();
             let segment = table.next;
             table.next += 1;
             (segment, table.allocated.values().sum::<u64>())
@@ -95,7 +94,7 @@ impl DirectoryDevice {
                 },
             }
         };
-        if lock(&self.fault).is_none() {
+        if self.fault.lock().is_none() {
             self.replenish_reserve();
         }
         let active = ActiveSegment {
@@ -133,7 +132,7 @@ impl DirectoryDevice {
         } else {
             0
         };
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.allocated.insert(active.segment, allocated);
         table.active = Some(active.segment);
         Ok(active)
@@ -167,7 +166,7 @@ impl DirectoryDevice {
             .and_then(|()| file.sync_all())
             .and_then(|()| self.allocated(file));
         let allocated = sealed.map_err(|error| self.io_fault("seal a segment file", &error))?;
-        let mut table = lock(&self.table);
+        let mut table = self.table.lock();
         table.allocated.insert(segment, allocated);
         if table.active == Some(segment) {
             table.active = None;

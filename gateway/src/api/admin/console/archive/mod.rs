@@ -17,9 +17,10 @@ use crate::api::io::response_body::ResponseBody;
 use crate::memory::{Budget, Reservation};
 use crate::proxies::Peer;
 use http::{Method, Response, StatusCode, header};
+use parking_lot::Mutex;
 use source::{Object, Source};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use ullage_model::ids::{AccountId, UserId};
 use ullage_s3_protocol::Head;
 use ullage_s3_protocol::percent::{Slash, encode};
@@ -64,7 +65,7 @@ impl ArchiveMemory {
         } else {
             account.root()
         };
-        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tenants = self.tenants.lock();
         let own = tenants
             .entry(tenant)
             .or_insert_with(|| Budget::new(TENANT_MEMORY, EXHAUSTED));

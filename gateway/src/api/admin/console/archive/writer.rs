@@ -9,8 +9,9 @@ use http::{HeaderMap, Method, header};
 use http_body::Body as _;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use parking_lot::{Mutex, MutexGuard};
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{iter, mem, vec};
 use tracing::warn;
 use ullage_s3_protocol::time::UnixMs;
@@ -107,7 +108,7 @@ struct Output(Arc<Mutex<Vec<u8>>>);
 
 impl Output {
     fn bytes(&self) -> MutexGuard<'_, Vec<u8>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

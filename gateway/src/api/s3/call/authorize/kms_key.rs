@@ -11,7 +11,7 @@ use super::evaluate::{AccessCheck, Verdict};
 use crate::api::s3::call::Call;
 use crate::data::settings::Bucket;
 use crate::s3_errors::s3_error;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 use ullage_model::ids::UserId;
 use ullage_model::namespace::encryption::kms::KmsKeyName;
 use ullage_model::namespace::rows::ObjectEncryption;
@@ -31,7 +31,7 @@ pub(crate) struct Authorization {
 
 impl Authorization {
     fn deferred(&self) -> MutexGuard<'_, Vec<(Caller, RequiredPermission)>> {
-        self.deferred.lock().unwrap_or_else(PoisonError::into_inner)
+        self.deferred.lock()
     }
 
     /// Replaces an earlier record of the same need, whose caller may have outdated policies.
