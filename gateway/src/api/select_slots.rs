@@ -11,7 +11,7 @@ use crate::api::limits::{
 };
 use crate::error::Error;
 use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -58,7 +58,7 @@ impl SelectSlots {
     }
 
     fn enqueue(&self, tenant: Tenant) -> Option<(Slot, oneshot::Receiver<()>)> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state
             .waiting
             .values()
@@ -82,7 +82,7 @@ impl Slot {
     /// Reserves more memory for Parquet pages until the select ends, and returns whether it was available. It
     /// never waits, because selects that hold pages would wait for each other.
     pub(crate) fn reserve_pages(&self, bytes: u64) -> bool {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let total = bytes + state.running.values().map(|(_, held)| held).sum::<u64>();
         let own = bytes + state.page_bytes_of(self.tenant).sum::<u64>();
         let fits_reserve = total <= SELECT_PAGE_MEMORY + SELECT_RESERVE_PAGE_MEMORY
@@ -97,7 +97,7 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.waiting.remove(&self.id);
         if state.running.remove(&self.id).is_some() {
             state.start_waiting();
@@ -136,10 +136,6 @@ impl State {
             .remove(&id)
             .map(|(tenant, start)| (tenant, start, id))
     }
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock()
 }
 
 #[cfg(test)]

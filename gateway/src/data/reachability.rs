@@ -6,7 +6,7 @@
 
 use crate::data::engine::Engine;
 use futures::StreamExt as _;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,10 +36,6 @@ struct Failures {
 /// For each vendor, the address that was checked and the failures since the last success.
 type Results = BTreeMap<VendorId, (String, Option<Failures>)>;
 
-fn lock(results: &Mutex<Results>) -> MutexGuard<'_, Results> {
-    results.lock()
-}
-
 /// Runs the checks and reports until the future is dropped.
 pub async fn run(engine: Arc<Engine>) {
     let results = Mutex::default();
@@ -54,7 +50,9 @@ async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
     loop {
         let next_round = Instant::now() + CHECK_INTERVAL;
         let vendors = vendors_to_check(engine);
-        lock(results).retain(|vendor, (address, _)| vendors.get(vendor) == Some(&*address));
+        results
+            .lock()
+            .retain(|vendor, (address, _)| vendors.get(vendor) == Some(&*address));
         futures::stream::iter(vendors)
             .for_each_concurrent(CHECKS_IN_FLIGHT, |(vendor, address)| {
                 check(engine, results, vendor, address)
@@ -84,7 +82,7 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
     let started = Instant::now();
     let result = if has_recent_transfer() { Ok(()) } else { ping.await };
     let timeout = CHECK_TIMEOUT + context.agents.allowance(vendor);
-    let mut results = lock(results);
+    let mut results = results.lock();
     let failures = match result {
         Err(_) if started.elapsed() > timeout + STARVED_AFTER => return,
         Err(error) if !has_recent_transfer() => {
@@ -102,7 +100,7 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
 
 async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
     loop {
-        let mut report = report(&lock(results));
+        let mut report = report(&results.lock());
         if engine.keeper.session().view().format_level >= REACHABILITY_LEVEL {
             report.vendor_port = engine.context.agents.vendor_port();
         }

@@ -48,7 +48,7 @@ fn next_segment_is_not_created_until_current_one_is_sealed() {
     assert_eq!(names(&device), std::slice::from_ref(&first));
     // Make the first segment's file read-only, so that it cannot be sealed.
     let path = device.segments_path.join(&first);
-    lock(&device.active).as_mut().unwrap().output.file = Arc::new(File::open(path).unwrap());
+    device.active.lock().as_mut().unwrap().output.file = Arc::new(File::open(path).unwrap());
     let batch: Vec<Record> = (0..8).map(|_| record(10_000)).collect();
     let failed = device.put_batch(&batch, WritePurpose::Maintenance);
     assert!(matches!(failed, Err(DeviceError::Poisoned { .. })), "{failed:?}");
@@ -160,7 +160,7 @@ fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
         check(&device, &stored);
     }
     let direct = crate::storage::device::direct::open(&device.path().join(data_dir::DEVICE_MARKER));
-    assert!(lock(&device.staging).was_used() || direct.unwrap().is_none());
+    assert!(device.staging.lock().was_used() || direct.unwrap().is_none());
     let mut options = device.options.clone();
     options.is_new = false;
     drop(device);
@@ -187,7 +187,10 @@ const SIZES: [&[usize]; 7] = [
 /// Returns a device that treats all writes as bulk writes, however slowly the test runs.
 fn bulk_device(temp_dir: &Path) -> DirectoryDevice {
     let device = new_device(temp_dir);
-    lock(&device.write_rate).count(u64::MAX, Instant::now() + Duration::from_secs(3600));
+    device
+        .write_rate
+        .lock()
+        .count(u64::MAX, Instant::now() + Duration::from_secs(3600));
     device
 }
 
@@ -197,11 +200,14 @@ fn records_use_page_cache_until_write_rate_is_high() {
     let mut device = new_device(temp_dir.path());
     device.options.segment_bytes = 16 << 20;
     // Freeze the clock of the rate tracker.
-    lock(&device.write_rate).count(0, Instant::now() + Duration::from_secs(3600));
+    device
+        .write_rate
+        .lock()
+        .count(0, Instant::now() + Duration::from_secs(3600));
     device
         .put_batch(&[piece(99, 9_000_000).0], WritePurpose::Store)
         .unwrap();
-    assert!(!lock(&device.staging).was_used());
+    assert!(!device.staging.lock().was_used());
     // Direct I/O starts in the middle of one of these batches.
     put_and_read(device, &SIZES);
 }
@@ -220,7 +226,7 @@ fn falls_back_to_page_cache_when_direct_io_is_rejected() {
     let mut device = bulk_device(temp_dir.path());
     device.options.segment_bytes = 16 << 20;
     // File systems that check alignment reject this buffer.
-    *lock(&device.staging) = StagingBuffer::misaligned();
+    *device.staging.lock() = StagingBuffer::misaligned();
     put_and_read(device, &SIZES);
 }
 
