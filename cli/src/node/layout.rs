@@ -19,7 +19,7 @@ use super::address::{METAD, STANDALONE_VENDORS};
 use super::settings::NodeConfig;
 use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
 use crate::data_directory::{
-    HIGH_WATER_FILE, create_directories, reject_foreign_files, replace, sync_parent,
+    HIGH_WATER_FILE, create_directories, lock, reject_foreign_files, replace, sync_parent,
 };
 use crate::keygen::node::read_keks;
 use crate::standalone::StoreTopology;
@@ -103,7 +103,7 @@ pub(super) fn surroundings(config: &NodeConfig) -> Surroundings {
 pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
     let root = &config.data;
     create_directories(root)?;
-    let lock = root.lock()?;
+    let lock = lock(root)?;
     create_directories(&root.join("gateway"))?;
     let store_file = root.join(STORE_FILE);
     if store_file.exists() {

@@ -13,7 +13,7 @@
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, StoreSettings, VENDORS};
 use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, StandaloneEndpoint};
-use crate::data_directory::{create_directories, reject_foreign_files, remove, replace};
+use crate::data_directory::{create_directories, lock, reject_foreign_files, remove, replace};
 use crate::keygen::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
@@ -56,7 +56,7 @@ impl Layout {
         root_keys()?;
         // A store that is already running also holds its ports, but the directory is the cause to report.
         if settings.data.join("lock").exists() {
-            settings.data.lock()?;
+            lock(&settings.data)?;
         }
         if settings.data.join("gateway").is_dir() && !settings.data.join("store.toml").exists() {
             anyhow::bail!(BadConfiguration(format!(
@@ -76,7 +76,7 @@ impl Layout {
         let root = settings.data.clone();
         let keys = root_keys()?;
         create_directories(&root)?;
-        let lock = root.lock()?;
+        let lock = lock(&root)?;
         let file = root.join("store.toml");
         let (is_new, topology) = match text_file::read(&file) {
             Ok(text) => (false, reopen(&file, &text, settings)?),

@@ -1,7 +1,7 @@
 //! Quarantines a data directory, and moves its content into a subdirectory so that a new replica can start in its place. The
 //! directory itself cannot be renamed, because it is often a mount point.
 
-use super::directory::RECOVERED;
+use super::directory::{RECOVERED, lock};
 use super::files::{make_directory, sync_directory, write_temporary};
 use super::high_water;
 use super::marker::MARKER;
@@ -42,7 +42,7 @@ pub fn kept(data: &Path) -> Vec<PathBuf> {
 /// # Errors
 /// Fails if the directory is in use, or already keeps the maximum number of replicas.
 pub fn move_aside(data: &Path, reason: &str) -> Result<PathBuf, Error> {
-    let _lock = data.lock()?;
+    let _lock = lock(data)?;
     begin(data, reason)?;
     let is_free = |slot: &PathBuf| {
         let collides = |name: &&str| data.join(name).exists() && slot.join(name).exists();

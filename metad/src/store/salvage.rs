@@ -1,7 +1,7 @@
 //! Opens what is readable in a data directory that may be damaged. Every database is opened as a hard-linked copy in a scratch
 //! subdirectory, so that the original stays as it was found.
 
-use super::directory::Lock;
+use super::directory::{Lock, lock};
 use super::files::{link_database, list, make_directory, remove_tree};
 use super::log::{LogDatabase, log_error};
 use super::marker::{MARKER, check_format};
@@ -31,7 +31,7 @@ impl Salvage {
     pub(crate) fn open(data: &Path) -> Result<Self, Error> {
         check_format(data)?;
         let opened = Self {
-            _lock: data.lock()?,
+            _lock: lock(data)?,
             data: data.to_owned(),
             scratch: data.join("recovering"),
             budget: Budget::new(MEMORY_BYTES, MEMORY_BYTES),

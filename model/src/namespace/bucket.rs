@@ -6,7 +6,7 @@ use crate::ids::{AccountId, BucketId, UserId};
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, QuotaUtilization, Versioning};
-use crate::namespace::{document, features, grants, keys, revalidate};
+use crate::namespace::{document, features, grants, keys, lock, revalidate};
 use crate::rejection::{ObjectReason, Rejection};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};

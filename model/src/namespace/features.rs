@@ -2,7 +2,7 @@
 //! for gateways, and deletes them with the bucket.
 
 use crate::ids::BucketId;
-use crate::namespace::{grants, import, lifecycle, outbox, reports};
+use crate::namespace::{grants, import, lifecycle, lock, outbox, reports};
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};

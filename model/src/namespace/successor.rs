@@ -19,7 +19,7 @@ use crate::namespace::rows::{
     Versioning,
 };
 use crate::namespace::usage::Quotas;
-use crate::namespace::{import, keys, refcount, usage, version};
+use crate::namespace::{import, keys, lock, refcount, usage, version};
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 

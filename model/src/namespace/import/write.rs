@@ -7,7 +7,7 @@ use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId, VersionId, VersionName};
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{BucketRow, LiveRow, Metadata, NullRow, VersionEntry, VersionLabel, Versioning};
-use crate::namespace::{bounds, keys, usage, version};
+use crate::namespace::{bounds, keys, lock, usage, version};
 use crate::origin::{Importing, SourceVersion};
 use crate::rejection::{ImportProblem, LockProblem, Rejection};
 use crate::step::{Step, TransitionError};
