@@ -16,17 +16,19 @@ ARCHITECTURES ?= amd64 arm64
 TEST_FLAGS ?= $(FLAGS) --config integration/tests.toml
 # The tests in model/tests/fat need a feature of the model that the binary must not have, so the model is rebuilt for them.
 PLANTED_FLAGS ?= $(TEST_FLAGS) --config profile.release.package.ullage-model.opt-level=0 --features ullage-model/planted-defects --test fat
-# More threads than cores, because the tests spend much of their time waiting.
-TEST_THREADS ?= 4
-CLUSTER_TEST_THREADS ?= 4
 
 test_names = $(sort $(notdir $(basename $(wildcard $(1)/tests/*.rs)) $(patsubst %/main.rs,%,$(wildcard $(1)/tests/*/main.rs))))
-CRATE_TESTS := --lib --bins $(addprefix --test ,$(filter-out fat $(call test_names,integration),$(call test_names,*) $(call test_names,s3/*)))
-CLUSTER_TESTS := $(addprefix --test ,$(filter-out simulator,$(call test_names,integration)))
+TESTS := --lib --bins $(addprefix --test ,$(filter-out fat,$(call test_names,*) $(call test_names,s3/*) $(call test_names,gateway/core)))
+# A nextest filter for the tests that start the real binary.
+CLUSTER_TESTS := (package(ullage) & kind(test))
 
 SCRIPTS := integration/scripts
-TOOLS := $(CURDIR)/target/test-tools
-LINT_TOOLS := $(CURDIR)/target/lint-tools
+# Tools are installed in the user's cache, under a hash of the files that select their versions.
+CACHE := $(shell bash -c '. $(SCRIPTS)/common.sh && echo "$$CACHE"')
+hash = $(shell cat $(1) | sha256sum | cut -c 1-16)
+TOOLS := $(CACHE)/test-tools-$(call hash,$(addprefix $(SCRIPTS)/,test-tools.sh requirements.txt js/package-lock.json) $(addprefix integration/tests/clients/,sdk.go minio/requirements.txt minio/package-lock.json))
+export LINT_TOOLS := $(CACHE)/lint-tools-$(call hash,$(SCRIPTS)/*-tool.sh $(SCRIPTS)/requirements-*.txt helm/tests/requirements.txt)
+NEXTEST := $(SCRIPTS)/nextest.sh $(CACHE)
 # The previous release, with which this version must interoperate. integration/tests/released has a directory for each release's commit.
 RELEASED := 816675d
 # The stores in docs/reference/benchmarks.md.
@@ -41,7 +43,7 @@ export JEMALLOC_SYS_WITH_LG_PAGE := 16
 endif
 
 .NOTPARALLEL:
-.PHONY: help run build build-needs test test-tools test-build test-build-cluster test-build-unit test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
+.PHONY: help run build build-needs setup test test-all test-tools test-build test-rust test-fat test-unit test-cluster test-simulator test-console test-upgrade test-damage test-install test-compatibility test-kubernetes lint fmt docs scripts alerts chart console console-tools console-check clippy deny advisories bench bench-peers dist package image release release-version test-release test-image workflows
 
 help: ## Show this list.
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "%-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -56,26 +58,31 @@ build-needs:
 	@$(SCRIPTS)/build-needs.sh
 	@$(SCRIPTS)/rocksdb-library.sh
 
-test: test-build test-unit test-cluster test-simulator test-console test-release ## Run the unit tests, the cluster tests with real clients, the simulator, the console's browser tests and the release tests.
+setup: build-needs test-tools ## Prepare this checkout for plain cargo commands and rust-analyzer.
 
-test-tools: ## Install the clients that the tests use into target/test-tools.
+test: test-rust test-fat test-console test-release ## Run the unit tests, the cluster tests with real clients, the simulator, the console's browser tests and the release tests.
+
+test-all: export ULLAGE_TEST_ALL := 1
+test-all: test ## Like `make test`, with every case of the wide test matrices and more simulator seeds (not in CI).
+
+test-tools: ## Install the clients that the tests use, and link target/test-tools to them.
 	@$(SCRIPTS)/test-tools.sh $(TOOLS)
+	@mkdir -p target && rm -rf target/test-tools && ln -s $(TOOLS) target/test-tools
 
-test-build: test-build-cluster test-build-unit
+test-build: build-needs
+	$(CARGO) test $(TEST_FLAGS) $(TESTS) --no-run
 
-test-build-cluster: build test-tools
-	$(CARGO) test $(TEST_FLAGS) $(CLUSTER_TESTS) --no-run
+test-rust: setup
+	$(NEXTEST) $(TEST_FLAGS) $(TESTS)
 
-test-build-unit: build-needs
-	$(CARGO) test $(TEST_FLAGS) $(CRATE_TESTS) --test simulator --no-run
-	$(CARGO) test $(PLANTED_FLAGS) --no-run
-
-test-unit: ## Run only the tests of individual crates.
-	$(CARGO) test $(TEST_FLAGS) $(CRATE_TESTS) --no-fail-fast -- --test-threads=$(TEST_THREADS)
+test-fat: build-needs
 	$(CARGO) test $(PLANTED_FLAGS)
 
-test-cluster: ## Run only the tests that start the real binary (after `make test-build`).
-	ULLAGE_TEST_TOOLS=$(TOOLS)/venv/bin $(CARGO) test $(TEST_FLAGS) $(CLUSTER_TESTS) --no-fail-fast -- --test-threads=$(CLUSTER_TEST_THREADS)
+test-unit: test-fat ## Run only the tests of individual crates.
+	$(NEXTEST) $(TEST_FLAGS) $(TESTS) --filterset 'not ($(CLUSTER_TESTS) | binary(simulator))'
+
+test-cluster: setup ## Run only the tests that start the real binary.
+	$(NEXTEST) $(TEST_FLAGS) $(TESTS) --filterset '$(CLUSTER_TESTS)'
 
 test-simulator: build-needs ## Run only the simulator.
 	$(CARGO) test $(TEST_FLAGS) --test simulator

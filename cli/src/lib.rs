@@ -19,6 +19,7 @@ mod mistakes;
 mod node;
 mod process_metrics;
 mod progress;
+mod runtime;
 mod service;
 #[cfg(test)]
 mod settings_tests;

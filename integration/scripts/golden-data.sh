@@ -10,7 +10,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 ULLAGE_BIN=$binary ULLAGE_TEST_GOLDEN_OUT=$work \
-    cargo test --release --workspace --locked --test standalone -- --ignored --exact ahead::released_data::make::make
+    cargo test --release --workspace --locked --test standalone -- --ignored --exact released_data::make::make
 
 # Store files sparsely, so that preallocated space does not enlarge the archive. RocksDB's info logs are not data, so omit them.
 mkdir -p "$out" "$work/sparse"

@@ -1,15 +1,18 @@
 #!/usr/bin/env bash
-# Builds the RocksDB version in Cargo.lock, once per checkout, and configures cargo to use it.
+# Builds the RocksDB version in Cargo.lock, once per user, and configures cargo to use it.
 #
 # The librocksdb-sys crate compiles RocksDB's 343 files one by one. That takes 40 minutes or more on two cores, mostly for parsing
 # the same headers. This script compiles the same files with the definitions from the crate's build.rs, but combines them into a
 # few large translation units, like RocksDB's own unity build. It optimises only the files on the read, write and compaction
 # paths (with -O2, as in RocksDB's own releases).
 #
-# The library is written to .cargo/rocksdb-KEY, where KEY is a hash of the sources, the compiler and the flags. .cargo/config.toml
-# points every cargo command in this checkout to it. Without these files, cargo builds RocksDB the slow way.
+# The library is written to rocksdb-KEY in the user's cache, where KEY is a hash of the sources, the compiler and the flags. It is
+# copied to .cargo, so that deleting the cache breaks no checkout. .cargo/config.toml points every cargo command in this checkout
+# to the copy. Without these files, cargo builds RocksDB the slow way.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+# shellcheck source=common.sh
+. integration/scripts/common.sh
 
 # How many translation units are compiled. Fewer repeat less work; more keep more cores busy and need less memory each.
 OPTIMISED_PARTS=6
@@ -63,6 +66,7 @@ key=$({
     echo "$OPTIMISED_PARTS $UNOPTIMISED_PARTS $UNOPTIMISED ${flags[*]}"
 } | sha256sum | cut -c 1-16)
 library=.cargo/rocksdb-$key
+cached=$CACHE/rocksdb-$key
 
 # Prints the source directory of a crate, which is in cargo's registry cache or among vendored sources.
 sources_of() {
@@ -92,7 +96,7 @@ compile() {
     cp "$crate/build_version.cc" "$work/O0-version.cc"
     cp integration/scripts/rocksdb-crc32c.cc "$work/O2-crc32c.cc"
 
-    echo "Compiling RocksDB, once for this checkout: about 4 minutes on two cores"
+    echo "Compiling RocksDB, once for all checkouts: 4 to 7 minutes on two cores"
     flags+=("-I$crate/rocksdb/include" "-I$crate/rocksdb" "-I$crate" "-I$lz4")
     for part in "$work"/O2-*.cc "$work"/O0-*.cc; do
         name=${part##*/}
@@ -106,17 +110,26 @@ compile() {
     "${compiler[@]}" -r -nostdlib -o "$work/rocksdb.o" "$work"/O2-*.o "$work"/O0-*.o
 
     # Store the headers with the library, so that it is never used with the headers of another version.
-    rm -rf "$library.new"
-    mkdir -p "$library.new"
-    ar crs "$library.new/librocksdb.a" "$work/rocksdb.o"
-    cp -R "$crate/rocksdb/include" "$library.new/include"
-    mv "$library.new" "$library"
+    rm -rf "$cached.new" "$cached"
+    mkdir -p "$cached.new"
+    ar crs "$cached.new/librocksdb.a" "$work/rocksdb.o"
+    cp -R "$crate/rocksdb/include" "$cached.new/include"
+    mv "$cached.new" "$cached"
 }
 
 mkdir -p .cargo
 exec 9>.cargo/rocksdb.lock
 flock 9
-[ -s "$library/librocksdb.a" ] || compile
+if [ ! -s "$library/librocksdb.a" ]; then
+    # The user of a build container often has no home directory.
+    mkdir -p "$CACHE" 2>/dev/null && [ -w "$CACHE" ] || cached=$library.built
+    exec 8>"$cached.lock"
+    flock 8
+    [ -s "$cached/librocksdb.a" ] || compile
+    rm -rf "$library.new" "$library"
+    cp -a "$cached" "$library.new"
+    mv "$library.new" "$library"
+fi
 
 if [ ! -e "$config" ]; then
     cat >"$config.new" <<TOML
@@ -130,4 +143,15 @@ TOML
 elif ! grep -qF "\"$library\"" "$config"; then
     sed -i "s,\.cargo/rocksdb-[0-9a-f]*,$library," "$config"
 fi
+
+# add_variable NAME VALUE: sets an environment variable for cargo, unless the configuration already does.
+add_variable() {
+    grep -q "^$1 *=" "$config" || sed -i "/^\[env\]/a $1 = \"$2\"" "$config"
+}
+# jemalloc's build reads these. If they differed between make and plain cargo, each would rebuild it after the other.
+for name in EXTRA_CFLAGS JEMALLOC_SYS_WITH_LG_PAGE; do
+    [ -z "${!name:-}" ] || add_variable "$name" "${!name}"
+done
+# Unoptimised tests need more than the default stack of 2 MiB.
+add_variable RUST_MIN_STACK 33554432
 find .cargo -maxdepth 1 -name 'rocksdb-*' ! -path "$library" -exec rm -rf {} +

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the clients and tools that the tests run into target/test-tools:
+# Installs the clients and tools that the tests run into the given directory:
 # - from PyPI, a Python environment (requirements.txt);
 # - from npm, the JavaScript clients (package-lock.json);
 # - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,

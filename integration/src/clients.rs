@@ -12,6 +12,8 @@ use crate::standalone::Standalone;
 
 /// The environment variable with a directory that is searched for tools before `PATH`.
 pub const TOOLS_VARIABLE: &str = "ULLAGE_TEST_TOOLS";
+/// The default of that variable, relative to the repository. `make setup` creates it.
+const INSTALLED_TOOLS: &str = "target/test-tools/venv/bin";
 
 /// Returns whether a missing prerequisite fails a test instead of skipping it.
 #[must_use]
@@ -41,7 +43,7 @@ pub fn find(program: &str) -> Option<PathBuf> {
 
 /// Returns every file with this name, in search order.
 fn candidates(program: &str) -> Vec<PathBuf> {
-    let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_default();
+    let tools = std::env::var_os(TOOLS_VARIABLE).unwrap_or_else(|| repository().join(INSTALLED_TOOLS).into());
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&tools)
         .chain(std::env::split_paths(&path))

@@ -307,6 +307,8 @@ pub fn ullage(wrapper: &[String]) -> anyhow::Result<Command> {
 #[must_use]
 pub fn isolated_command(wrapper: &[String], program: &Path) -> Command {
     let mut command = wrapped_command(wrapper, program);
+    // The binary must work without the larger stacks that Cargo configures for unoptimised tests.
+    command.env_remove("RUST_MIN_STACK");
     for (name, _) in
         std::env::vars().filter(|(name, _)| name.starts_with("ULLAGE_") || name.starts_with("AWS_"))
     {
@@ -315,7 +317,8 @@ pub fn isolated_command(wrapper: &[String], program: &Path) -> Command {
     command
 }
 
-/// Returns the path of the `ullage` binary: `ULLAGE_BIN`, or the one that was built alongside this test.
+/// Returns the path of the `ullage` binary: `ULLAGE_BIN`, or the one that Cargo has built for this test. Other
+/// programs, such as the benchmark, use the one in their own directory.
 ///
 /// # Errors
 /// If there is none. The error explains how to build it.
@@ -325,19 +328,17 @@ pub fn binary() -> anyhow::Result<PathBuf> {
         ensure!(path.is_file(), "ULLAGE_BIN={} is not a file", path.display());
         return Ok(path);
     }
+    if let Some(path) = std::env::var_os("CARGO_BIN_EXE_ullage") {
+        return Ok(path.into());
+    }
     let this = std::env::current_exe().context("find this executable")?;
-    let found = this
-        .ancestors()
-        .skip(1)
-        .take(2)
-        .map(|directory| directory.join("ullage"))
-        .find(|path| path.is_file());
-    found.with_context(|| {
-        format!(
-            "no `ullage` near {}: run `cargo build --release --workspace --bins` first, or set ULLAGE_BIN",
-            this.display()
-        )
-    })
+    let path = this.with_file_name("ullage");
+    ensure!(
+        path.is_file(),
+        "{} does not exist: run `make build` first, or set ULLAGE_BIN",
+        path.display()
+    );
+    Ok(path)
 }
 
 /// Runs a command to completion, and kills it if it takes longer than `limit`.

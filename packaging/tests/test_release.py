@@ -22,6 +22,7 @@ VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package
 NATIVE, OTHER = ("arm64", "amd64") if platform.machine() == "aarch64" else ("amd64", "arm64")
 REPOSITORY = "registry.example.com:5000/storage/ullage"
 SOURCE = "https://example.com/storage/ullage"
+TOOLS = os.environ.get("LINT_TOOLS", "target/lint-tools")
 PLACEHOLDER = b"a binary for another architecture"
 
 
@@ -38,7 +39,7 @@ def run(*command: str | Path, cwd: Path = ROOT, **variables: str) -> str:
 
 def assemble(packages: Path, *architectures: str, repository: str = REPOSITORY) -> Path:
     output = packages / "output"
-    arguments = (str(packages), str(output), "target/lint-tools", *architectures)
+    arguments = (str(packages), str(output), TOOLS, *architectures)
     run("packaging/release/assemble.sh", *arguments, IMAGE_REPOSITORY=repository, SOURCE_URL=SOURCE)
     return output
 
@@ -118,7 +119,7 @@ class ReleaseFiles(unittest.TestCase):
         self.assertEqual({"proptest", "bindgen", "windows-sys", "playwright-core"} & names, set())
 
     def test_chart_uses_the_released_image_and_includes_linked_files(self) -> None:
-        helm = run("integration/scripts/helm-tool.sh", "target/lint-tools", "3").strip()
+        helm = run("integration/scripts/helm-tool.sh", TOOLS, "3").strip()
         chart = self.output / f"ullage-{VERSION}.tgz"
         lines = [line.split() for line in run(helm, "template", chart).splitlines()]
         self.assertEqual({words[1].strip('"') for words in lines if words[:1] == ["image:"]}, {f"{REPOSITORY}:{VERSION}"})

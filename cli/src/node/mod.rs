@@ -24,7 +24,7 @@ use settings::{NodeConfig, Settings};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::{Handle, Runtime};
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use ullage_settings::Flags;
@@ -89,7 +89,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
         );
     }
     // Raft has its own threads, so that its heartbeats do not queue behind encryption and hashing.
-    let metad_runtime = Runtime::new().context("cannot start the runtime")?;
+    let metad_runtime = crate::runtime::start()?;
     signals::serve(|stop| serve(options, config, metad_runtime.handle(), stop))
 }
 

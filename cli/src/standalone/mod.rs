@@ -26,8 +26,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.accept_loss {
         return damage::accept_loss(&settings.store.data);
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    let runtime = runtime.context("cannot start the runtime")?;
+    let runtime = crate::runtime::start()?;
     // The ports are bound first, so that a port that is in use leaves no new store behind.
     let listeners = runtime.block_on(async { services::bind_listeners(&settings) })?;
     let layout = Layout::open(&settings.store)?;

@@ -13,7 +13,7 @@ use futures::{FutureExt as _, StreamExt as _, stream};
 use servers::{NodeControl, TestServer};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use ullage_gateway::cluster::agent_client::AgentClient as _;
 use ullage_gateway::cluster::local_fats::LocalFats as _;
@@ -123,11 +123,10 @@ impl Cluster {
     }
 }
 
-/// Returns an address that nothing listens on. Each call uses its own loopback IP, because a free port on
+/// Returns an address that nothing listens on. Each call uses a random loopback IP, because a free port on
 /// 127.0.0.1 could be taken by any other server or connection.
 async fn unused_address() -> String {
-    static NEXT: AtomicU8 = AtomicU8::new(1);
-    let address = Ipv4Addr::new(127, 0, 2, NEXT.fetch_add(1, Ordering::Relaxed));
+    let address = Ipv4Addr::new(127, 2, rand::random(), rand::random_range(1..=254));
     let listener = tokio::net::TcpListener::bind((address, 0)).await.unwrap();
     listener.local_addr().unwrap().to_string()
 }

@@ -3,12 +3,11 @@
 //! vendors' disk usage must agree.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::admin_json::Status;
-use ullage_integration::clients::skip;
+use ullage_integration::clients::{repository, skip};
 use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
@@ -201,11 +200,7 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
         skip(name, "boto3 is not installed (`make test-tools` installs it)");
         return Ok(());
     }
-    let script = |name: &str| {
-        Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/scripts")
-            .join(name)
-    };
+    let script = |name: &str| repository().join("integration/tests/scripts").join(name);
     let endpoints = [0, 1].map(|gateway: usize| format!("http://{}", cluster.gateways[gateway].address));
     let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", 10_000);
     put_most_keys(&cluster, keys).await?;

@@ -2,16 +2,6 @@
 //!
 //! They are all in one binary, because separate binaries would link the same crates many times.
 
-/// Tests start in alphabetical order. These are slow, and would otherwise run alone at the end.
-#[path = "."]
-mod ahead {
-    mod health;
-    mod reservations;
-    mod secret_rotation;
-    mod settlement;
-    mod vendor;
-}
-
 mod alerts;
 mod audits;
 mod auto_promotion;
@@ -32,6 +22,7 @@ mod example;
 mod findings;
 mod gateway;
 mod graceful_shutdown;
+mod health;
 mod health_docs;
 mod identities;
 mod import;
@@ -55,10 +46,14 @@ mod rebalancing;
 mod repair;
 mod reservation_failover;
 mod reservation_rules;
+mod reservations;
 mod restart;
 mod scrubs;
+mod secret_rotation;
+mod settlement;
 mod shared_disks;
 mod tenant_limits;
 mod unreachable;
+mod vendor;
 mod vendor_names;
 mod vendor_returns;

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
+use ullage_integration::clients::repository;
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
@@ -21,7 +21,7 @@ const MIB: u64 = 1 << 20;
 const SERVICES: [&str; 3] = ["metad", "gateway", "agent"];
 
 fn document(path: &str) -> anyhow::Result<String> {
-    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs").join(path);
+    let file = repository().join("docs").join(path);
     std::fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
 }
 

@@ -2,18 +2,17 @@
 //! decrements the TTL, and links can be cut in one or both directions and restored.
 
 use std::io::{BufRead as _, BufReader};
-use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::Context as _;
-use ullage_integration::clients::skip;
+use ullage_integration::clients::{repository, skip};
 use ullage_integration::cluster::{Direction, Host, Network, Placement};
 
 /// The initial TTL of datagrams on Linux.
 const TTL: u32 = 64;
 
 fn datagrams(host: &Host, mode: &str, address: &Host) -> anyhow::Result<Command> {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts/datagrams.py");
+    let script = repository().join("integration/tests/scripts/datagrams.py");
     let wrapper = host.wrapper();
     let (program, arguments) = wrapper
         .split_first()

@@ -98,6 +98,8 @@ fn one_seed() {
         .tempdir()
         .expect("create a temporary directory");
     let directory = scratch.path().to_owned();
+    // Simulated time can wait for the tests that run in real time. The thread below inherits this priority.
+    rustix::process::nice(10).expect("lower the CPU priority");
     entropy::seed_aws_lc();
     let (running, finished) = channel::<()>();
     // Use a new thread, because the current thread's hash map keys were generated before it could be seeded.

@@ -195,9 +195,7 @@ async fn boto3_basics_work_with_default_settings() -> anyhow::Result<()> {
         ("boto3_versions.py", &[]),
     ];
     for (script, arguments) in scripts {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR"))
-            .join("tests/scripts")
-            .join(script);
+        let path = repository().join("integration/tests/scripts").join(script);
         let path = path.to_string_lossy();
         let command: Vec<&str> = std::iter::once(&*path).chain(arguments.iter().copied()).collect();
         let printed = python.run(work.path(), &command)?;

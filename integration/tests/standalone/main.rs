@@ -2,15 +2,6 @@
 //!
 //! The modules share one test binary, because separate binaries would each have to link the same crates.
 
-/// Tests start in alphabetical order. These are slow, so this module's name makes them start first instead of
-/// running alone at the end.
-#[path = "."]
-mod ahead {
-    mod common_clients;
-    mod released_data;
-    mod slow_reader;
-}
-
 mod aliases;
 mod apply;
 mod backup_to_s3;
@@ -18,6 +9,7 @@ mod bad_input;
 mod bit_flip;
 mod closed_output;
 mod command_line;
+mod common_clients;
 mod config;
 mod crash;
 mod doctor;
@@ -35,8 +27,10 @@ mod other_stores;
 mod package;
 mod placement;
 mod put_get;
+mod released_data;
 mod root_keys;
 mod secrecy;
 mod service_config;
+mod slow_reader;
 mod systemd;
 mod typed_input;

@@ -37,7 +37,7 @@ pub(super) fn run(options: &Options, out: Printer) -> anyhow::Result<()> {
     };
     let scratch = (!source.is_file()).then(|| create_scratch(options)).transpose()?;
     let scratch_path = scratch.as_ref().map(|directory| directory.path().to_owned());
-    let runtime = tokio::runtime::Runtime::new().context("cannot start the async runtime")?;
+    let runtime = crate::runtime::start()?;
     let facts = runtime.block_on(async {
         let mut interrupts = Interrupts::listen()?;
         tokio::select! {

@@ -1,0 +1,46 @@
+# Runs .ci/run for every pull request, and on the main branch, whose cache the pull requests start from.
+name: CI
+
+on:
+  pull_request:
+  push:
+    branches: [main]
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ci-${{ github.ref }}
+  cancel-in-progress: true
+
+defaults:
+  run:
+    shell: bash
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    container:
+      image: rust:1.95-bookworm
+      # The tests create network namespaces and loop devices, and mount file systems.
+      options: --privileged --init --volume /dev:/dev
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - name: Let git read the checkout, which belongs to the runner's user
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: |
+            ~/.cache/ullage
+            /usr/local/cargo/registry
+          key: ullage-${{ hashFiles('Cargo.*', 'integration/scripts/**') }}
+          restore-keys: ullage-
+      - run: rustup component add clippy rustfmt
+      - run: .ci/run

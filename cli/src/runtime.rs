@@ -1,0 +1,15 @@
+//! The multi-threaded Tokio runtime of the services.
+
+use anyhow::Context as _;
+use tokio::runtime::{Builder, Runtime};
+
+/// Without optimisation, polling a request's nested futures overflows the default stack of 2 MiB.
+const UNOPTIMISED_STACK_BYTES: usize = 32 << 20;
+
+pub fn start() -> anyhow::Result<Runtime> {
+    let mut builder = Builder::new_multi_thread();
+    if cfg!(debug_assertions) {
+        builder.thread_stack_size(UNOPTIMISED_STACK_BYTES);
+    }
+    builder.enable_all().build().context("cannot start the runtime")
+}

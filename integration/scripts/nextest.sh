@@ -1,0 +1,29 @@
+#!/usr/bin/env bash
+# Runs `cargo nextest run`, and lists the tests that lacked a privilege or a tool: nextest.sh DIRECTORY ARGUMENT...
+# Unless nextest is on the PATH, it is installed into DIRECTORY: from conda-forge if possible, and otherwise from source.
+set -euo pipefail
+tools=${1:?usage: nextest.sh DIRECTORY ARGUMENT...}
+shift
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+# shellcheck source=common.sh
+. integration/scripts/common.sh
+
+version=0.9.132
+prefix=$tools/nextest-$version
+PATH=$prefix/bin:$PATH
+# This also fails for a version that is too old.
+if ! cargo-nextest nextest show-config version >/dev/null 2>&1 && ! conda_install "$prefix" "cargo-nextest=$version"; then
+    echo "building nextest instead, which takes several minutes"
+    cargo install --quiet --locked --root "$prefix" cargo-nextest --version "$version"
+fi
+hash -r
+
+report=target/nextest/default/junit.xml
+rm -f "$report"
+status=0
+cargo-nextest nextest run "$@" || status=$?
+if skipped=$(grep --no-messages --only-matching 'SKIPPED[ :][^<]*' "$report"); then
+    printf 'These tests did not run:\n%s\n' "$skipped"
+    [ "${CI:-}" != true ] || fail "CI must not skip tests."
+fi
+exit "$status"
