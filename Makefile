@@ -63,6 +63,7 @@ setup: build-needs test-tools ## Prepare this checkout for plain cargo commands 
 test: test-rust test-fat test-console test-release ## Run the unit tests, the cluster tests with real clients, the simulator, the console's browser tests and the release tests.
 
 test-all: export ULLAGE_TEST_ALL := 1
+test-all: export NEXTEST_PROFILE := all
 test-all: test ## Like `make test`, with every case of the wide test matrices and more simulator seeds (not in CI).
 
 test-tools: ## Install the clients that the tests use, and link target/test-tools to them.

@@ -18,7 +18,7 @@ if ! cargo-nextest nextest show-config version >/dev/null 2>&1 && ! conda_instal
 fi
 hash -r
 
-report=target/nextest/default/junit.xml
+report=target/nextest/${NEXTEST_PROFILE:-default}/junit.xml
 rm -f "$report"
 status=0
 cargo-nextest nextest run "$@" || status=$?
