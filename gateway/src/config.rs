@@ -4,14 +4,14 @@ mod single_sign_on;
 
 pub(crate) use single_sign_on::{RoleArn, SingleSignOn};
 
-use crate::error::Error;
-use crate::limits::UPLOAD_MEMORY_DEFAULT;
 use crate::oidc_files::OidcFiles;
 use crate::proxies::TrustedProxies;
 use serde::{Deserialize, Deserializer, de};
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::UPLOAD_MEMORY_DEFAULT;
 use ullage_model::address;
 use ullage_model::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX};
 use ullage_settings::format::{

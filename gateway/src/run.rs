@@ -2,17 +2,8 @@
 //! dependency order, and stopped in reverse.
 
 use crate::api::context::{CurrentRootKeys, Readiness, RootKeys, StoreSlot};
-use crate::cluster::agent_client::AgentClient;
-use crate::cluster::instance::Instance;
-use crate::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
 use crate::config::{GatewayConfig, Secret};
-use crate::data::store::{Store, StoreParts};
-use crate::environment::{Clock, Randomness, SystemClock, SystemRandomness};
-use crate::error::Error;
 use crate::http::{Listeners, ServerParts, ServerSettings};
-use crate::kek::Kek;
-use crate::limits::{CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY};
-use crate::metrics::Metrics;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
@@ -24,6 +15,17 @@ use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
+use ullage_gateway_core::cluster::agent_client::AgentClient;
+use ullage_gateway_core::cluster::instance::Instance;
+use ullage_gateway_core::cluster::network::{NetworkAgents, NetworkMetad, VendorPort};
+use ullage_gateway_core::data::store::{Store, StoreParts};
+use ullage_gateway_core::environment::{Clock, Randomness, SystemClock, SystemRandomness};
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::{
+    CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY,
+};
+use ullage_gateway_core::metrics::Metrics;
 use ullage_model::rejection::Rejection;
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::{Client, ClientLimits};
@@ -122,7 +124,8 @@ pub fn run(
             random: Arc::clone(&environment.random),
             kek,
             metrics,
-            config: config.clone(),
+            upload_memory: config.upload_memory,
+            inline_bytes: config.inline_bytes,
         };
         tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");
         let stop_serving = CancellationToken::new();

@@ -1,8 +1,8 @@
 //! The only place where data path errors are converted to S3 errors. They are also logged here, where
 //! necessary.
 
-use crate::error::{Error, METAD_OVERLOADED};
 use tracing::{error, warn};
+use ullage_gateway_core::error::{Error, METAD_OVERLOADED};
 use ullage_model::fat::class::BUILT_IN;
 use ullage_model::ids::ReservationId;
 use ullage_model::limits;

@@ -1,11 +1,11 @@
 //! Resolves the credentials in a request to the identity that owns them.
 
 use super::context::{ApiContext, RootKeys};
-use crate::data::settings::{Parent, User};
-use crate::data::store::Store;
-use crate::error::Error;
 use crate::s3_errors::s3_error;
 use std::sync::Arc;
+use ullage_gateway_core::data::settings::{Parent, User};
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::owners::ROOT_NAME;

@@ -1,5 +1,5 @@
 //! Limits of the listeners: connections, request heads and timeouts. Limits on S3 documents are in
-//! [`ullage_s3_protocol::limits`], and those of the data path are in [`crate::limits`].
+//! [`ullage_s3_protocol::limits`], and those of the data path are in [`ullage_gateway_core::limits`].
 
 use std::time::Duration;
 use ullage_s3_protocol::limits::COMPLETE_BODY_MAX;
@@ -31,7 +31,7 @@ pub const SELECT_RESERVE_SHARES: usize = 2;
 /// one listed bucket.
 pub const LISTED_BYTES: (u64, u64) = (4 * 1024, 256);
 /// How long a slow operation may run before its response headers are sent, and the interval between
-/// whitespace after that, for the operations where S3 does this (`api/io/late.rs`). Clients time out after a
+/// whitespace after that, for the operations where S3 does this (`api/io/keepalive_body.rs`). Clients time out after a
 /// minute, and some after ten seconds.
 pub const RESPONSE_KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 /// If at most this many bytes of a rejected request's body remain, they are read before the response is sent,

@@ -1,5 +1,5 @@
 //! Metrics of the listeners. The handles for each operation are cached, so that requests do not wait for the
-//! registry's lock. The data path's metrics are in [`crate::metrics`].
+//! registry's lock. The data path's metrics are in [`ullage_gateway_core::metrics`].
 
 use http::StatusCode;
 use prometheus::core::Collector as _;

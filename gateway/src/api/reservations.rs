@@ -1,9 +1,9 @@
 //! Reservations as they are presented to callers of the S3 and admin APIs: the requested amount, and the
 //! resulting provisional FAT.
 
-use crate::data::store::{ReserveSpaceRequest, Store};
-use crate::error::Error;
 use std::collections::BTreeMap;
+use ullage_gateway_core::data::store::{ReserveSpaceRequest, Store};
+use ullage_gateway_core::error::Error;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::reservation::ReservationState;
 use ullage_model::ids::{ReservationId, UserId, VendorId};

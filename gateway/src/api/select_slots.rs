@@ -9,12 +9,12 @@
 use crate::api::limits::{
     SELECT_PAGE_MEMORY, SELECT_RESERVE_PAGE_MEMORY, SELECT_RESERVE_SHARES, SELECT_RESERVE_SLOTS, SELECT_SLOTS,
 };
-use crate::error::Error;
-use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT};
 use ullage_model::ids::AccountId;
 
 const BUSY: &str = "too many selects are running";

@@ -1,14 +1,14 @@
 //! What workers need from the rest of the gateway. They do not depend on the APIs: the S3 API implements
 //! [`Host`] for them.
 
-use crate::data::settings::Bucket;
-use crate::data::store::Store;
-use crate::data::store::encryption::Sealing;
-use crate::environment::{Clock, Randomness};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::data::store::encryption::Sealing;
+use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_s3_protocol::Result;
 use ullage_s3_protocol::delivery::Destination;
 use ullage_s3_protocol::sse::RequestedEncryption;

@@ -1,6 +1,6 @@
 //! Why a delivery to a target failed, which decides whether and how it is retried.
 
-use crate::error::Error;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::Rejection;
 
 /// The reason why an entry was not delivered. The text is shown to operators and contains no secrets.

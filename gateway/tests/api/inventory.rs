@@ -7,7 +7,7 @@ use super::logging::{TO_TARGET, allow_service_writes, delivered, eventually, log
 use flate2::read::GzDecoder;
 use serde_json::{Value, json};
 use std::cell::Cell;
-use ullage_gateway::data::settings::bucket_ref;
+use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::ledger::DAY_MS;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::io::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::kek::Kek;
 use ullage_model::codec::encode;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;

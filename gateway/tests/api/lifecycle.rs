@@ -8,7 +8,7 @@ use super::notifications::{self, VERSIONING, Webhook, until};
 use crate::support::agents::Agents;
 use crate::support::metad::Metad;
 use serde_json::json;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::kek::Kek;
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::namespace::lifecycle::{Day, StepPlanner};
 use ullage_s3_protocol::time::UnixMs;

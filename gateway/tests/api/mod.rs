@@ -65,13 +65,13 @@ use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway::api::context::{Readiness, RootKeys};
 use ullage_gateway::api::limits::RESPONSE_KEEP_ALIVE_INTERVAL;
-use ullage_gateway::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
 use ullage_gateway::config::GatewayConfig;
-use ullage_gateway::data::store::{Store, StoreParts};
-use ullage_gateway::environment::{Clock, SystemClock, SystemRandomness};
 use ullage_gateway::http::{Listeners, ServerParts, ServerSettings};
-use ullage_gateway::kek::Kek;
-use ullage_gateway::metrics::Metrics;
+use ullage_gateway_core::cluster::local_fats::{LocalCopies, LocalCopy, LocalFatError, LocalFats};
+use ullage_gateway_core::data::store::{Store, StoreParts};
+use ullage_gateway_core::environment::{Clock, SystemClock, SystemRandomness};
+use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::metrics::Metrics;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::INLINE_BYTES_MAX;
@@ -200,11 +200,8 @@ impl Gateway {
             random: random.clone(),
             kek,
             metrics: Metrics::register(&registry).expect("metrics"),
-            config: GatewayConfig {
-                inline_bytes: INLINE_BYTES_MAX,
-                upload_memory: 64 << 20,
-                ..GatewayConfig::default()
-            },
+            inline_bytes: INLINE_BYTES_MAX,
+            upload_memory: 64 << 20,
         });
         let store = Arc::new(store.await.expect("the store should start"));
         let listeners = Listeners {

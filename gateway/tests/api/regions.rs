@@ -5,7 +5,7 @@ use super::access::{root, send_as, user};
 use super::client::Client;
 use serde_json::json;
 use std::sync::Arc;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::kek::Kek;
 
 const REGION: &str = "eu-west-1";
 const HEADER: &str = "x-amz-bucket-region";

@@ -8,7 +8,7 @@ use crate::support::harness::{Harness, Setup};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_gateway::limits::{PROBE_INTERVAL, TRANSFER_STALL_TIMEOUT};
+use ullage_gateway_core::limits::{PROBE_INTERVAL, TRANSFER_STALL_TIMEOUT};
 use ullage_model::command::Command;
 use ullage_model::ids::{ChunkId, VendorId};
 use ullage_model::namespace::request::Conditions;
@@ -124,7 +124,7 @@ async fn upload_fails_over_from_stalled_vendor_within_seconds() {
     for vendor in harness.agents.vendors() {
         let mut body = harness.upload("key", &harness.body(20 * CHUNK), Conditions::default());
         body.pause = Duration::from_millis(5);
-        let request = ullage_gateway::data::put::plan::PutRequest {
+        let request = ullage_gateway_core::data::put::plan::PutRequest {
             class: "TRIPLE".to_owned(),
             bytes: None,
             reserved: None,

@@ -5,10 +5,10 @@ use crate::support::harness::{Harness, Setup, TestUpload, into_error, unknown_le
 use bytes::Bytes;
 use std::convert::Infallible;
 use std::time::Duration;
-use ullage_gateway::data::put::Upload;
-use ullage_gateway::data::put::finalize::ObjectFinish;
-use ullage_gateway::data::put::plan::PutRequest;
-use ullage_gateway::error::Error;
+use ullage_gateway_core::data::put::Upload;
+use ullage_gateway_core::data::put::finalize::ObjectFinish;
+use ullage_gateway_core::data::put::plan::PutRequest;
+use ullage_gateway_core::error::Error;
 use ullage_model::limits::CHUNKS_PER_SLICE;
 use ullage_model::namespace::lookup::ByteRange;
 use ullage_model::namespace::request::Conditions;

@@ -5,10 +5,10 @@ use super::CHUNK;
 use crate::support::harness::{Harness, ROOT, Setup, TestUpload, into_error, parts, unknown_length_request};
 use crate::support::metad::{MetadFaults, classes};
 use std::time::Duration;
-use ullage_gateway::data::settings::bucket_ref;
-use ullage_gateway::data::store::{CompleteRequest, NewUpload, Store};
-use ullage_gateway::error::Error;
-use ullage_gateway::limits::SPACE_WAIT_TIMEOUT;
+use ullage_gateway_core::data::settings::bucket_ref;
+use ullage_gateway_core::data::store::{CompleteRequest, NewUpload, Store};
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::SPACE_WAIT_TIMEOUT;
 use ullage_model::checksum::Etag;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
@@ -239,7 +239,7 @@ async fn multipart_upload_becomes_one_object_and_complete_is_idempotent() {
         conditions: Conditions::default(),
         expected_bytes: Some(whole.len() as u64),
     };
-    let combine = |parts: &[ullage_gateway::data::store::PartSummary]| {
+    let combine = |parts: &[ullage_gateway_core::data::store::PartSummary]| {
         Ok::<_, std::convert::Infallible>((Etag::Multipart([9; 16], parts.len() as u32), None))
     };
     let completed = harness

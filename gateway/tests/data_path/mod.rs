@@ -14,9 +14,9 @@ mod traffic;
 mod vendors;
 
 use crate::support::harness::{Harness, Setup, parts};
-use ullage_gateway::data::store::Store;
-use ullage_gateway::error::Error;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::kek::Kek;
 use ullage_model::limits::{CHUNKS_PER_SLICE, FRAME_BYTES};
 use ullage_model::rejection::Rejection;
 
@@ -78,10 +78,10 @@ async fn startup_fails_with_wrong_kek() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_object_takes_one_request_and_long_object_starts_with_short_segment() {
-    let (short, long) = ullage_gateway::limits::SEGMENT_BYTES;
+async fn short_object_takes_one_request_and_long_object_starts_with_short_slice() {
+    let (short, long) = ullage_gateway_core::limits::SLICE_BYTES;
     // With two vendors, the first read measures a link that can serve every later object. Unmeasured links
-    // get short segments.
+    // get short slices.
     let harness = Harness::new(Setup {
         vendors: 2,
         ..Setup::default()

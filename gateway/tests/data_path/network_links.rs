@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex as Link, mpsc};
 use tokio::time::{Instant, sleep, sleep_until};
-use ullage_gateway::cluster::agent_client::{
+use ullage_gateway_core::cluster::agent_client::{
     AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream,
 };
 use ullage_model::codec;

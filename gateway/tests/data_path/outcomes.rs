@@ -6,8 +6,8 @@ use crate::support::harness::{Harness, Setup, unknown_length_request};
 use crate::support::metad::{Loss, MetadFaults};
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_gateway::error::Error;
-use ullage_gateway::limits::RESOLVE_TIMEOUT;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::RESOLVE_TIMEOUT;
 use ullage_model::namespace::request::{Conditions, EtagMatch};
 use ullage_model::rejection::Rejection;
 

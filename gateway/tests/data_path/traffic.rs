@@ -6,7 +6,7 @@ use crate::support::harness::{Harness, Setup};
 use crate::support::metad::MetadFaults;
 use bytes::Bytes;
 use std::collections::BTreeMap;
-use ullage_gateway::error::Error;
+use ullage_gateway_core::error::Error;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::namespace::lookup::ListRequest;
 

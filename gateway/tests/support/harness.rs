@@ -8,19 +8,18 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_gateway::config::GatewayConfig;
-use ullage_gateway::data::get::{ObjectName, ObjectStream};
-use ullage_gateway::data::put::finalize::{ObjectFinish, PartFinish, StoredObject, StoredPart};
-use ullage_gateway::data::put::plan::PutRequest;
-use ullage_gateway::data::put::{PutError, Upload};
-use ullage_gateway::data::settings::Bucket;
-use ullage_gateway::data::settings::bucket_ref;
-use ullage_gateway::data::store::{DeleteRequest, Store, StoreParts};
-use ullage_gateway::environment::SystemClock;
-use ullage_gateway::error::Error;
-use ullage_gateway::kek::Kek;
-use ullage_gateway::limits::UPLOAD_MEMORY_DEFAULT;
-use ullage_gateway::metrics::Metrics;
+use ullage_gateway_core::data::get::{ObjectName, ObjectStream};
+use ullage_gateway_core::data::put::finalize::{ObjectFinish, PartFinish, StoredObject, StoredPart};
+use ullage_gateway_core::data::put::plan::PutRequest;
+use ullage_gateway_core::data::put::{PutError, Upload};
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::data::settings::bucket_ref;
+use ullage_gateway_core::data::store::{DeleteRequest, Store, StoreParts};
+use ullage_gateway_core::environment::SystemClock;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::UPLOAD_MEMORY_DEFAULT;
+use ullage_gateway_core::metrics::Metrics;
 use ullage_model::checksum::Etag;
 use ullage_model::ids::UploadRef;
 use ullage_model::limits::INLINE_BYTES_MAX;
@@ -72,11 +71,8 @@ pub fn parts(metad: &Arc<Metad>, agents: &Arc<Agents>, setup: &Setup) -> StorePa
         random: Arc::new(Random::new(setup.seed)),
         kek: Kek::new(&[7; 32]),
         metrics: Metrics::register(&prometheus::Registry::new()).unwrap(),
-        config: GatewayConfig {
-            inline_bytes: INLINE_BYTES_MAX,
-            upload_memory: setup.upload_memory,
-            ..GatewayConfig::default()
-        },
+        inline_bytes: INLINE_BYTES_MAX,
+        upload_memory: setup.upload_memory,
     }
 }
 
@@ -318,7 +314,7 @@ pub struct TestUpload<F = ObjectFinish> {
 
 impl<F> Upload for TestUpload<F>
 where
-    F: ullage_gateway::data::put::finalize::Finish + Clone + Sync,
+    F: ullage_gateway_core::data::put::finalize::Finish + Clone + Sync,
 {
     type Finish = F;
     type Rejection = Infallible;

@@ -1,7 +1,7 @@
 //! A seeded random number generator for the tests. The gateway also uses it for keys and random choices.
 
 use parking_lot::Mutex;
-use ullage_gateway::environment::Randomness;
+use ullage_gateway_core::environment::Randomness;
 
 /// SplitMix64 (Steele, Lea, Flood 2014). It is short and gives the same results on every platform.
 #[derive(Debug)]

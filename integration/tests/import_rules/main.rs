@@ -26,10 +26,11 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/client", &["s3/protocol"]),
     ("metad", &["model", "protocol", "settings", "transport"]),
     ("vendor-agent", &["model", "protocol", "settings", "transport"]),
-    ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client"]),
-    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "metad", "vendor-agent", "gateway"]),
+    ("gateway/core", &["model", "protocol", "transport", "s3/policy", "s3/protocol"]),
+    ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "gateway/core"]),
+    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "metad", "vendor-agent", "gateway/core", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
-    ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway", "integration"]),
+    ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "integration"]),
 ];
 
 /// Names that pure code must not use: I/O, threads, clocks and randomness.
@@ -188,11 +189,10 @@ fn metad_is_layered() {
 
 #[test]
 fn gateway_is_layered() {
+    assert_layers("gateway/core", &[&["cluster"], &["data"]]);
     assert_layers(
         "gateway",
         &[
-            &["cluster"],
-            &["data"],
             &["workers"],
             &["api"],
             &["api::iam"],
@@ -203,10 +203,11 @@ fn gateway_is_layered() {
         ],
     );
     // Unlike `assert_layers`, these rules also cover tests.
+    assert_only_in("gateway/core", &["data"], &["crate::data"]);
     assert_only_in(
         "gateway",
-        &["data", "workers", "api", "http", "run"],
-        &["crate::data"],
+        &["workers", "api", "http", "run"],
+        &["ullage_gateway_core::data"],
     );
     assert_only_in("gateway", &["api", "http", "run"], &["crate::api"]);
     assert_only_in("gateway", &["api::admin", "http", "run"], &["crate::api::admin"]);
@@ -215,18 +216,11 @@ fn gateway_is_layered() {
 
 #[test]
 fn gateway_put_and_get_do_not_use_s3_or_http() {
-    let mut sources = Source::read_crate("gateway");
+    let mut sources = Source::read_crate("gateway/core");
     sources.retain(|source| source.is_in(&["data::put", "data::get"]));
     let found = uses_of(
         &sources,
-        &[
-            "crate::api",
-            "ullage_s3_protocol",
-            "axum",
-            "hyper",
-            "quick_xml",
-            "aws_sigv4",
-        ],
+        &["ullage_s3_protocol", "axum", "hyper", "quick_xml", "aws_sigv4"],
     );
     assert!(found.is_empty(), "{found:#?}");
 }

@@ -2,9 +2,9 @@
 //! names to any client that can reach the port, and each bucket adds time series. It is therefore a separate
 //! page, limited in size, and served only if enabled in the settings.
 
-use crate::data::store::Store;
-use crate::error::Error;
 use prometheus::{IntGauge, IntGaugeVec, Opts, Registry, TextEncoder};
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::rows::{BucketRow, BucketUsageRow};
 
 pub const BUCKET_METRICS: &str = "/metrics/buckets";

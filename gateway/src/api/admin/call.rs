@@ -5,12 +5,12 @@ use super::error::{AdminError, Result};
 use crate::api::context::ApiContext;
 use crate::api::io::response_body::ResponseBody;
 use crate::api::s3::call::authorize::Caller;
-use crate::cluster::local_fats::LocalFats;
-use crate::data::store::Store;
 use futures::future::BoxFuture;
 use http::Response;
 use std::sync::Arc;
 use ullage_admin_api::ReceivedRequest;
+use ullage_gateway_core::cluster::local_fats::LocalFats;
+use ullage_gateway_core::data::store::Store;
 use ullage_s3_protocol::time::UnixMs;
 
 /// The context of an authenticated request.

@@ -3,13 +3,13 @@
 
 use crate::api::context::ApiContext;
 use crate::api::metrics::ServerMetrics;
-use crate::environment::Clock;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use ullage_admin_api::gateway::{RequestSample, RequestTotals};
+use ullage_gateway_core::environment::Clock;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// One hour, and the samples before it that the first rate of that hour needs.
@@ -102,7 +102,7 @@ impl Sampler {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::environment::SystemClock;
+    use ullage_gateway_core::environment::SystemClock;
 
     #[tokio::test(start_paused = true)]
     async fn history_keeps_only_the_last_hour() {

@@ -1,10 +1,10 @@
 //! Errors of the admin API: an HTTP status, a machine-readable code and a human-readable message.
 
-use crate::cluster::local_fats::LocalFatError;
-use crate::error::Error;
 use http::StatusCode;
 use tracing::error;
 use ullage_admin_api::{ErrorBody, InvalidRequest, RouteError};
+use ullage_gateway_core::cluster::local_fats::LocalFatError;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::IdentityProblem;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_s3_client::signing::Unsignable;

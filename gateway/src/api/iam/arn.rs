@@ -1,8 +1,8 @@
 //! IAM ARNs: `arn:aws:iam::ACCOUNT:KIND/PATH/NAME`.
 
 use super::error::{IamError, Result};
-use crate::data::settings::BuiltinPolicy;
 use std::fmt;
+use ullage_gateway_core::data::settings::BuiltinPolicy;
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::identity::{EntityRow, Kind, PolicyName};
 

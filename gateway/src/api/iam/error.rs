@@ -1,8 +1,8 @@
 //! IAM and STS errors, with the codes and statuses from Amazon's API references.
 
-use crate::error::Error;
 use crate::s3_errors::s3_error;
 use http::StatusCode;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::IdentityProblem;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::{ErrorCode, S3Error};

@@ -5,8 +5,8 @@ use super::call::Call;
 use super::error::{IamError, Result};
 use super::listings::{self, Paging, paged};
 use super::views::{self, element};
-use crate::data::settings::BuiltinPolicy;
 use std::collections::BTreeMap;
+use ullage_gateway_core::data::settings::BuiltinPolicy;
 use ullage_model::namespace::identity::{
     Detail, Entity, EntityRow, Kind, Link, Listing, OPERATOR_POLICY, PolicyVersion,
 };

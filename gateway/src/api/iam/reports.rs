@@ -4,8 +4,8 @@
 use super::call::{Call, not_authorized};
 use super::error::{IamError, Result};
 use super::views;
-use crate::error::Error;
 use http::StatusCode;
+use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{

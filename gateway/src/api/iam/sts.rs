@@ -7,8 +7,8 @@ use super::call::{
 use super::error::{IamError, Result};
 use super::parameters::{check_tags, must};
 use super::views;
-use crate::data::settings::{SessionKind, Terms, Token, unique_id};
 use tracing::error;
+use ullage_gateway_core::data::settings::{SessionKind, Terms, Token, unique_id};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::identity::{Detail, EntityRow, Kind, POLICIES_PER_ENTITY};

@@ -1,7 +1,7 @@
 //! Serializes entities and their parts as XML.
 
 use super::arn::{Arn, arn};
-use crate::data::settings::unique_id;
+use ullage_gateway_core::data::settings::unique_id;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::identity::{Detail, Entity, EntityRow, KeyState, Kind, PolicyVersion};
 use ullage_s3_protocol::percent::{self, Slash};

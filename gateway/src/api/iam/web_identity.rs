@@ -8,13 +8,13 @@ use super::error::{IamError, Result};
 use super::parameters::must;
 use super::sts::{self, Candidate, SOURCE_IDENTITY};
 use crate::api::oidc::KeysError;
-use crate::data::settings::Terms;
 use jsonwebtoken::Validation;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_gateway_core::data::settings::Terms;
 use ullage_model::namespace::identity::{Detail, EntityRow, Kind};
 use ullage_s3_policy::{Fact, Identity, NamedFacts, Principal};
 

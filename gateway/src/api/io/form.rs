@@ -3,7 +3,6 @@
 
 use super::request_body::ByteSource;
 use crate::api::limits::DOCUMENT_IDLE_TIMEOUT;
-use crate::limits::BODY_BYTES_PER_S_MIN;
 use bytes::Bytes;
 use futures::{Stream, stream};
 use multer::{Field, Multipart};
@@ -11,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
+use ullage_gateway_core::limits::BODY_BYTES_PER_S_MIN;
 use ullage_s3_protocol::form::FormFields;
 use ullage_s3_protocol::limits::{FORM_FIELDS_BYTES_MAX, FORM_HEAD_BYTES_MAX};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};

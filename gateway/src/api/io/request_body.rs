@@ -7,8 +7,6 @@ use crate::api::limits::{
     DRAIN_WAIT_AFTER, DRAIN_WAIT_BEFORE,
 };
 use crate::background_md5::BackgroundMd5;
-use crate::limits::BODY_BYTES_PER_S_MIN;
-use crate::memory::{Budget, Reservation};
 use bytes::{Bytes, BytesMut};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, header};
@@ -18,6 +16,8 @@ use hyper::body::Incoming;
 use prometheus::IntCounter;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
+use ullage_gateway_core::limits::BODY_BYTES_PER_S_MIN;
+use ullage_gateway_core::memory::{Budget, MemoryPermit};
 use ullage_s3_protocol::body::BodyDigests;
 use ullage_s3_protocol::{BodyDecoder, BodyPlan, ErrorCode, RequiredDigests, Result, S3Error};
 
@@ -163,7 +163,7 @@ impl RequestBody {
         plan: BodyPlan,
         memory: &Budget,
         response_bytes: impl Fn(u64) -> u64,
-    ) -> Result<(Bytes, Reservation)> {
+    ) -> Result<(Bytes, MemoryPermit)> {
         let bytes_max = if self.incoming.is_end_stream() {
             0
         } else {

@@ -1,9 +1,7 @@
 //! Response bodies: complete documents, or an object's bytes streamed as they are read and verified.
 
-use super::late::LateBody;
+use super::keepalive_body::KeepaliveBody;
 use crate::api::metrics::CancellationGuard;
-use crate::cluster::metad_client::BackupBytes;
-use crate::error::Error;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -14,6 +12,8 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Instant;
 use tracing::warn;
+use ullage_gateway_core::cluster::metad_client::BackupBytes;
+use ullage_gateway_core::error::Error;
 
 /// An object's verified bytes.
 pub(crate) type ObjectBytes = BoxStream<'static, Result<Bytes, Error>>;
@@ -40,7 +40,7 @@ pub(crate) enum ResponseBody {
     /// A stream of unknown length. An aborted connection signals that it is incomplete.
     Streamed(BackupBytes),
     /// A document that is still being produced.
-    Late(LateBody),
+    Keepalive(KeepaliveBody),
 }
 
 impl fmt::Debug for ResponseBody {
@@ -55,7 +55,7 @@ impl fmt::Debug for ResponseBody {
                 .field("left", left)
                 .finish_non_exhaustive(),
             Self::Streamed(_) => f.write_str("Streamed"),
-            Self::Late(_) => f.write_str("Late"),
+            Self::Keepalive(_) => f.write_str("Keepalive"),
         }
     }
 }
@@ -76,7 +76,7 @@ impl Body for ResponseBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
         match &mut *self {
             Self::Whole(bytes) => Poll::Ready(bytes.take().map(|bytes| Ok(Frame::data(bytes)))),
-            Self::Late(late) => late.poll(cx),
+            Self::Keepalive(body) => body.poll(cx),
             Self::Streamed(bytes) => Poll::Ready(std::task::ready!(bytes.poll_next_unpin(cx)).map(|next| {
                 let next = next.map(Frame::data);
                 next.map_err(|error| Error::Unavailable(error.to_string()))
@@ -134,7 +134,7 @@ impl Body for ResponseBody {
             Self::Whole(bytes) => bytes.is_none(),
             Self::Object { left, .. } => *left == 0,
             Self::Streamed(_) => false,
-            Self::Late(late) => late.is_end(),
+            Self::Keepalive(body) => body.is_end(),
         }
     }
 
@@ -142,7 +142,7 @@ impl Body for ResponseBody {
         match self {
             Self::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, Bytes::len) as u64),
             Self::Object { left, .. } => SizeHint::with_exact(*left),
-            Self::Streamed(_) | Self::Late(_) => SizeHint::default(),
+            Self::Streamed(_) | Self::Keepalive(_) => SizeHint::default(),
         }
     }
 }

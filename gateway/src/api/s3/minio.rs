@@ -7,11 +7,11 @@
 //! would otherwise get a misleading signature error.
 
 use crate::api::context::ApiContext;
-use crate::data::store::Store;
-use crate::error::Error;
 use http::request::Parts;
 use http::{Method, StatusCode, header};
 use std::time::Duration;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::sigv4::signed_region;
 use ullage_s3_protocol::{ErrorCode, Head, Reply, Result, S3Error};

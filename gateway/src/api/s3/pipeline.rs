@@ -2,10 +2,10 @@
 //! sending the response. The protocol rules are in [`ullage_s3_protocol`], and the handlers are in
 //! [`crate::api::s3::operations`].
 
+use super::call::access_records::{self, CompletedRequest};
 use super::call::authorize::{Authorization, Caller, RequestFacts};
 use super::call::level::CachedFormatLevel;
 use super::call::progress::{Progress, wait_or_respond_early};
-use super::call::trail::{self, CompletedRequest};
 use super::call::{Call, OperationResponse};
 use super::operations::internal_request::InternalRequestContext;
 use super::operations::operation::{Discovery, Work};
@@ -14,14 +14,11 @@ use super::route::selects_operation;
 use super::{Operation, minio, operations};
 use crate::api::context::{Api, ApiContext, drop_session_cookie};
 use crate::api::identity::identify_signer;
-use crate::api::io::late::LateBody;
+use crate::api::io::keepalive_body::KeepaliveBody;
 use crate::api::io::request_body::{ConnectionAction, RequestBody, anonymous_memory, document_memory};
 use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::{CancellationGuard, ServerMetrics};
 use crate::api::{iam, s3, wrong_port};
-use crate::cluster::session::origin;
-use crate::data::store::Store;
-use crate::memory::Budget;
 use crate::proxies::Peer;
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
@@ -32,6 +29,9 @@ use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 use tracing::{Instrument as _, Span, debug_span, error, field};
+use ullage_gateway_core::cluster::session::origin;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::responses::BUCKET_REGION;
 use ullage_s3_protocol::time::UnixMs;
@@ -238,7 +238,7 @@ impl S3Api {
             },
         };
         let result = operations::perform(&call, body, &*request.typed).await;
-        trail::record_call(&call);
+        access_records::record_call(&call);
         result
     }
 
@@ -355,7 +355,7 @@ impl S3Api {
     }
 
     /// Returns the body for a response whose head was sent before the outcome was known.
-    fn late_body(
+    fn keepalive_body(
         self: Arc<Self>,
         work: BoxFuture<'static, (OperationResponse, RequestBody)>,
         (progress, started): (Arc<Progress>, Instant),
@@ -369,12 +369,12 @@ impl S3Api {
             | OperationResponse::Object { reply, .. }) = outcome;
             self.metrics
                 .record_response(progress.operation(), reply.status, started.elapsed());
-            let rest = reply.into_late_rest();
+            let rest = reply.into_keepalive_rest();
             self.metrics.sent.inc_by(rest.len() as u64);
             in_flight.end();
             rest
         };
-        ResponseBody::Late(LateBody::new(rest.boxed(), keepalive_interval))
+        ResponseBody::Keepalive(KeepaliveBody::new(rest.boxed(), keepalive_interval))
     }
 }
 
@@ -406,7 +406,7 @@ impl Api for S3Api {
         let Some((outcome, body)) =
             wait_or_respond_early(&mut work, &progress, self.shared.keep_alive_interval).await
         else {
-            let mut response = Reply::late()
+            let mut response = Reply::keepalive()
                 .with_encryption(progress.encryption())
                 .into_http(&parts.method, &ids)
                 .map(ResponseBody::whole);
@@ -415,7 +415,7 @@ impl Api for S3Api {
             // verify that.
             ConnectionAction::Close.apply(&parts, &mut response);
             in_flight.end();
-            return response.map(|_| self.late_body(work, (progress, started)));
+            return response.map(|_| self.keepalive_body(work, (progress, started)));
         };
         let mut response = self.response(outcome, &parts.method, &ids, started);
         self.add_cors_headers(&parts, &mut response).await;

@@ -6,7 +6,6 @@ pub(crate) mod record;
 
 use super::context::{File, WorkerContext};
 use super::report_metrics::ReportMetrics;
-use crate::data::settings::Bucket;
 use futures::StreamExt as _;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -16,6 +15,7 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::BucketId;
 use ullage_model::namespace::rows::BucketDocumentKind;

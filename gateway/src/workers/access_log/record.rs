@@ -1,12 +1,12 @@
 //! Formats one line of Amazon's server access log format. Client input is escaped so that it stays within its
 //! field, and nothing is logged that would let a reader replay a request.
 
-use crate::data::settings::Bucket;
 use crate::workers::snake_case;
 use http::Method;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_s3_protocol::owners::owner;
 use ullage_s3_protocol::percent::{self, Slash};
 use ullage_s3_protocol::sigv4::{Scheme, Version};

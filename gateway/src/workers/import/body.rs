@@ -3,13 +3,13 @@
 use super::failure::{Failure, Result};
 use super::job::Job;
 use crate::background_md5::BackgroundMd5;
-use crate::data::put::Upload;
-use crate::data::put::finalize::Finish;
-use crate::data::store::encryption::Sealing;
-use crate::error::Error;
-use crate::kek::ObjectKey;
 use bytes::Bytes;
 use std::sync::atomic::{AtomicU64, Ordering};
+use ullage_gateway_core::data::put::Upload;
+use ullage_gateway_core::data::put::finalize::Finish;
+use ullage_gateway_core::data::store::encryption::Sealing;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::kek::ObjectKey;
 use ullage_s3_client::StreamingResponse;
 use ullage_s3_protocol::checksum::{Checksum, ChecksumAlgorithm, ChecksumHasher};
 use ullage_s3_protocol::md5::{Md5Digest, Md5Hasher};

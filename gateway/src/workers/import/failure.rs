@@ -1,8 +1,8 @@
 //! Why a step of an import failed, which decides whether it is retried, reported, or interrupts the pass.
 
-use crate::data::put::PutError;
-use crate::error::Error;
 use crate::workers::failure::with_causes;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::{ImportProblem, Rejection};
 use ullage_s3_client::Error as SourceError;
 use ullage_s3_protocol::S3Error;

@@ -7,9 +7,9 @@
 use super::failure::{Failure, Result};
 use super::job::Job;
 use super::{acl, policy};
-use crate::data::settings::bucket_ref;
 use bytes::Bytes;
 use http::Method;
+use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::namespace::import::{ImportCommand, ImportedBucket, JobState, ReportEntry};
 use ullage_model::namespace::outbox::ConfigurationKind;
 use ullage_model::namespace::request::Actor;

@@ -2,13 +2,13 @@
 
 use super::acl;
 use super::failure::{Failure, Result, invalid_response};
-use crate::data::store::Store;
-use crate::environment::Clock;
 use crate::workers::outbound;
 use http::Method;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::environment::Clock;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::limits::BUCKETS_PER_USER;
 use ullage_model::namespace::import::ImportRow;

@@ -2,11 +2,11 @@
 //! before the problems that precede it, so a crash may repeat a problem but cannot lose one.
 
 use super::failure::Result;
-use crate::data::store::Store;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::time::Instant;
+use ullage_gateway_core::data::store::Store;
 use ullage_model::namespace::import::{
     ENTRIES_PER_PAGE, ImportCommand, Pass, Progress, ReportEntry, ReportList, Run,
 };

@@ -5,13 +5,13 @@ mod report;
 
 use super::context::WorkerContext;
 use super::report_metrics::ReportMetrics;
-use crate::data::store::Store;
-use crate::error::Error;
 use report::ReportOutcome;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::reports::FAILURE_BYTES_MAX;
 use ullage_model::reply::ReportsReply;

@@ -3,8 +3,6 @@
 //! inventory list").
 
 use super::files::{self, Row};
-use crate::data::settings::Bucket;
-use crate::data::store::Store;
 use crate::s3_errors::s3_error;
 use crate::workers::context::{File, WorkerContext, with_retries};
 use crate::workers::report_metrics::ReportMetrics;
@@ -14,6 +12,8 @@ use serde_json::json;
 use std::io;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::data::store::Store;
 use ullage_model::inventory::Run;
 use ullage_model::namespace::reports::{InventoryEntry, PageRequest};
 use ullage_s3_protocol::etag::ETag;

@@ -11,8 +11,6 @@ pub(crate) mod sender;
 mod worker;
 
 use super::context::WorkerContext;
-use crate::data::store::Store;
-use crate::error::Error;
 use futures::future::BoxFuture;
 use metrics::OutboxMetrics;
 use prometheus::Registry;
@@ -21,6 +19,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::debug;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::ids::TargetId;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{OutboxCommand, Target};

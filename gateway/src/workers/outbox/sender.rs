@@ -1,8 +1,5 @@
 //! Makes a single attempt to deliver one entry to any kind of target.
 
-use crate::data::get::ObjectName;
-use crate::data::store::Store;
-use crate::environment::Clock;
 use crate::workers::failure::Failure;
 use crate::workers::notifications::nats::Nats;
 use crate::workers::notifications::webhook::Webhook;
@@ -11,6 +8,9 @@ use crate::workers::{outbound, replication};
 use futures::future::BoxFuture;
 use serde_json::Value;
 use std::sync::Arc;
+use ullage_gateway_core::data::get::ObjectName;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::environment::Clock;
 use ullage_model::ids::TargetId;
 use ullage_model::namespace::outbox::{Endpoint, Entry, Outcome, Target, Work};
 use ullage_s3_protocol::notification::events;

@@ -12,8 +12,6 @@ use super::QUEUE_POLL_INTERVAL;
 use super::backlog::{Attempt, Backlog, Backoff};
 use super::metrics::OutboxMetrics;
 use super::sender::Sender;
-use crate::data::store::Store;
-use crate::error::Error;
 use crate::workers::context::WorkerContext;
 use crate::workers::failure::Failure;
 use futures::FutureExt as _;
@@ -23,6 +21,8 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info, warn};
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::outbox::{ENTRIES_PER_PAGE, OutboxCommand, Outcome, TEXT_BYTES_MAX, Target};
 
 /// The maximum number of concurrent deliveries to one target.

@@ -8,9 +8,6 @@
 pub(super) mod remote;
 
 use super::failure::Failure;
-use crate::data::get::{Lookup, ObjectName};
-use crate::data::store::Store;
-use crate::error::Error;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -21,6 +18,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info};
+use ullage_gateway_core::data::get::{Lookup, ObjectName};
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::error::Error;
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::TargetId;

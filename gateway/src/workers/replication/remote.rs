@@ -5,12 +5,12 @@
 //! store canonicalizes differently. So a request that involves no object, GetBucketVersioning, serves as a
 //! health check. An object is blamed only if that check passes both before and after the failed transfer.
 
-use crate::environment::Clock;
 use crate::workers::failure::Failure;
 use http::Method;
 use reqwest::{ClientBuilder, Url};
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway_core::environment::Clock;
 use ullage_s3_client::{Client, Error, Request, ServiceError};
 use ullage_s3_protocol::time::UnixMs;
 use zeroize::Zeroizing;

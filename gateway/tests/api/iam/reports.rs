@@ -9,7 +9,7 @@ use crate::api::{ACCESS_KEY, SECRET_KEY};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use ullage_gateway::limits::KEY_USE_RESOLUTION;
+use ullage_gateway_core::limits::KEY_USE_RESOLUTION;
 
 fn last_used(keys: &Keys) -> String {
     format!("GetAccessKeyLastUsed AccessKeyId={}", keys.access)

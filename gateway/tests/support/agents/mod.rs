@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
-use ullage_gateway::cluster::agent_client::{
+use ullage_gateway_core::cluster::agent_client::{
     AgentClient, ChunkStream, PathMeasurement, ReportStream, StoredStream,
 };
 use ullage_model::codec;

@@ -8,7 +8,7 @@ use futures::future::join;
 use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::sleep;
-use ullage_gateway::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
+use ullage_gateway_core::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query;

@@ -5,7 +5,7 @@ mod access;
 mod attributes;
 mod bucket;
 mod error;
-mod late;
+mod keepalive;
 mod list;
 mod multipart;
 mod object;
@@ -18,7 +18,7 @@ mod versions;
 pub use access::{ResponseGrantee, access_control_policy, bucket_policy, ownership_controls, policy_status};
 pub use attributes::{AttributesPart, ObjectAttributesResponse, PartsPage};
 pub use bucket::{BucketEntry, ListBucketsResponse, bucket_created, bucket_location, deleted, head_bucket};
-pub use late::{KEEPALIVE_WHITESPACE, LATE_BODY_PREFIX};
+pub use keepalive::{KEEPALIVE_BODY_PREFIX, KEEPALIVE_WHITESPACE};
 pub use list::{ListEntry, ListObjectsResponse, ListObjectsV2Response, Owner};
 pub use multipart::{CompleteUploadResponse, CreateUploadResponse};
 pub use object::{

@@ -24,7 +24,6 @@ use crate::api::io::response_body::ResponseBody;
 use crate::api::metrics::ServerMetrics;
 use crate::api::s3::pipeline::S3Api;
 use crate::config::SingleSignOn;
-use crate::memory::Budget;
 use crate::proxies::Peer;
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -37,6 +36,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tracing::{Instrument as _, Span};
 use ullage_admin_api::{SERVICE, parse_json};
+use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Authenticated, BodyPlan, BodyUse, Head, RequestIds};
 
 /// The path prefix of the routes that the web page calls.

@@ -11,11 +11,11 @@ use crate::api::audit::AUDIT;
 use crate::api::identity::Identity;
 use crate::api::oidc::IdToken;
 use crate::config::SingleSignOn;
-use crate::data::settings::{Parent, Token};
-use crate::error::Error;
 use serde::{Deserialize, Serialize};
 use tracing::{Span, info_span};
 use ullage_admin_api::iam::is_name_character;
+use ullage_gateway_core::data::settings::{Parent, Token};
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::rows::ROOT_USER;
 use ullage_model::rejection::Rejection;
 

@@ -3,7 +3,6 @@
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
 use crate::api::admin::error::Result;
 use crate::api::io::response_body::ResponseBody;
-use crate::cluster::metad_client::BackupBytes;
 use futures::StreamExt as _;
 use http::{HeaderValue, Response, header};
 use ullage_admin_api::backups::{
@@ -11,6 +10,7 @@ use ullage_admin_api::backups::{
     RecordBackupProgress, RecordedBackup,
 };
 use ullage_admin_api::{ReceivedRequest, Request as _};
+use ullage_gateway_core::cluster::metad_client::BackupBytes;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::backup_progress::{BACKUP_PROGRESS_LEVEL, BackupProgressRow};
 use ullage_model::fat::epoch::BACKUP_LEVEL;

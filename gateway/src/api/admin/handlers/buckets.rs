@@ -5,10 +5,6 @@ use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::limits::ADMIN_PAGE_BUCKETS;
 use crate::api::s3::operations::BucketPolicy;
-use crate::data::put::PutError;
-use crate::data::settings::{Bucket as Settings, bucket_ref};
-use crate::error::Error;
-use crate::limits::STALE_SETTINGS_RETRIES;
 use serde_json::Value;
 use std::future::Future;
 use std::sync::Arc;
@@ -17,6 +13,10 @@ use ullage_admin_api::buckets::{
     Bucket, BucketDetails, BucketPage, BucketQuota, BucketSettingsUpdate, GetBucket, ListBuckets, SetBucket,
     SetBucketQuota,
 };
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::{Bucket as Settings, bucket_ref};
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::STALE_SETTINGS_RETRIES;
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, Quota};
 use ullage_model::rejection::Rejection;

@@ -3,10 +3,10 @@
 use crate::api::admin::call::{Call, Handler, PendingResponse, handler};
 use crate::api::admin::error::Result;
 use crate::api::admin::response::{JSON, buffered_response};
-use crate::cluster::paths::PathView;
 use http::StatusCode;
 use ullage_admin_api::gateway::{GetOpenApi, GetRates, ListPaths, RequestTotals, VendorPath};
 use ullage_admin_api::{ReceivedRequest, Request as _};
+use ullage_gateway_core::cluster::paths::PathView;
 
 const OPENAPI: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/openapi.json"));
 

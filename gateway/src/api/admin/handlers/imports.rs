@@ -3,7 +3,6 @@
 use super::targets::{check_ca, check_secret};
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
-use crate::error::Error;
 use crate::workers::import::check_access;
 use crate::workers::outbound;
 use http::StatusCode;
@@ -12,6 +11,7 @@ use ullage_admin_api::imports::{
     CancelImport, FinishImport, GetImport, Import as ImportView, ImportProblems, ListImportProblems,
     ListImports, PauseImport, RemoveImport, ResumeImport, StartImport, VerifyImport,
 };
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::import::{Control, Import, ImportCommand, ImportRow, PassKind, ReportList};
 use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER};
 use ullage_model::rejection::{ImportProblem, Rejection};

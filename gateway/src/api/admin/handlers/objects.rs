@@ -4,11 +4,11 @@
 use crate::api::admin::call::Call;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::limits::FAT_CHUNKS_SHOWN_MAX;
-use crate::data::get::ObjectName;
-use crate::data::settings::Bucket;
-use crate::data::store::Store;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use ullage_gateway_core::data::get::ObjectName;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::data::store::Store;
 use ullage_model::ids::{VendorId, VersionId, VersionName};
 use ullage_model::namespace::lookup::{LocatedSpan, UserObjectsCursor};
 use ullage_model::namespace::rows::VersionRow;

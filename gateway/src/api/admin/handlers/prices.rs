@@ -42,7 +42,8 @@ async fn approve(call: &Call, ApprovePrice { vendor, body }: ApprovePrice) -> Re
 
 /// Returns the price that a vendor requests, provided that the operator cannot have seen a lower request.
 async fn only_requested_price(call: &Call, vendor: VendorId) -> Result<u64> {
-    let rejected = |rejection: Rejection| AdminError::from(crate::error::Error::Rejected(rejection));
+    let rejected =
+        |rejection: Rejection| AdminError::from(ullage_gateway_core::error::Error::Rejected(rejection));
     call.store.refresh().await?;
     check_level(call.store.view().format_level, ADMIN_LEVEL).map_err(rejected)?;
     let increases = call.store.prices().await?.increases;

@@ -5,13 +5,13 @@ use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::reservations::{self, Reservation as ProvisionalFat, parse_name};
-use crate::data::store::ReserveSpaceRequest;
 use std::collections::BTreeMap;
 use tracing::info;
 use ullage_admin_api::reservations::{
     CreateReservation, ExtendReservation, GetReservation, ListReservationLimits, ListReservations,
     Reservation, ReservationLimit as Limit, ReservedSpace, ReturnReservation, SetReservationLimit,
 };
+use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_model::ids::{ReservationId, UserId};
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};

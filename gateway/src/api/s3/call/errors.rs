@@ -1,8 +1,8 @@
 //! Converts failed writes to S3 errors. A write's precondition determines how a rejection is reported.
 
-use crate::data::put::PutError;
-use crate::error::Error;
 use crate::s3_errors::s3_error;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::error::Error;
 use ullage_model::rejection::Rejection;
 use ullage_s3_protocol::S3Error;
 use ullage_s3_protocol::conditions::WriteCondition;

@@ -1,6 +1,7 @@
 //! The context of one authenticated S3 request: its caller, its authorization, and the helpers that all
 //! operations use to build their responses.
 
+pub(super) mod access_records;
 pub(crate) mod authorize;
 pub(crate) mod errors;
 pub(crate) mod level;
@@ -8,14 +9,11 @@ pub(crate) mod owners;
 pub(super) mod progress;
 pub(crate) mod quota;
 mod reservation;
-pub(super) mod trail;
 
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::ApiContext;
 use crate::api::io::request_body::RequestBody;
 use crate::api::io::response_body::ObjectBytes;
-use crate::data::store::Store;
-use crate::memory::{Budget, Reservation};
 use authorize::{Admission, Caller, RequestFacts};
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -24,6 +22,8 @@ use level::CachedFormatLevel;
 use progress::Progress;
 use std::sync::OnceLock;
 use tracing::info;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::memory::{Budget, MemoryPermit};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::{BodyPlan, ErrorCode, Reply, Result, S3Error};
 
@@ -81,7 +81,7 @@ impl Body<'_> {
     pub(crate) async fn document_with_response_memory(
         self,
         response_bytes: impl Fn(u64) -> u64,
-    ) -> Result<(Bytes, Reservation)> {
+    ) -> Result<(Bytes, MemoryPermit)> {
         self.wire
             .document_with_response_memory(self.plan, self.memory, response_bytes)
             .await

@@ -1,7 +1,7 @@
 //! What a request reports while it runs: its operation, its access log records, and whether its response
 //! should begin early.
 
-use super::trail::Trail;
+use super::access_records::AccessRecords;
 use futures::future::BoxFuture;
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,7 +15,7 @@ use tokio::time::{Sleep, sleep};
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     /// The details for the request's access log records.
-    pub(crate) trail: Trail,
+    pub(crate) access_records: AccessRecords,
     operation: OnceLock<&'static str>,
     early_response_allowed: AtomicBool,
     names_region: AtomicBool,

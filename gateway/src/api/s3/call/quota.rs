@@ -2,9 +2,9 @@
 //! the object makes the exact check; this only spares clients from sending what cannot be stored.
 
 use super::Call;
-use crate::data::get::ObjectName;
-use crate::data::settings::Bucket;
 use crate::s3_errors::s3_error;
+use ullage_gateway_core::data::get::ObjectName;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::rows::{BucketUsageRow, Quota};

@@ -3,10 +3,10 @@
 
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Call, audited};
-use crate::data::put::PutError;
-use crate::data::settings::{Bucket, bucket_ref};
 use futures::{FutureExt as _, TryFutureExt as _};
 use std::sync::Arc;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::requests::BucketRequest;

@@ -6,14 +6,14 @@ use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::DELETES_IN_FLIGHT;
 use crate::api::s3::call::errors::write_error;
-use crate::api::s3::call::{Body, Call, trail};
+use crate::api::s3::call::{Body, Call, access_records};
 use crate::api::s3::route::Verb::{Delete, Post};
-use crate::data::get::{FoundVersion, Lookup, ObjectName};
-use crate::data::put::PutError;
-use crate::data::settings::{Bucket, bucket_ref};
-use crate::data::store::DeleteRequest;
-use crate::error::Error;
 use futures::StreamExt as _;
+use ullage_gateway_core::data::get::{FoundVersion, Lookup, ObjectName};
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
+use ullage_gateway_core::data::store::DeleteRequest;
+use ullage_gateway_core::error::Error;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::Conditions;
 use ullage_model::rejection::Rejection;
@@ -91,7 +91,7 @@ async fn delete_objects(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
         outcomes: outcomes.collect().await,
         quiet: document.quiet,
     };
-    trail::record_deletes(call, bucket, &response.outcomes);
+    access_records::record_deletes(call, bucket, &response.outcomes);
     Ok(with_reservation(memory, response.into_reply()))
 }
 

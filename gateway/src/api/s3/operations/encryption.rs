@@ -1,5 +1,5 @@
 //! Server-side encryption: choosing the keys for a new object, checking whether a request may decrypt an
-//! existing one, and the response headers. The keys themselves are managed in `crate::kek`.
+//! existing one, and the response headers. The keys themselves are managed in `ullage_gateway_core::kek`.
 
 mod bucket;
 pub(crate) mod kms;
@@ -7,12 +7,12 @@ mod update;
 
 use super::operation::Operation;
 use crate::api::s3::call::Call;
-use crate::data::get::Object;
-use crate::data::settings::Bucket;
-use crate::data::store::encryption::Sealing;
-use crate::kek::ObjectKey;
 use crate::s3_errors::s3_error;
 use kms::RequestedKms;
+use ullage_gateway_core::data::get::Object;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::data::store::encryption::Sealing;
+use ullage_gateway_core::kek::ObjectKey;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};

@@ -7,11 +7,11 @@ use crate::api::s3::call::Call;
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::owners::OtherWriters;
 use crate::api::s3::route::Verb::Get;
-use crate::data::settings::Bucket;
-use crate::error::Error;
-use crate::memory::Reservation;
 use crate::s3_errors::s3_error;
 use std::sync::Arc;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::memory::MemoryPermit;
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{BucketRow, LiveRow};
 use ullage_s3_policy::Action;
@@ -94,13 +94,17 @@ async fn objects_v2(call: &Call<'_>, request: &ListObjectsV2) -> Result<Reply> {
 
 /// Reserves memory for the largest response that `entries` entries can produce, because the client may read
 /// it slowly. Fails with SlowDown if the memory is not available.
-pub(super) async fn reserve_listing_memory(call: &Call<'_>, entries: u32, bytes: u64) -> Result<Reservation> {
+pub(super) async fn reserve_listing_memory(
+    call: &Call<'_>,
+    entries: u32,
+    bytes: u64,
+) -> Result<MemoryPermit> {
     let admitted = call.shared.listings.admit(u64::from(entries) * bytes).await;
     admitted.map_err(s3_error)
 }
 
 /// Attaches the memory reservation to the body of `reply`.
-pub(super) fn with_reservation(memory: Reservation, mut reply: Reply) -> Reply {
+pub(super) fn with_reservation(memory: MemoryPermit, mut reply: Reply) -> Reply {
     reply.body = memory.hold(reply.body);
     reply
 }

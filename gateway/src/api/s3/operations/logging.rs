@@ -5,10 +5,10 @@ use super::operation::{Handler, Operation, Work, document, respond, respond_with
 use super::{bucket_documents, delivery};
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
-use crate::error::Error;
 use crate::s3_errors::s3_error;
 use crate::workers::access_log::logging_of;
 use http::StatusCode;
+use ullage_gateway_core::error::Error;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;

@@ -6,11 +6,11 @@ use super::operation::{Handler, Operation, Work, document, respond, respond_with
 use crate::api::s3::call::errors::write_error;
 use crate::api::s3::call::{Body, Call, audited};
 use crate::api::s3::route::Verb::{Get, Put};
-use crate::data::put::PutError;
-use crate::data::settings::bucket_ref;
 use crate::s3_errors::s3_error;
 use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{

@@ -13,12 +13,12 @@ use crate::api::s3::accepted;
 use crate::api::s3::call::authorize::{Authorization, Caller, RequestFacts};
 use crate::api::s3::call::level::CachedFormatLevel;
 use crate::api::s3::call::progress::Progress;
-use crate::api::s3::call::{Call, trail};
+use crate::api::s3::call::{Call, access_records};
 use crate::api::s3::route::Verb::Post;
-use crate::data::store::Store;
-use crate::memory::Budget;
 use crate::proxies::Peer;
 use std::sync::OnceLock;
+use ullage_gateway_core::data::store::Store;
+use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::form::{FormFields, PostPolicy};
 use ullage_s3_protocol::limits::PUT_BYTES_MAX;
 use ullage_s3_protocol::names::check_bucket_name;
@@ -117,7 +117,7 @@ pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody)
     // The fields have been converted to an ordinary request head, so their memory can be released.
     drop((fields, memory));
     let stored = store_object(&call, (&mut file, plan), &request).await;
-    trail::record_call(&call);
+    access_records::record_call(&call);
     let (stored, version) = stored?;
     let response = PostObjectResponse {
         bucket: bucket.to_owned(),

@@ -3,8 +3,8 @@
 use super::public_access;
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
-use crate::data::settings::Bucket;
 use crate::s3_errors::s3_error;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::FEATURES_LEVEL;

@@ -14,13 +14,13 @@ use super::sign_in::ConsoleUser;
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::response::json;
 use crate::api::io::response_body::ResponseBody;
-use crate::memory::{Budget, Reservation};
 use crate::proxies::Peer;
 use http::{Method, Response, StatusCode, header};
 use parking_lot::Mutex;
 use source::{Object, Source};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use ullage_gateway_core::memory::{Budget, MemoryPermit};
 use ullage_model::ids::{AccountId, UserId};
 use ullage_s3_protocol::Head;
 use ullage_s3_protocol::percent::{Slash, encode};
@@ -58,7 +58,7 @@ impl ArchiveMemory {
         }
     }
 
-    fn try_reserve(&self, user: UserId, bytes: u64) -> Option<[Reservation; 2]> {
+    fn try_reserve(&self, user: UserId, bytes: u64) -> Option<[MemoryPermit; 2]> {
         let account = AccountId::of(user);
         let tenant = if account == AccountId::FIRST {
             user
@@ -121,7 +121,7 @@ impl Console {
         user: UserId,
         source: &Source,
         prefix: &str,
-    ) -> Result<(Vec<Object>, Vec<Reservation>)> {
+    ) -> Result<(Vec<Object>, Vec<MemoryPermit>)> {
         let reserve = |bytes| {
             self.archives.try_reserve(user, bytes).ok_or_else(|| {
                 let message = "too many folders are being downloaded from this gateway: try again later";

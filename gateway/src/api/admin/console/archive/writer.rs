@@ -1,7 +1,6 @@
 //! Encodes objects as an uncompressed zip stream. An object is read only as fast as the browser accepts it.
 
 use super::source::{Object, Source};
-use crate::memory::Reservation;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -14,6 +13,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::{iter, mem, vec};
 use tracing::warn;
+use ullage_gateway_core::memory::MemoryPermit;
 use ullage_s3_protocol::time::UnixMs;
 use zip::write::{SimpleFileOptions, StreamWriter};
 use zip::{CompressionMethod, DateTime, ZipWriter};
@@ -23,7 +23,7 @@ pub(super) fn stream(
     source: Source,
     objects: Vec<Object>,
     names: Vec<String>,
-    memory: Vec<Reservation>,
+    memory: Vec<MemoryPermit>,
 ) -> BoxStream<'static, io::Result<Bytes>> {
     let (output, bucket) = (Output::default(), source.bucket.clone());
     let archive = Archive {
@@ -50,7 +50,7 @@ struct Archive {
     /// which is then discarded.
     zip: Option<ZipWriter<StreamWriter<Output>>>,
     output: Output,
-    _memory: Vec<Reservation>,
+    _memory: Vec<MemoryPermit>,
 }
 
 impl Archive {

@@ -2,7 +2,7 @@
 //! and access policy permissions").
 
 use super::Caller;
-use crate::data::settings::Bucket;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::namespace::rows::Metadata;
 use ullage_model::namespace::rows::{Grantee, Permission};
 use ullage_s3_policy::{Action, Principal, PrincipalMatch};

@@ -2,8 +2,8 @@
 
 use crate::api::identity::reload_user;
 use crate::api::s3::call::Call;
-use crate::data::settings::{Bucket, User};
 use std::sync::Arc;
+use ullage_gateway_core::data::settings::{Bucket, User};
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::request::Actor;

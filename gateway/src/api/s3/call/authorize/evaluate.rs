@@ -2,7 +2,7 @@
 //! the policies and ACLs into a verdict.
 
 use super::{Caller, RequestFacts, acl};
-use crate::data::settings::Bucket;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::namespace::rows::{BucketDocumentKind, Metadata};
 use ullage_s3_policy::{Action, Decision, Policies, PolicyRequest, PrincipalMatch, RequestedAction};
 use ullage_s3_protocol::requests::needs::RequiredPermission;

@@ -9,9 +9,9 @@
 use super::Caller;
 use super::evaluate::{AccessCheck, Verdict};
 use crate::api::s3::call::Call;
-use crate::data::settings::Bucket;
 use crate::s3_errors::s3_error;
 use parking_lot::{Mutex, MutexGuard};
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::encryption::kms::KmsKeyName;
 use ullage_model::namespace::rows::ObjectEncryption;

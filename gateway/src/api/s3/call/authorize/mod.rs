@@ -23,14 +23,14 @@ pub(crate) use object_permission::ObjectPermission;
 
 use super::{Call, no_such_bucket};
 use crate::api::s3::reads_parameter;
-use crate::data::put::PutError;
-use crate::data::settings::Bucket;
-use crate::error::Error;
-use crate::limits::STALE_SETTINGS_RETRIES;
 use crate::s3_errors::s3_error;
 use evaluate::{AccessCheck, Verdict};
 use std::future::Future;
 use std::sync::Arc;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::limits::STALE_SETTINGS_RETRIES;
 use ullage_model::ids::AccountId;
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::UploadRow;

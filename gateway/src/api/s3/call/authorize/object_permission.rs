@@ -4,12 +4,12 @@
 use super::evaluate::{AccessCheck, Verdict};
 use super::{Caller, RequestFacts, acl};
 use crate::api::s3::call::Call;
-use crate::data::get::{Lookup, ObjectName};
-use crate::data::put::PutError;
-use crate::data::settings::Bucket;
-use crate::error::Error;
 use std::future::Future;
 use std::sync::Arc;
+use ullage_gateway_core::data::get::{Lookup, ObjectName};
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::error::Error;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, ObservedVersion};
 use ullage_model::namespace::rows::{Metadata, VersionRow};

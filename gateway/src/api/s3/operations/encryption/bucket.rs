@@ -7,8 +7,8 @@ use crate::api::s3::operations::operation::{
     Handler, Operation, Work, document, respond, respond_without_body,
 };
 use crate::api::s3::route::Verb::{Delete, Get, Put};
-use crate::data::settings::Bucket;
 use http::StatusCode;
+use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::rows::BucketDocumentKind::Encryption;
 use ullage_s3_policy::Action;

@@ -1,9 +1,9 @@
 //! Determines which KMS keys a caller may encrypt objects with.
 
 use crate::api::s3::call::Call;
-use crate::data::settings::Bucket;
-use crate::kek::ObjectKey;
 use crate::s3_errors::s3_error;
+use ullage_gateway_core::data::settings::Bucket;
+use ullage_gateway_core::kek::ObjectKey;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::encryption::kms::KmsKeyName;

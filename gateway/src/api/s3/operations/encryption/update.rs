@@ -9,9 +9,9 @@ use crate::api::s3::operations::operation::{Handler, Operation, Work, document, 
 use crate::api::s3::operations::read::object_name;
 use crate::api::s3::operations::versioning::{found, update_error};
 use crate::api::s3::route::Verb::Put;
-use crate::data::put::PutError;
-use crate::data::settings::bucket_ref;
 use http::StatusCode;
+use ullage_gateway_core::data::put::PutError;
+use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::UpdateEncryption;
 use ullage_model::namespace::request::ObservedVersion;

@@ -2,13 +2,13 @@
 //! SelectObjectContent Response").
 
 use super::worker::RunningSelect;
-use crate::limits::READ_REGISTRATION_TTL;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
+use ullage_gateway_core::limits::READ_REGISTRATION_TTL;
 use ullage_s3_protocol::event_stream::{event, failure};
 use ullage_s3_protocol::xml::XmlWriter;
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};

@@ -1,0 +1,364 @@
+//! The network client for the metadata service. Small commands and queries that are issued concurrently are
+//! sent in batches.
+
+use super::{CHANNEL_CALLS, backup};
+use crate::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
+use crate::cluster::network::batches::{BatchLimits, Batches};
+use crate::environment::Randomness;
+use crate::limits::{MEMBERS_REFRESH_INTERVAL, METAD_ALLOCATE_TIMEOUT, METAD_MEMBERS_TIMEOUT, METAD_TIMEOUT};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+use ullage_model::codec::{self, Versioned};
+use ullage_model::command::Command;
+use ullage_model::ids::SessionId;
+use ullage_model::limits::{COMMAND_BATCH_BYTES_MAX, COMMANDS_PER_BATCH, QUERIES_PER_BATCH};
+use ullage_model::query::Query;
+use ullage_model::reply::Reply;
+use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
+use ullage_protocol::cluster_ca::{REPORT_INTERVAL_MS, RotationRequest, RotationStatus};
+use ullage_protocol::enrol::{InviteReply, InviteRequest};
+use ullage_protocol::members::{MembersReply, MembersRequest};
+use ullage_protocol::metad::{
+    AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
+    OpenSessionRequest, ProvisionalFat, QueryManyReply, QueryManyRequest, QueryReply, RenewSessionReply,
+    RenewSessionRequest, ReportDamagedRequest, ReserveRequest, ResolveRequest, StatusReply, SubmitManyReply,
+    SubmitManyRequest, SubmitReply, SubmitRequest, SubmitResult,
+};
+use ullage_protocol::reachability::ReachabilityReport;
+use ullage_protocol::repair::RepairStatusReply;
+use ullage_protocol::routes;
+use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+use ullage_transport::client::Client;
+use ullage_transport::cluster_cas::ClusterCas;
+use ullage_transport::credentials::{Credentials, WallClock};
+use ullage_transport::metad_nodes::MetadNodes;
+
+pub struct NetworkMetad {
+    nodes: Arc<MetadNodes>,
+    random: Arc<dyn Randomness>,
+    commands: Arc<Batches<Bytes, SubmitReply>>,
+    queries: Arc<Batches<Query, QueryReply>>,
+}
+
+impl fmt::Debug for NetworkMetad {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("NetworkMetad")
+            .field(&self.nodes.addresses().known())
+            .finish()
+    }
+}
+
+impl NetworkMetad {
+    /// Creates a client for the nodes at `addresses` (`host:port`), and for any nodes that it later finds in
+    /// the membership.
+    #[must_use]
+    pub fn new(client: Client, addresses: Vec<String>, random: Arc<dyn Randomness>) -> Self {
+        let jitter_source = Arc::clone(&random);
+        let nodes = MetadNodes::new(
+            client,
+            CHANNEL_CALLS,
+            addresses,
+            Box::new(move || jitter_source.number()),
+        );
+        Self {
+            nodes: Arc::new(nodes),
+            random,
+            commands: Batches::new(BatchLimits {
+                calls: COMMANDS_PER_BATCH,
+                bytes: COMMAND_BATCH_BYTES_MAX,
+            }),
+            queries: Batches::new(BatchLimits {
+                calls: QUERIES_PER_BATCH,
+                bytes: usize::MAX,
+            }),
+        }
+    }
+
+    /// Periodically refreshes the addresses of the members, so that the gateway still finds the group after
+    /// all of its nodes have been replaced one by one. Never returns.
+    pub async fn refresh_members(&self) {
+        loop {
+            let [jitter, ..] = self.random.number().to_le_bytes();
+            let jitter = MEMBERS_REFRESH_INTERVAL * u32::from(jitter) / 1024;
+            tokio::time::sleep(MEMBERS_REFRESH_INTERVAL + jitter).await;
+            if let Err(error) = self.members(MembersRequest::List).await {
+                tracing::debug!(%error, "cannot list the members of the metadata service");
+            }
+        }
+    }
+
+    /// Periodically reports this gateway's CAs, and stops trusting one that is retired. Never returns.
+    pub async fn follow_cas(&self, cas: &ClusterCas, credentials: &Credentials, wall: &WallClock) {
+        loop {
+            let reply = self.nodes.report_cas(&cas.report(credentials)).await;
+            if let Some(row) = reply.and_then(|reply| reply.row) {
+                cas.follow(&row);
+            }
+            if let Err(error) = cas.update(credentials, wall()) {
+                tracing::error!(%error, "cannot reissue the gateway's certificate; retrying");
+            }
+            tokio::time::sleep(Duration::from_millis(REPORT_INTERVAL_MS)).await;
+        }
+    }
+
+    async fn call<Req, Resp>(
+        &self,
+        path: &'static str,
+        request: &Req,
+        timeout: Duration,
+    ) -> Result<Resp, MetadError>
+    where
+        Req: Versioned + Sync,
+        Resp: Versioned,
+    {
+        self.nodes.call(path, request, timeout).await
+    }
+
+    async fn call_and_record_leader<Req>(
+        &self,
+        path: &'static str,
+        request: &Req,
+        timeout: Duration,
+    ) -> Result<SubmitReply, MetadError>
+    where
+        Req: Versioned + Sync,
+    {
+        let reply: SubmitReply = self.call(path, request, timeout).await?;
+        record_leader(&self.nodes, reply.leader.as_ref());
+        Ok(reply)
+    }
+}
+
+/// Records the leader's address, as reported by a node that forwarded a call.
+fn record_leader(nodes: &MetadNodes, leader: Option<&String>) {
+    if let Some(leader) = leader {
+        nodes.addresses().forwarded_to(leader);
+    }
+}
+
+async fn submit_many(nodes: &MetadNodes, commands: Vec<Bytes>) -> Vec<Result<SubmitReply, MetadError>> {
+    let count = commands.len();
+    let request = SubmitManyRequest { commands };
+    let response = nodes.call::<_, SubmitManyReply>(routes::SUBMIT_MANY, &request, METAD_TIMEOUT);
+    let reply = match response.await {
+        Ok(reply) => reply,
+        Err(error) => return vec![Err(error); count],
+    };
+    record_leader(nodes, reply.leader.as_ref());
+    let result = |result: Result<SubmitResult, MetadError>| {
+        let SubmitResult { index, reply } = result?;
+        // The command has been decided, so a reply that cannot be decoded must not be treated as a rejection.
+        let reply = codec::decode(&reply).map_err(|error| MetadError::Unknown(error.to_string()))?;
+        Ok(SubmitReply {
+            index,
+            reply,
+            leader: None,
+        })
+    };
+    reply.responses.into_iter().map(result).collect()
+}
+
+async fn query_many(nodes: &MetadNodes, queries: Vec<Query>) -> Vec<Result<QueryReply, MetadError>> {
+    let count = queries.len();
+    let request = QueryManyRequest { queries };
+    let response = nodes.call::<_, QueryManyReply>(routes::QUERY_MANY, &request, METAD_TIMEOUT);
+    match response.await {
+        Ok(QueryManyReply {
+            index,
+            responses: results,
+        }) => {
+            let reply = |result| {
+                Ok(QueryReply {
+                    index,
+                    response: result?,
+                })
+            };
+            results.into_iter().map(reply).collect()
+        }
+        Err(error) => vec![Err(error); count],
+    }
+}
+
+impl MetadClient for NetworkMetad {
+    fn open_session(&self, request: OpenSessionRequest) -> MetadFuture<'_, OpenSessionReply> {
+        async move { self.call(routes::SESSION_OPEN, &request, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
+        async move { self.call(routes::SESSION_RENEW, &request, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn allocate(&self, request: AllocateRequest) -> MetadFuture<'_, ProvisionalFat> {
+        async move {
+            self.call(routes::ALLOCATE, &request, METAD_ALLOCATE_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
+    fn allocate_reserved(&self, request: AllocateReservedRequest) -> MetadFuture<'_, ProvisionalFat> {
+        async move {
+            self.call(routes::ALLOCATE_RESERVED, &request, METAD_ALLOCATE_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
+    fn reserve(&self, request: ReserveRequest) -> MetadFuture<'_, SubmitReply> {
+        async move {
+            self.call_and_record_leader(routes::RESERVE, &request, METAD_ALLOCATE_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
+    fn submit(&self, request: SubmitRequest) -> MetadFuture<'_, SubmitReply> {
+        async move {
+            let SubmitRequest {
+                session,
+                sequence,
+                command,
+            } = request;
+            let command = Command::InSession {
+                session,
+                sequence,
+                command,
+            };
+            let bytes = codec::encode(&command);
+            if bytes.len() > COMMAND_BATCH_BYTES_MAX
+                && let Command::InSession {
+                    session,
+                    sequence,
+                    command,
+                } = command
+            {
+                let request = SubmitRequest {
+                    session,
+                    sequence,
+                    command,
+                };
+                return self
+                    .call_and_record_leader(routes::SUBMIT, &request, METAD_TIMEOUT)
+                    .await;
+            }
+            let nodes = Arc::clone(&self.nodes);
+            let send = move |commands| {
+                let nodes = Arc::clone(&nodes);
+                async move { submit_many(&nodes, commands).await }
+            };
+            let length = bytes.len();
+            self.commands.call(bytes, length, METAD_TIMEOUT, send).await
+        }
+        .boxed()
+    }
+
+    fn resolve(&self, request: ResolveRequest) -> MetadFuture<'_, SubmitReply> {
+        async move {
+            self.call_and_record_leader(routes::RESOLVE, &request, METAD_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
+    fn query(&self, query: Query) -> MetadFuture<'_, QueryReply> {
+        async move {
+            if query.is_sent_alone() {
+                return self.call(routes::QUERY, &query, METAD_TIMEOUT).await;
+            }
+            let nodes = Arc::clone(&self.nodes);
+            let send = move |queries| {
+                let nodes = Arc::clone(&nodes);
+                async move { query_many(&nodes, queries).await }
+            };
+            self.queries.call(query, 0, METAD_TIMEOUT, send).await
+        }
+        .boxed()
+    }
+
+    fn report_damaged(&self, request: ReportDamagedRequest) -> MetadFuture<'_, ()> {
+        async move {
+            let EmptyMessage = self.call(routes::REPORT_DAMAGED, &request, METAD_TIMEOUT).await?;
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn end_session(&self, session: SessionId) -> MetadFuture<'_, ()> {
+        async move {
+            let request = EndSessionRequest { session };
+            let EmptyMessage = self.call(routes::SESSION_END, &request, METAD_TIMEOUT).await?;
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn operate(&self, command: Command) -> MetadFuture<'_, Reply> {
+        async move { self.call(routes::OPERATE, &command, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn status(&self) -> MetadFuture<'_, StatusReply> {
+        async move { self.call(routes::STATUS, &EmptyMessage, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn members(&self, request: MembersRequest) -> MetadFuture<'_, MembersReply> {
+        async move {
+            // A new member must catch up first, which takes longer.
+            let timeout = match request {
+                MembersRequest::List => METAD_TIMEOUT,
+                _ => METAD_MEMBERS_TIMEOUT,
+            };
+            let members: MembersReply = self.call(routes::MEMBERS, &request, timeout).await?;
+            self.nodes.addresses().learn(&members);
+            Ok(members)
+        }
+        .boxed()
+    }
+
+    fn repair_status(&self) -> MetadFuture<'_, RepairStatusReply> {
+        async move {
+            self.call(routes::REPAIR_STATUS, &EmptyMessage, METAD_TIMEOUT)
+                .await
+        }
+        .boxed()
+    }
+
+    fn rotate_secret(&self, request: RotationRequest) -> MetadFuture<'_, RotationStatus> {
+        async move { self.call(routes::CA_ROTATION, &request, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {
+        // The leader waits for the vendor's confirmation.
+        async move { self.call(routes::SCRUB, &request, METAD_ALLOCATE_TIMEOUT).await }.boxed()
+    }
+
+    fn report_reachability(&self, report: ReachabilityReport) -> MetadFuture<'_, ()> {
+        async move {
+            let EmptyMessage = self.call(routes::REACHABILITY, &report, METAD_TIMEOUT).await?;
+            Ok(())
+        }
+        .boxed()
+    }
+
+    fn invite(&self, request: InviteRequest) -> MetadFuture<'_, InviteReply> {
+        async move { self.call(routes::INVITE, &request, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn exchange_address_checks(&self, report: AddressCheckReport) -> MetadFuture<'_, AddressCheckOrders> {
+        async move { self.call(routes::ADDRESS_CHECKS, &report, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn backup_log(&self, after: Option<u64>) -> MetadFuture<'_, Option<Bytes>> {
+        let leader_first = self.nodes.addresses().known().to_vec();
+        backup::log(self.nodes.client(), leader_first, after).boxed()
+    }
+
+    fn backup(&self) -> MetadFuture<'_, BackupBytes> {
+        // Try the node that responded last at the end, because it is probably the leader and has other work
+        // to do.
+        let others_first = self.nodes.addresses().known().iter().rev().cloned().collect();
+        async move { backup::backup(self.nodes.client(), others_first).await }.boxed()
+    }
+}

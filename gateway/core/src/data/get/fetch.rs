@@ -1,0 +1,539 @@
+//! Fetches one slice of one chunk, and returns only verified bytes.
+//!
+//! The slice first waits for capacity on the link of the vendor that is expected to deliver it soonest.
+//! While it waits it moves to another copy if that vendor's backlog has become shorter, which spreads reads
+//! over all copies in proportion to their rates. Slices that are close to their client's position are
+//! admitted before read-ahead.
+//!
+//! The total duration of a request is not limited. If it falls behind, a second request (a hedge) is sent to
+//! another copy, and if it fails, the next copy takes over. All requests fill one buffer and request only the
+//! missing frames.
+//!
+//! In an erasure-coded chunk, the copies are those of the data shard that holds the frames, and usually there
+//! is only one. Decoding from the other shards then takes the place of the next copy, both as a hedge and after
+//! a failure. A slice is fetched one shard at a time, so it stays valid if the chunk is converted to another
+//! layout during the read.
+
+use super::choose;
+use super::decode::{self, Decoded};
+use super::hedge::{self, Pace, Reason};
+use super::shards::{self, DataShard};
+use super::transfer::{CopyRead, ReadFault, ReadTransfer, has_stalled, record_read_failure};
+use crate::cluster::flow::{Admission, Permit};
+use crate::cluster::paths::Direction;
+use crate::cluster::session::Session;
+use crate::data::engine::Engine;
+use crate::data::get::locate::Locator;
+use crate::data::get::verify::{FrameDecryptor, FrameSpan};
+use crate::error::Error;
+use crate::limits::{HEDGE_DELAY_RANGE, RELOCATIONS, SLICE_BYTES};
+use crate::memory::MemoryPermit;
+use bytes::Bytes;
+use futures::FutureExt as _;
+use futures::future::BoxFuture;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::time::Instant;
+use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, VendorState};
+use ullage_model::ids::VendorId;
+use ullage_model::limits::FRAME_BYTES;
+use ullage_model::namespace::lookup::{LocateSource, SpanLocation};
+use ullage_model::traffic::TrafficState;
+use ullage_model::units::stored_bytes;
+use ullage_protocol::frames::BlobKey;
+
+/// How often a slice checks its requests and its position in the queue.
+pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
+/// How long a slice waits for the lookup of vendors that it can be read without.
+const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// A range of frames of one chunk that is fetched as a unit.
+#[derive(Clone, Debug)]
+pub struct ReadSlice {
+    /// The blob's key.
+    pub key: Arc<BlobKey>,
+    pub span: FrameSpan,
+    /// The chunk and its copies as last known.
+    pub row: ChunkRow,
+    /// Plaintext bytes to skip at the start of the first frame.
+    pub skip: usize,
+    /// Plaintext bytes to return after the skipped ones.
+    pub bytes: usize,
+    /// The source that is used to look up the chunk's location again.
+    pub source: LocateSource,
+    /// The offset in `source` of the first plaintext byte to return.
+    pub offset: u64,
+    /// How far the client has read, as an offset in `source`.
+    pub client_position: Arc<AtomicU64>,
+    /// For tracing only.
+    pub request_id: u64,
+}
+
+impl ReadSlice {
+    /// Returns the distance from the client's position, so that the slice that the client needs next is
+    /// admitted first.
+    pub(super) fn priority(&self) -> u64 {
+        self.offset
+            .saturating_sub(self.client_position.load(Ordering::Relaxed))
+    }
+}
+
+/// Returns the index of the run that contains `frame`. A run is an aligned range of a chunk's frames, the
+/// size of a long slice. A read that needs a whole run requests it at once.
+pub(super) fn run_index(frame: u64) -> u64 {
+    frame * FRAME_BYTES / SLICE_BYTES.1
+}
+
+/// Looks up the vendors of `chunk` that a partial view lacks. If the known ones suffice, the lookup may fail, so
+/// that the read continues during an outage of the metadata service.
+async fn use_holders(session: &Session, chunk: &ChunkRow) -> Result<(), Error> {
+    let view = session.view();
+    if !view.is_partial {
+        return Ok(());
+    }
+    let known: Vec<&CopyKind> = chunk
+        .copies
+        .iter()
+        .filter(|copy| copy.state.is_readable() && view.state(copy.vendor) == VendorState::Healthy)
+        .map(|copy| &copy.kind)
+        .collect();
+    let vendors: Vec<VendorId> = chunk.copies.iter().map(|copy| copy.vendor).collect();
+    if !is_readable_from(&known, chunk.shape().map(|shape| shape.data_shards)) {
+        return session.use_vendors(&vendors).await.map(drop);
+    }
+    let result = tokio::time::timeout(OPTIONAL_LOOKUP_TIMEOUT, session.use_vendors(&vendors)).await;
+    if !matches!(result, Ok(Ok(_))) {
+        tracing::debug!(
+            ?result,
+            "cannot look up a chunk's vendors; reading from the known ones"
+        );
+    }
+    Ok(())
+}
+
+/// `data_shards` is `None` for a replicated chunk.
+fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
+    let Some(needed) = data_shards else {
+        return copies.contains(&&CopyKind::Whole);
+    };
+    let shards = copies.iter().filter_map(|kind| match kind {
+        CopyKind::Shard(shard) => Some(*shard),
+        CopyKind::Whole | CopyKind::Superseded(_) => None,
+    });
+    shards.collect::<BTreeSet<_>>().len() >= usize::from(needed)
+}
+
+/// Fetches a slice, and looks up its location again if no copy can be read. `stripe_memory` is given
+/// for a slice that covers a whole degraded chunk, and holds its shards while they are decoded.
+///
+/// # Errors
+/// `Unreadable` if no copy could be read and verified, `TrafficLimit` if a vendor's monthly limit prevents
+/// the read, or `SessionLost` if the session has ended.
+pub async fn fetch(
+    engine: Arc<Engine>,
+    session: Arc<Session>,
+    mut slice: ReadSlice,
+    permit: Arc<MemoryPermit>,
+    stripe_memory: Option<MemoryPermit>,
+) -> Result<Bytes, Error> {
+    use_holders(&session, &slice.row).await?;
+    let capacity = usize::try_from(slice.span.plaintext_bytes()).unwrap_or(usize::MAX);
+    let mut buffer = engine.pool.take(capacity, Some(permit));
+    if let (Some(_memory), Some(shape)) = (stripe_memory, slice.row.shape()) {
+        let reading = decode::read_stripe(&engine, &session, &slice, shape, &mut buffer.bytes);
+        if let Err(reason) = Box::pin(reading).await {
+            let chunk = slice.row.chunk;
+            tracing::debug!(%chunk, reason, "cannot read a whole stripe at once; reading it shard by shard");
+        }
+    }
+    let mut relocations = 0;
+    while buffer.bytes.len() < capacity {
+        if relocations > 0 {
+            use_holders(&session, &slice.row).await?;
+        }
+        let before = buffer.bytes.len();
+        let attempt = FetchAttempt::new(&engine, &session, &slice, &mut buffer.bytes);
+        let Err(failure) = attempt.run().await else {
+            continue;
+        };
+        if session.has_ended() {
+            return Err(Error::SessionLost);
+        }
+        // An attempt that fetched frames does not count. The number of frames limits how many such attempts
+        // there can be.
+        relocations += u32::from(buffer.bytes.len() == before);
+        if relocations > RELOCATIONS {
+            let blob = slice.key.blob();
+            if is_any_at_traffic_limit(&session, &slice.row) {
+                return Err(Error::TrafficLimit(blob));
+            }
+            tracing::error!(%blob, chunk = %slice.row.chunk, reason = %failure, "no copy of a chunk can be read");
+            return Err(Error::Unreadable {
+                blob,
+                reason: failure,
+            });
+        }
+        let copies = slice.row.copies.iter();
+        let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
+        engine.keeper.ensure_vendors_known(&vendors).await?;
+        if relocations == RELOCATIONS {
+            // The next attempt is the last, and a vendor may have restarted at another address.
+            engine.keeper.refresh().await?;
+        }
+        let span = Locator::relocate(&slice.source, &session, slice.offset).await?;
+        match span.place {
+            SpanLocation::Chunk { index, row, .. } if index == slice.span.index => slice.row = row,
+            _ => return Err(Error::UnexpectedResponse("a chunk location query")),
+        }
+    }
+    engine.context.metrics.read_bytes.inc_by(slice.bytes as u64);
+    Ok(Bytes::from_owner(buffer).slice(slice.skip..slice.skip + slice.bytes))
+}
+
+/// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject
+/// reads.
+fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
+    let view = session.view();
+    let readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
+    readable
+        .filter_map(|copy| view.traffic.get(&copy.vendor))
+        .any(|report| report.state() >= TrafficState::AtLimit)
+}
+
+/// One attempt at a slice, or at its part in one shard, in which each copy is requested at most once.
+struct FetchAttempt<'a> {
+    engine: &'a Engine,
+    session: &'a Session,
+    slice: &'a ReadSlice,
+    /// The shard that holds the first missing frame, if the chunk is erasure-coded.
+    shard: Option<DataShard>,
+    /// The slice's frames, up to the end of `shard`.
+    span: FrameSpan,
+    /// The verified frames from the start of the span.
+    plain: &'a mut Vec<u8>,
+    transfers: Vec<ReadTransfer<'a>>,
+    queued: Option<QueuedRequest<'a>>,
+    tried: Vec<&'a CopyRow>,
+    decoding: Option<BoxFuture<'a, Result<Decoded, String>>>,
+    has_decoding_failed: bool,
+    last_failure: Option<String>,
+}
+
+/// A request that waits for capacity on its vendor's link.
+struct QueuedRequest<'a> {
+    copy: &'a CopyRow,
+    admission: Admission,
+    since: Duration,
+}
+
+enum Event {
+    Admitted(Permit),
+    /// The transfer at this index has ended.
+    Ended(usize, Result<(), ReadFault>),
+    Decoded(Result<Decoded, String>),
+    Check,
+}
+
+impl<'a> FetchAttempt<'a> {
+    fn new(engine: &'a Engine, session: &'a Session, slice: &'a ReadSlice, plain: &'a mut Vec<u8>) -> Self {
+        let mut span = slice.span;
+        let shard = DataShard::holding(&slice.row, span.first + plain.len() as u64 / FRAME_BYTES);
+        if let Some(shard) = shard {
+            span.count = span.count.min(shard.frames().end - span.first);
+        }
+        Self {
+            engine,
+            session,
+            slice,
+            shard,
+            span,
+            plain,
+            transfers: Vec::new(),
+            queued: None,
+            tried: Vec::new(),
+            decoding: None,
+            has_decoding_failed: false,
+            last_failure: None,
+        }
+    }
+
+    async fn run(mut self) -> Result<(), String> {
+        self.engine.hedge_budget.earn();
+        let mut check = std::pin::pin!(tokio::time::sleep(CHECK_INTERVAL));
+        loop {
+            if self.transfers.is_empty() && self.queued.is_none() && self.decoding.is_none() {
+                self.begin_next()?;
+            }
+            // Poll the transfers before the timer, so that a gateway that was paused does not blame the
+            // vendor.
+            let event = std::future::poll_fn(|cx| match self.poll(cx) {
+                Poll::Pending => check.as_mut().poll(cx).map(|()| Event::Check),
+                event @ Poll::Ready(_) => event,
+            });
+            match event.await {
+                Event::Admitted(permit) => {
+                    self.start(permit);
+                    continue;
+                }
+                Event::Ended(at, outcome) => self.end(at, outcome),
+                Event::Decoded(outcome) => self.end_decoding(outcome),
+                Event::Check if self.transfers.is_empty() && self.session.has_ended() => {
+                    return Err("the gateway's session has ended".to_owned());
+                }
+                Event::Check => {
+                    self.check();
+                    check.as_mut().reset(Instant::now() + CHECK_INTERVAL);
+                }
+            }
+            if self.missing_bytes() == 0 {
+                self.transfers.drain(..).for_each(ReadTransfer::cancel);
+                return Ok(());
+            }
+        }
+    }
+
+    /// Turns to the best source that is left, or returns the last failure if there is none.
+    fn begin_next(&mut self) -> Result<(), String> {
+        let prefers_decoding = |shard| {
+            let ranked = shards::ranked(self.engine, self.session, &self.slice.row);
+            shards::prefers_decoding(self.engine, &ranked, shard, self.missing_bytes())
+        };
+        match (self.best_copy(), self.decodable_shard()) {
+            (None, Some(shard)) => self.start_decoding(shard),
+            (Some(_), Some(shard)) if prefers_decoding(shard) => self.start_decoding(shard),
+            (Some(copy), _) => self.wait_for(copy),
+            (None, None) => {
+                let failure = self.last_failure.take();
+                return Err(failure.unwrap_or_else(|| "the chunk has no copies".to_owned()));
+            }
+        }
+        Ok(())
+    }
+
+    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Event> {
+        for (at, transfer) in self.transfers.iter_mut().enumerate() {
+            if let Poll::Ready(outcome) = transfer.poll(cx, self.plain) {
+                return Poll::Ready(Event::Ended(at, outcome));
+            }
+        }
+        if let Some(Poll::Ready(outcome)) = self.decoding.as_mut().map(|it| it.poll_unpin(cx)) {
+            return Poll::Ready(Event::Decoded(outcome));
+        }
+        match &mut self.queued {
+            Some(queued) => queued.admission.poll_unpin(cx).map(Event::Admitted),
+            None => Poll::Pending,
+        }
+    }
+
+    /// The stored bytes of the frames that are not verified yet.
+    fn missing_bytes(&self) -> u64 {
+        stored_bytes(self.span.plaintext_bytes()) - stored_bytes(self.plain.len() as u64)
+    }
+
+    fn best_copy(&self) -> Option<&'a CopyRow> {
+        let kind = self
+            .shard
+            .map_or(CopyKind::Whole, |it| CopyKind::Shard(it.number));
+        let candidates = choose::candidates(self.engine, self.session, self.slice, &kind, &self.tried);
+        let queued_at = self.queued.as_ref().map(|queued| queued.copy.vendor);
+        let flows = &self.engine.context.flows;
+        choose::soonest(flows, &candidates, self.missing_bytes(), queued_at)
+    }
+
+    fn wait_for(&mut self, copy: &'a CopyRow) {
+        let context = &self.engine.context;
+        let (bytes, priority) = (self.missing_bytes(), self.slice.priority());
+        self.queued = Some(QueuedRequest {
+            copy,
+            admission: context
+                .flows
+                .enqueue(copy.vendor, Direction::Read, bytes, priority),
+            since: context.clock.monotonic(),
+        });
+    }
+
+    fn start(&mut self, permit: Permit) {
+        let Some(QueuedRequest { copy, .. }) = self.queued.take() else {
+            return;
+        };
+        if !self.transfers.is_empty() {
+            if self.missing_bytes() == 0 {
+                return;
+            }
+            // The first request may have caught up while the hedge was queued.
+            match self.hedge_reason(copy, 0) {
+                Some(reason) if self.engine.hedge_budget.try_spend(reason) => {
+                    self.engine.context.metrics.hedges.inc()
+                }
+                _ => return,
+            }
+        }
+        self.tried.push(copy);
+        let frames = self.plain.len() as u64 / FRAME_BYTES;
+        let copy_start = self.shard.map_or(0, |shard| shard.frames().start);
+        let read = CopyRead {
+            row: &self.slice.row,
+            copy,
+            frames: self.span.first + frames - copy_start..self.span.first + self.span.count - copy_start,
+            request_id: self.slice.request_id,
+        };
+        let decryptor = FrameDecryptor::after(&self.slice.key, self.span, frames);
+        match ReadTransfer::start(self.engine, self.session, &read, decryptor, permit) {
+            Ok(transfer) => self.transfers.push(transfer),
+            Err(fault) => self.failed(copy, &fault),
+        }
+    }
+
+    fn end(&mut self, at: usize, outcome: Result<(), ReadFault>) {
+        let transfer = self.transfers.remove(at);
+        match outcome {
+            Ok(()) => transfer.succeeded(),
+            Err(fault) => self.failed(transfer.copy, &fault),
+        }
+    }
+
+    fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
+        record_read_failure(self.engine, self.session, &self.slice.row, copy, fault);
+        self.last_failure = Some(format!("{}: {fault}", copy.vendor));
+    }
+
+    /// Ends the requests that have stalled, and decides where the next request waits, if one is needed.
+    fn check(&mut self) {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        while let Some(at) = self.transfers.iter().position(|it| it.has_timed_out(now)) {
+            self.transfers[at].record_timeout(now);
+            self.end(at, Err(ReadFault::Unresponsive));
+        }
+        // The queue of a frozen vendor does not move. Its requests in flight record the failure.
+        let frozen = self.queued.take_if(|queued| {
+            let load = context.flows.load(queued.copy.vendor, Direction::Read);
+            has_stalled(
+                &context.paths,
+                queued.copy.vendor,
+                &load,
+                now.saturating_sub(queued.since),
+            )
+        });
+        if let Some(QueuedRequest { copy, .. }) = frozen {
+            self.tried.push(copy);
+            self.last_failure = Some(format!("{}: {}", copy.vendor, ReadFault::Unresponsive));
+        }
+        if self.missing_bytes() == 0 {
+            return;
+        }
+        self.hedge_by_decoding(now);
+        if self.decoding.is_some() {
+            self.queued = None;
+            return;
+        }
+        let next = self.best_copy().filter(|copy| {
+            let reason = || self.hedge_reason(copy, self.missing_bytes());
+            self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedge_budget.can_spend(it))
+        });
+        let priority = self.slice.priority();
+        match (next, &mut self.queued) {
+            (Some(copy), Some(queued)) if queued.copy == copy => queued.admission.set_priority(priority),
+            (Some(copy), _) => self.wait_for(copy),
+            (None, _) => self.queued = None,
+        }
+    }
+
+    /// Returns the shard if decoding it is still an option.
+    fn decodable_shard(&self) -> Option<DataShard> {
+        self.shard
+            .filter(|_| self.decoding.is_none() && !self.has_decoding_failed)
+    }
+
+    fn start_decoding(&mut self, shard: DataShard) {
+        let done = self.plain.len() as u64 / FRAME_BYTES;
+        let missing = FrameSpan {
+            first: self.span.first + done,
+            count: self.span.count - done,
+            ..self.span
+        };
+        self.decoding =
+            Some(decode::decode_frames(self.engine, self.session, self.slice, shard, missing).boxed());
+    }
+
+    /// Appends the decoded frames that no request has delivered meanwhile, and decodes the next ones if any are
+    /// still missing.
+    fn end_decoding(&mut self, outcome: Result<Decoded, String>) {
+        self.decoding = None;
+        match outcome {
+            Ok(Decoded { first, plain }) => {
+                let known = self.plain.len() as u64 - (first - self.span.first) * FRAME_BYTES;
+                let new = usize::try_from(known)
+                    .ok()
+                    .and_then(|known| plain.bytes.get(known..));
+                self.plain.extend_from_slice(new.unwrap_or_default());
+                if let Some(shard) = self.shard.filter(|_| self.missing_bytes() > 0) {
+                    self.start_decoding(shard);
+                }
+            }
+            Err(failure) => {
+                self.has_decoding_failed = true;
+                self.last_failure = Some(failure);
+            }
+        }
+    }
+
+    /// Starts decoding if all requests for the shard are stalled or behind, and the hedge budget allows it.
+    fn hedge_by_decoding(&mut self, now: Duration) {
+        let Some(shard) = self.decodable_shard() else {
+            return;
+        };
+        let (engine, bytes) = (self.engine, self.missing_bytes());
+        let ranked = shards::ranked(engine, self.session, &self.slice.row);
+        let Some(sources) = shards::decoding_load(engine, &ranked, shard, bytes) else {
+            return;
+        };
+        let flows = &engine.context.flows;
+        let queued = self
+            .queued
+            .iter()
+            .map(|it| Pace::queued(&flows.load(it.copy.vendor, Direction::Read)));
+        let paces = self.transfers.iter().map(|it| it.pace(now)).chain(queued);
+        let reason = paces
+            .map(|pace| hedge::reason(&pace, &sources, bytes))
+            .min()
+            .flatten();
+        if reason.is_some_and(|it| {
+            engine
+                .hedge_budget
+                .try_spend_many(it, shard.shape.data_shards.into())
+        }) {
+            engine.context.metrics.hedges.inc();
+            self.start_decoding(shard);
+        }
+    }
+
+    /// Returns the reason, if any, to hedge all requests in flight at `copy`, whose link would have to move
+    /// `bytes` more.
+    fn hedge_reason(&self, copy: &CopyRow, bytes: u64) -> Option<Reason> {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let other = context.flows.load(copy.vendor, Direction::Read);
+        let reason = |transfer: &ReadTransfer<'_>| hedge::reason(&transfer.pace(now), &other, bytes);
+        // `None` sorts first, followed by the reason that needs the budget, so the minimum is the weakest
+        // reason.
+        self.transfers.iter().map(reason).min().flatten()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::CopyKind::{Shard, Whole};
+    use super::is_readable_from;
+
+    #[test]
+    fn lookup_is_optional_with_one_copy_or_enough_distinct_shards() {
+        assert!(is_readable_from(&[&Whole], None));
+        assert!(!is_readable_from(&[], None));
+        assert!(is_readable_from(&[&Shard(0), &Shard(2)], Some(2)));
+        assert!(!is_readable_from(&[&Shard(0), &Shard(0)], Some(2)));
+    }
+}

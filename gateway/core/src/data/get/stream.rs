@@ -1,0 +1,557 @@
+//! The bytes of an object as a stream, fetched in slices ahead of the client.
+//!
+//! The slice that the client needs next uses the memory that the read was admitted with; read-ahead borrows
+//! memory only while half of the budget stays free. When the session ends or the read's registration expires,
+//! the stream drops its read-ahead, registers again and locates the rest of the same version.
+
+use super::choose::Links;
+use super::decode::stripe_memory_bytes;
+use super::fetch::{self, ReadSlice, fetch};
+use super::locate::Locator;
+use super::shards::{self, DataShard};
+use super::verify::{FrameDecryptor, FrameSpan};
+use super::window::{BufferGate, ReadWindow, SliceFuture, WindowRegistration};
+use super::{Lookup, Object, ObjectName, RegisteredRead};
+use crate::cluster::paths::Direction;
+use crate::data::engine::Engine;
+use crate::data::object_keys::ReadKey;
+use crate::error::Error;
+use crate::limits::{
+    PRESSURE_POLL_INTERVAL, READ_ADMISSION_TIMEOUT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
+    READ_REGISTRATION_TTL, SENT_COPIED_BYTES, SLICE_BYTES, SLICES_IN_FLIGHT,
+};
+use crate::memory::MemoryPermit;
+use bytes::Bytes;
+use futures::{FutureExt as _, Stream, stream};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
+use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument as _;
+use ullage_model::fat::rows::StripeShape;
+use ullage_model::ids::VersionId;
+use ullage_model::limits::FRAME_BYTES;
+use ullage_model::namespace::lookup::{ByteRange, LocatedSpan, SpanLocation};
+use ullage_model::namespace::rows::Extent;
+use ullage_model::units::{frames, stored_bytes};
+use ullage_protocol::frames::BlobKey;
+
+/// The maximum number of sessions that one read may span.
+const SESSIONS_PER_READ: u32 = 3;
+/// How long a slice is polled only by its client before it gets its own task. This is well below the one
+/// second after which a link counts as stalled.
+const INLINE_TIME: Duration = Duration::from_millis(200);
+
+/// How far a slice may extend.
+#[derive(Clone, Copy)]
+enum Reach {
+    /// At most this many bytes of whole frames, within one run and one shard.
+    Bytes(u64),
+    /// The whole chunk.
+    Chunk,
+}
+
+impl Object {
+    /// Returns a stream of `bytes` plaintext bytes from offset `first`, clamped to the object's size. If the
+    /// range differs from the one that the object was opened with, its locations are queried again.
+    #[must_use]
+    pub fn read(self, first: u64, bytes: u64) -> ObjectStream {
+        let first = first.min(self.version.bytes);
+        let end = first.saturating_add(bytes).min(self.version.bytes);
+        let locator = Locator::new(&self.version.content, self.spans, end);
+        ObjectStream {
+            version: self.version.version,
+            engine: self.engine,
+            name: self.name,
+            registered_read: self.registered_read,
+            locator,
+            object_key: self.object_key,
+            key: None,
+            scheduled: first,
+            delivered: first,
+            position: Arc::new(AtomicU64::new(first)),
+            end,
+            window: Arc::default(),
+            registration: None,
+            small_buffers: BufferGate::default(),
+            sessions: 1,
+            failed: false,
+        }
+    }
+}
+
+/// Verified plaintext bytes, in order.
+pub struct ObjectStream {
+    version: VersionId,
+    engine: Arc<Engine>,
+    name: ObjectName,
+    registered_read: RegisteredRead,
+    locator: Locator,
+    object_key: ReadKey,
+    key: Option<Arc<BlobKey>>,
+    /// The offset up to which slices have been scheduled.
+    scheduled: u64,
+    /// The offset up to which bytes have been delivered to the client.
+    delivered: u64,
+    /// A copy of `delivered` that is shared with the slices in flight.
+    position: Arc<AtomicU64>,
+    end: u64,
+    /// The slices that are fetched ahead of the client.
+    window: Arc<ReadWindow>,
+    /// Set from when the read is first admitted until it ends, even while its window is evicted.
+    registration: Option<WindowRegistration>,
+    /// Tracks the small buffers that are delivered while memory is scarce.
+    small_buffers: BufferGate,
+    sessions: u32,
+    failed: bool,
+}
+
+impl std::fmt::Debug for ObjectStream {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "ObjectStream({}: {} of {})",
+            self.version, self.delivered, self.end
+        )
+    }
+}
+
+impl ObjectStream {
+    /// Returns the number of plaintext bytes that have not been delivered yet.
+    #[must_use]
+    pub fn remaining(&self) -> u64 {
+        self.end - self.delivered
+    }
+
+    /// Returns the next bytes, or `None` at the end. After an error the stream returns nothing more; all
+    /// bytes returned before it are correct.
+    ///
+    /// While memory is scarce, bytes are returned in small copied buffers, one at a time: the next call waits
+    /// until the previous buffer has been dropped. Between calls, the read-ahead may be evicted to free
+    /// memory for other reads, and is then fetched again.
+    ///
+    /// # Errors
+    /// If the bytes cannot be read and verified, or the read was aborted.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, Error> {
+        if self.failed || self.delivered == self.end {
+            return Ok(None);
+        }
+        // The window stays idle during this wait, because the stream is still waiting for the client.
+        self.small_buffers.wait_until_dropped().await;
+        if self.window.mark_active() {
+            self.scheduled = self.delivered;
+        }
+        let next = self.next_or_fail().await;
+        self.failed = next.is_err();
+        if self.failed || self.delivered == self.end {
+            // No read-ahead is left. Bytes that have been delivered keep their own memory.
+            self.window = Arc::default();
+            self.registration = None;
+        }
+        self.window.mark_idle(self.engine.context.clock.monotonic());
+        next.map(Some)
+    }
+
+    /// Converts this into a `Stream`.
+    pub fn into_stream(self) -> impl Stream<Item = Result<Bytes, Error>> + Send + 'static {
+        stream::unfold(self, |mut stream_state| async move {
+            let next = stream_state.next().await.transpose()?;
+            Some((next, stream_state))
+        })
+    }
+
+    async fn next_or_fail(&mut self) -> Result<Bytes, Error> {
+        loop {
+            if self.registered_read.session.has_ended() {
+                self.sessions += 1;
+                if self.sessions > SESSIONS_PER_READ {
+                    return Err(Error::SessionLost);
+                }
+                self.register_again().await?;
+            } else if self.is_expired() {
+                self.register_again().await?;
+            }
+            if let Some(buffer) = self.next_buffer() {
+                self.delivered += buffer.len() as u64;
+                self.position.store(self.delivered, Ordering::Relaxed);
+                return Ok(buffer);
+            }
+            self.object_key
+                .open(&self.engine.context.kek, &self.registered_read.session)
+                .await?;
+            self.schedule().await?;
+            let window = &self.window;
+            match std::future::poll_fn(|cx| window.poll_next(cx)).await {
+                Some(Ok(bytes)) => window.set_head(bytes),
+                Some(Err(Error::SessionLost)) => self.registered_read.session.mark_ended(),
+                // Its copies may have been deleted since the registration expired, so it is located again.
+                Some(Err(_)) if self.is_expired() => {}
+                Some(Err(error)) => return Err(error),
+                None => return Err(Error::UnexpectedResponse("a chunk location query")),
+            }
+        }
+    }
+
+    fn is_expired(&self) -> bool {
+        let now = self.engine.context.clock.monotonic();
+        self.registered_read.reader.is_expired(now)
+    }
+
+    /// Returns the next bytes of the head slice: all of them unless memory is scarce. Bytes that were
+    /// delivered cannot be evicted even if the client never consumes them, so under memory pressure the
+    /// client gets small copied buffers, and the slice stays in the window where it can be evicted.
+    fn next_buffer(&self) -> Option<Bytes> {
+        if self.engine.read_memory.is_scarce() {
+            let next_buffer = self.window.split_head(SENT_COPIED_BYTES)?;
+            Some(self.small_buffers.copy(&next_buffer))
+        } else {
+            self.window.split_head(usize::MAX)
+        }
+    }
+
+    /// Registers the read again, because copies may have been deleted since the session ended or the
+    /// registration expired. The undelivered bytes are located again, and must still belong to the same
+    /// version.
+    async fn register_again(&mut self) -> Result<(), Error> {
+        self.window.clear();
+        self.scheduled = self.delivered;
+        self.registered_read = RegisteredRead::begin(&self.engine).await?;
+        let range = ByteRange::From {
+            first: self.delivered,
+            bytes: self.end - self.delivered,
+        };
+        let response = self.registered_read.look_up(&self.name, range).await?;
+        match Lookup::from_response(response, |response| response)? {
+            Lookup::Found(response) if response.version.version == self.version => {
+                self.locator = Locator::new(&response.version.content, response.spans, self.end);
+                Ok(())
+            }
+            _ => Err(Error::ReadAborted(
+                "the object was replaced or deleted after the read's registration had expired",
+            )),
+        }
+    }
+
+    /// Starts slices until the window is full. The head slice uses the read's own memory, and further
+    /// slices start only if memory can be borrowed now. A client that stops reading keeps its read-ahead,
+    /// so borrowing leaves half of the memory for future reads.
+    async fn schedule(&mut self) -> Result<(), Error> {
+        while self.scheduled < self.end && self.window.in_flight() < SLICES_IN_FLIGHT {
+            let span = self
+                .locator
+                .span_at(&self.registered_read.session, self.scheduled)
+                .await?;
+            if let SpanLocation::Inline(sealed) = &span.place {
+                let bytes = self.open_inline(&span, sealed)?;
+                self.scheduled += bytes.len() as u64;
+                self.window.push(Box::pin(std::future::ready(Ok(bytes))), None);
+                continue;
+            }
+            let remaining = self.end - self.scheduled;
+            let links = match &span.place {
+                SpanLocation::Chunk { row, .. } if remaining > SLICE_BYTES.0 => {
+                    Links::of(&self.engine.context.flows, row)
+                }
+                _ => Links::default(),
+            };
+            let usual = READ_AHEAD_BYTES
+                .0
+                .min(span.extent.chunk_bytes * READ_AHEAD_CHUNKS);
+            if self.scheduled - self.delivered >= usual.max(links.read_ahead()) {
+                return Ok(());
+            }
+            let is_head = self.window.in_flight() == 0;
+            if is_head {
+                self.own_memory().await?;
+            }
+            // On slow links, waiting for a whole chunk would delay the first byte too much.
+            let stripe = self
+                .degraded_stripe(&span)
+                .filter(|_| !is_head || !links.are_slow());
+            let borrowed = stripe.and_then(|shape| self.borrow_for_stripe(span.bytes, shape));
+            let in_shard = self.bytes_left_in_shard(&span);
+            let (memory, reach, stripe_memory) = if let Some((plain, shards)) = borrowed {
+                (Arc::new(plain), Reach::Chunk, Some(shards))
+            } else if is_head {
+                let (memory, max_bytes) = self.head_memory(remaining, in_shard, links).await?;
+                (memory, Reach::Bytes(max_bytes), None)
+            } else if stripe.is_some() {
+                // Reading ahead shard by shard would fetch the sources again for each missing shard.
+                return Ok(());
+            } else {
+                let max_bytes = links.slice_bytes();
+                match self
+                    .engine
+                    .read_memory
+                    .try_borrow(max_bytes.min(remaining).min(in_shard))
+                {
+                    Some(borrowed) => (Arc::new(borrowed), Reach::Bytes(max_bytes), None),
+                    None => return Ok(()),
+                }
+            };
+            let slice = self.slice(span, reach)?;
+            self.scheduled += slice.bytes as u64;
+            let engine = Arc::clone(&self.engine);
+            let session = Arc::clone(&self.registered_read.session);
+            let mut fetching: SliceFuture =
+                Box::pin(fetch(engine, session, slice, Arc::clone(&memory), stripe_memory));
+            if !is_head || self.scheduled < self.end {
+                fetching = in_background(fetching);
+            }
+            self.window.push(fetching, Some(&memory));
+        }
+        Ok(())
+    }
+
+    /// Returns the shape of the chunk in `span` if the read needs all of it and some of its shards must be decoded.
+    fn degraded_stripe(&self, span: &LocatedSpan) -> Option<StripeShape> {
+        let SpanLocation::Chunk { offset: 0, row, .. } = &span.place else {
+            return None;
+        };
+        let is_whole =
+            self.scheduled == span.offset && span.bytes.min(self.end - self.scheduled) == row.plaintext_bytes;
+        row.shape()
+            .filter(|_| is_whole && shards::is_degraded(&self.engine, &self.registered_read.session, row))
+    }
+
+    /// Borrows memory for a chunk's plaintext and for its shards.
+    fn borrow_for_stripe(
+        &self,
+        plaintext_bytes: u64,
+        shape: StripeShape,
+    ) -> Option<(MemoryPermit, MemoryPermit)> {
+        let shard_bytes = stripe_memory_bytes(shape);
+        let mut plain = self
+            .engine
+            .read_memory
+            .try_borrow(plaintext_bytes + shard_bytes)?;
+        let shards = plain.split(shard_bytes);
+        Some((plain, shards))
+    }
+
+    /// Returns the plaintext bytes from the scheduled offset to the end of its shard, or `u64::MAX` if the chunk
+    /// is stored as whole copies.
+    fn bytes_left_in_shard(&self, span: &LocatedSpan) -> u64 {
+        let SpanLocation::Chunk { offset, row, .. } = &span.place else {
+            return u64::MAX;
+        };
+        let start = offset.saturating_add(self.scheduled.saturating_sub(span.offset));
+        DataShard::holding(row, start / FRAME_BYTES)
+            .map_or(u64::MAX, |shard| shard.frames().end * FRAME_BYTES - start)
+    }
+
+    /// Returns memory for the head slice, and the slice's maximum size. The slice is short, to reduce
+    /// the time to first byte, unless one request can fetch all `remaining` bytes and the links are not known
+    /// to be slow.
+    async fn head_memory(
+        &mut self,
+        remaining: u64,
+        in_shard: u64,
+        links: Links,
+    ) -> Result<(Arc<MemoryPermit>, u64), Error> {
+        let own = self.own_memory().await?;
+        let (short, long) = SLICE_BYTES;
+        if (short + 1..=long.min(in_shard)).contains(&remaining)
+            && !links.are_slow()
+            && let Some(borrowed) = self.engine.read_memory.try_borrow(remaining)
+        {
+            return Ok((Arc::new(borrowed), long));
+        }
+        Ok((own, short))
+    }
+
+    /// Returns the memory that the read is admitted with, and waits for it if necessary. A read that was
+    /// evicted has been admitted before, so it waits for up to [`READ_REGISTRATION_TTL`]. A new read waits
+    /// longer than usual while the memory is held by reads that are waiting for slow vendors.
+    async fn own_memory(&mut self) -> Result<Arc<MemoryPermit>, Error> {
+        if let Some(own) = self.window.own() {
+            return Ok(own);
+        }
+        let needed = SLICE_BYTES.0.min(self.end - self.delivered);
+        let context = &self.engine.context;
+        let began = context.clock.monotonic();
+        let own = loop {
+            let admitted = self.reserve_memory(needed).await;
+            let waited = context.clock.monotonic().saturating_sub(began);
+            match admitted {
+                Err(Error::SlowDown(_))
+                    if self.registration.is_some()
+                        || (waited < READ_ADMISSION_TIMEOUT
+                            && context.flows.has_backlog(Direction::Read)) =>
+                {
+                    if waited >= READ_REGISTRATION_TTL {
+                        return Err(Error::ReadAborted(
+                            "timed out waiting for the gateway's read memory",
+                        ));
+                    }
+                    tokio::time::sleep(PRESSURE_POLL_INTERVAL).await;
+                }
+                admitted => break Arc::new(admitted?),
+            }
+        };
+        self.window.set_own(Arc::clone(&own));
+        if self.registration.is_none() {
+            self.registration = Some(self.engine.windows.register(&self.window));
+        }
+        Ok(own)
+    }
+
+    /// Reserves memory. While it waits, it evicts the windows of reads whose clients are idle.
+    async fn reserve_memory(&self, bytes: u64) -> Result<MemoryPermit, Error> {
+        let memory = &self.engine.read_memory;
+        if let Some(permit) = memory.try_reserve(bytes) {
+            return Ok(permit);
+        }
+        let mut admission = std::pin::pin!(memory.admit(bytes));
+        loop {
+            // Poll first to join the queue, because freed memory is given to those that are already waiting.
+            if let Ok(result) = tokio::time::timeout(Duration::ZERO, &mut admission).await {
+                return result;
+            }
+            let now = self.engine.context.clock.monotonic();
+            self.engine.windows.reclaim(bytes, now);
+            if let Ok(result) = tokio::time::timeout(PRESSURE_POLL_INTERVAL, &mut admission).await {
+                return result;
+            }
+        }
+    }
+
+    /// Returns the slice of `span` that starts at the scheduled offset. It ends with the span, the
+    /// requested range, or its `reach`, whichever comes first. Ending at runs ([`fetch::run_index`]) makes all
+    /// reads of the chunk request the same ranges.
+    fn slice(&mut self, span: LocatedSpan, reach: Reach) -> Result<ReadSlice, Error> {
+        let in_shard = self.bytes_left_in_shard(&span);
+        let key = self.key_of(&span.extent)?;
+        let SpanLocation::Chunk { index, offset, row } = span.place else {
+            return Err(Error::UnexpectedResponse("a chunk location query"));
+        };
+        let invalid = Error::UnexpectedResponse("a chunk location query");
+        let start = self
+            .scheduled
+            .checked_sub(span.offset)
+            .and_then(|into| offset.checked_add(into));
+        let start = start.ok_or_else(|| invalid.clone())?;
+        let left = span
+            .offset
+            .saturating_add(span.bytes)
+            .min(self.end)
+            .saturating_sub(self.scheduled);
+        let first = start / FRAME_BYTES;
+        let run_end = (fetch::run_index(first) + 1) * SLICE_BYTES.1;
+        let window_end = match reach {
+            Reach::Bytes(max_bytes) => (first * FRAME_BYTES)
+                .saturating_add(max_bytes)
+                .min(run_end)
+                .min(start.saturating_add(in_shard)),
+            Reach::Chunk => row.plaintext_bytes,
+        };
+        let stop = start.saturating_add(left).min(window_end);
+        let frame_span = FrameSpan {
+            index,
+            chunk_plaintext_bytes: row.plaintext_bytes,
+            chunk_bytes: span.extent.chunk_bytes,
+            blob_bytes: span.extent.blob_bytes,
+            first,
+            count: stop.div_ceil(FRAME_BYTES).saturating_sub(first),
+        };
+        let skip = start % FRAME_BYTES;
+        if stop <= start || !frame_span.is_valid() || skip + (stop - start) > frame_span.plaintext_bytes() {
+            return Err(invalid);
+        }
+        let source = self.locator.source().cloned().ok_or(invalid)?;
+        Ok(ReadSlice {
+            key,
+            span: frame_span,
+            row,
+            // Both are less than the length of a chunk.
+            skip: usize::try_from(skip).unwrap_or(usize::MAX),
+            bytes: usize::try_from(stop - start).unwrap_or(usize::MAX),
+            source,
+            offset: self.scheduled,
+            client_position: Arc::clone(&self.position),
+            request_id: self.name.request_id,
+        })
+    }
+
+    /// Decrypts an inline blob, which was returned with its location, and returns the requested bytes.
+    fn open_inline(&mut self, span: &LocatedSpan, sealed: &Bytes) -> Result<Bytes, Error> {
+        let extent = &span.extent;
+        let invalid = || Error::UnexpectedResponse("a chunk location query");
+        let start = extent.offset.checked_add(self.scheduled).ok_or_else(invalid)?;
+        let stop = extent
+            .offset
+            .saturating_add(span.offset.saturating_add(span.bytes).min(self.end))
+            .min(extent.blob_bytes);
+        if stop <= start || sealed.len() as u64 != stored_bytes(extent.blob_bytes) {
+            return Err(invalid());
+        }
+        let key = self.key_of(extent)?;
+        let frame_span = FrameSpan {
+            index: 0,
+            chunk_plaintext_bytes: extent.blob_bytes,
+            chunk_bytes: extent.blob_bytes.next_multiple_of(FRAME_BYTES),
+            blob_bytes: extent.blob_bytes,
+            first: 0,
+            count: frames(extent.blob_bytes),
+        };
+        let mut plain = Vec::with_capacity(sealed.len());
+        let mut decryptor = FrameDecryptor::new(&key, frame_span);
+        decryptor
+            .push(sealed, &mut plain)
+            .and_then(|()| decryptor.finish())
+            .map_err(|error| Error::Unreadable {
+                blob: extent.blob,
+                reason: error.to_string(),
+            })?;
+        self.engine.context.metrics.read_bytes.inc_by(stop - start);
+        // Both are at most the length of `plain`.
+        let range = usize::try_from(start).unwrap_or(0)..usize::try_from(stop).unwrap_or(0);
+        Ok(Bytes::from(plain).slice(range))
+    }
+
+    fn key_of(&mut self, extent: &Extent) -> Result<Arc<BlobKey>, Error> {
+        match &self.key {
+            Some(key) if key.blob() == extent.blob => Ok(Arc::clone(key)),
+            _ => {
+                let key = self.engine.context.kek.unwrap_data_key(
+                    extent.blob,
+                    &extent.key,
+                    self.object_key.get(),
+                )?;
+                let key = Arc::new(BlobKey::new(extent.blob, &key));
+                self.key = Some(Arc::clone(&key));
+                Ok(key)
+            }
+        }
+    }
+}
+
+/// Moves a slice to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
+/// while the client requests bytes, and a slice that made no progress in between would occupy its vendor's
+/// link and make it look stalled to all other reads. Starting the task at once would decrypt bytes so early
+/// that they leave the processor's cache before they are sent, which costs a tenth of the throughput on a
+/// fast network.
+fn in_background(fetching: SliceFuture) -> SliceFuture {
+    let inline = Arc::new(Mutex::new(Some(fetching)));
+    let handover = Arc::downgrade(&inline);
+    let continuing = async move {
+        tokio::time::sleep(INLINE_TIME).await;
+        let fetching = handover.upgrade()?.lock().take()?;
+        Some(fetching.await)
+    };
+    let mut task = AbortOnDropHandle::new(tokio::spawn(continuing.in_current_span()));
+    Box::pin(std::future::poll_fn(move |cx| {
+        let mut inline = inline.lock();
+        if let Some(Poll::Ready(fetched)) = inline.as_mut().map(|fetching| fetching.poll_unpin(cx)) {
+            *inline = None;
+            return Poll::Ready(fetched);
+        }
+        task.poll_unpin(cx).map(|joined| match joined {
+            Ok(Some(fetched)) => fetched,
+            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+            Ok(None) | Err(_) => Err(Error::ReadAborted("the gateway is shutting down")),
+        })
+    }))
+}

@@ -1,0 +1,274 @@
+//! One read request to one copy: its progress, its timeouts, and how its outcome is recorded for the vendor.
+
+use super::hedge::Pace;
+use super::verify::{FrameDecryptor, VerifyError};
+use crate::cluster::agent_client::StoredStream;
+use crate::cluster::flow::{Load, Permit};
+use crate::cluster::paths::{self, Direction, Fault, PathTable};
+use crate::cluster::session::Session;
+use crate::data::engine::Engine;
+use crate::limits::{READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
+use futures::{StreamExt as _, TryFutureExt as _};
+use std::ops::Range;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+use ullage_model::fat::damage::DamagedCopy;
+use ullage_model::fat::rows::{ChunkRow, CopyRow};
+use ullage_model::ids::VendorId;
+use ullage_model::units::stored_bytes;
+use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
+
+/// The frames to request from one copy.
+pub(super) struct CopyRead<'a> {
+    pub(super) row: &'a ChunkRow,
+    pub(super) copy: &'a CopyRow,
+    /// Counted from the start of the copy, which may be a shard.
+    pub(super) frames: Range<u64>,
+    /// For tracing only.
+    pub(super) request_id: u64,
+}
+
+/// Checks the stored bytes of a response as they arrive, and appends the result to a buffer.
+pub(super) trait FrameSink {
+    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError>;
+    fn frames_done(&self) -> u64;
+    fn is_complete(&self) -> bool;
+    /// Returns the progress in plaintext bytes. The vendor is credited with what a `push` adds to it.
+    fn position(&self, out: &[u8]) -> u64;
+}
+
+impl FrameSink for FrameDecryptor<'_> {
+    fn push(&mut self, stored: &[u8], out: &mut Vec<u8>) -> Result<(), VerifyError> {
+        FrameDecryptor::push(self, stored, out)
+    }
+
+    fn frames_done(&self) -> u64 {
+        FrameDecryptor::frames_done(self)
+    }
+
+    fn is_complete(&self) -> bool {
+        self.finish().is_ok()
+    }
+
+    fn position(&self, out: &[u8]) -> u64 {
+        out.len() as u64
+    }
+}
+
+/// A request in flight. Dropping it cancels the request.
+pub(super) struct ReadTransfer<'a, S = FrameDecryptor<'a>> {
+    engine: &'a Engine,
+    pub(super) copy: &'a CopyRow,
+    permit: Permit,
+    stored: StoredStream,
+    sink: S,
+    began: Duration,
+    /// The time that the link needed for its bytes in flight when the request began; zero if it had not been
+    /// measured.
+    expected: Duration,
+    /// When the last frame was completed, or when the request began.
+    last_frame: Duration,
+    /// Plaintext bytes that it has added to the slice.
+    contributed: u64,
+}
+
+impl<'a, S: FrameSink> ReadTransfer<'a, S> {
+    /// Sends the request. `sink` must expect exactly the frames of `read`.
+    pub(super) fn start(
+        engine: &'a Engine,
+        session: &Session,
+        read: &CopyRead<'a>,
+        sink: S,
+        permit: Permit,
+    ) -> Result<Self, ReadFault> {
+        let copy = read.copy;
+        let view = session.view();
+        let info = view.vendors.get(&copy.vendor).ok_or(ReadFault::UnknownVendor)?;
+        let request = ReadRequest {
+            session: session.id,
+            access_token: info.read_token.clone(),
+            copy: read.row.copy_id(copy),
+            // Chunks have at most 512 frames.
+            first_frame: u32::try_from(read.frames.start).unwrap_or(u32::MAX),
+            frames: u32::try_from(read.frames.end - read.frames.start).unwrap_or(u32::MAX),
+            request_id: read.request_id,
+        };
+        let context = &engine.context;
+        let began = context.clock.monotonic();
+        context.paths.began(copy.vendor);
+        Ok(Self {
+            engine,
+            copy,
+            expected: time_in_flight(&permit.load()),
+            permit,
+            stored: context
+                .agents
+                .read(copy.vendor, request)
+                .try_flatten_stream()
+                .boxed(),
+            sink,
+            began,
+            last_frame: began,
+            contributed: 0,
+        })
+    }
+
+    /// Verifies the bytes that have arrived and appends new frames to `out`. Ready when the request has
+    /// ended.
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>, out: &mut Vec<u8>) -> Poll<Result<(), ReadFault>> {
+        while let Some(bytes) = ready!(self.stored.poll_next_unpin(cx)) {
+            let bytes = bytes.map_err(ReadFault::Refused)?;
+            self.permit.progressed(bytes.len() as u64);
+            let (frames, position) = (self.sink.frames_done(), self.sink.position(out));
+            let pushed = self.sink.push(&bytes, out);
+            self.contributed += self.sink.position(out) - position;
+            pushed.map_err(ReadFault::InvalidData)?;
+            if self.sink.frames_done() > frames {
+                self.last_frame = self.engine.context.clock.monotonic();
+            }
+        }
+        // A stream that ends early without an error counts as a failed link, not as a damaged copy.
+        Poll::Ready(if self.is_complete() {
+            Ok(())
+        } else {
+            Err(ReadFault::Refused(ChunkRejection::Cut))
+        })
+    }
+
+    /// Whether all frames have arrived, even if the end of the stream has not.
+    pub(super) fn is_complete(&self) -> bool {
+        self.sink.is_complete()
+    }
+
+    /// Records in the path table how long the vendor was given before the request timed out.
+    pub(super) fn record_timeout(&self, now: Duration) {
+        let waited = self.pace(now).stalled_for;
+        let paths = &self.engine.context.paths;
+        paths.timed_out(self.copy.vendor, Direction::Read, now, waited);
+    }
+
+    /// Whether the vendor has stalled as a whole, or serves only other requests.
+    pub(super) fn has_timed_out(&self, now: Duration) -> bool {
+        let load = self.permit.load();
+        has_stalled(
+            &self.engine.context.paths,
+            self.copy.vendor,
+            &load,
+            now.saturating_sub(self.began),
+        ) || now.saturating_sub(self.last_frame) >= READ_STARVATION_TIMEOUT + 4 * time_in_flight(&load)
+    }
+
+    pub(super) fn pace(&self, now: Duration) -> Pace {
+        let load = self.permit.load();
+        let elapsed = now.saturating_sub(self.began);
+        Pace {
+            elapsed,
+            allowed: self.engine.context.paths.hedge_after(self.copy.vendor)
+                + 2 * (load.round_trip + self.expected),
+            remaining: time_in_flight(&load).max(now.saturating_sub(self.last_frame)),
+            stalled_for: load.stalled_for,
+            round_trip: load.round_trip,
+        }
+    }
+
+    pub(super) fn succeeded(self) {
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let transfer = paths::TransferSample {
+            direction: Direction::Read,
+            bytes: self.contributed,
+            took: now.saturating_sub(self.began),
+        };
+        context.paths.succeeded(self.copy.vendor, now, transfer);
+        context.metrics.reads.with_label_values(&["good"]).inc();
+    }
+
+    /// Ends a request whose frames are not needed from this copy any more.
+    pub(super) fn cancel(self) {
+        if self.is_complete() {
+            return self.succeeded();
+        }
+        let context = &self.engine.context;
+        let now = context.clock.monotonic();
+        let waited = now.saturating_sub(self.began);
+        let was_silent = self.contributed == 0 && self.permit.load().stalled_for >= waited;
+        context.paths.overtaken(self.copy.vendor, now, waited, was_silent);
+    }
+}
+
+impl<S> Drop for ReadTransfer<'_, S> {
+    fn drop(&mut self) {
+        let context = &self.engine.context;
+        context.paths.ended(self.copy.vendor);
+        if self.contributed > 0 {
+            let bytes = stored_bytes(self.contributed);
+            context
+                .transfers
+                .read(self.copy.vendor, &self.copy.device_class, bytes);
+        }
+    }
+}
+
+/// How long a link needs for its bytes in flight; zero if it has not been measured.
+fn time_in_flight(load: &Load) -> Duration {
+    load.rate
+        .map_or(Duration::ZERO, |_| load.time_for(load.in_flight))
+}
+
+/// Whether a vendor's link has been stalled for too long during the time that a request has `waited`.
+pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, waited: Duration) -> bool {
+    let stalled = load.stalled_for.min(waited);
+    // The first comparison avoids the path table lookup for healthy reads.
+    stalled >= TRANSFER_STALL_TIMEOUT.1
+        && stalled >= paths.stall_timeout(vendor, Direction::Read) + 4 * load.round_trip
+}
+
+/// Records why a copy could not be read. A copy counts as damaged only if its bytes fail verification or the
+/// vendor says so, never because it is slow.
+pub(super) fn record_read_failure(
+    engine: &Engine,
+    session: &Session,
+    row: &ChunkRow,
+    copy: &CopyRow,
+    fault: &ReadFault,
+) {
+    let now = engine.context.clock.monotonic();
+    let copy_id = row.copy_id(copy);
+    let (label, path_fault, lost) = match fault {
+        ReadFault::InvalidData(_) => ("damaged", Some(Fault::InvalidData), Some(false)),
+        ReadFault::Refused(ChunkRejection::CopyDamaged(_)) => ("damaged", None, Some(false)),
+        // If the copy has moved, the FAT does not list it under this id any more, and the report is ignored.
+        ReadFault::Refused(ChunkRejection::NotFound(_)) => ("not_found", None, Some(true)),
+        ReadFault::Refused(ChunkRejection::Overloaded | ChunkRejection::NotReady) => {
+            ("busy", Some(Fault::Busy), None)
+        }
+        ReadFault::Refused(_) => ("failed", Some(Fault::Failed), None),
+        ReadFault::Unresponsive => ("silent", Some(Fault::Unresponsive), None),
+        ReadFault::UnknownVendor => ("unknown_vendor", None, None),
+    };
+    engine.context.metrics.reads.with_label_values(&[label]).inc();
+    tracing::debug!(vendor = %copy.vendor, copy = %copy_id, %fault, "cannot read a copy from a vendor");
+    if let Some(path_fault) = path_fault {
+        engine.context.paths.failed(copy.vendor, now, path_fault);
+    }
+    if let Some(lost) = lost {
+        session.report_damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
+    }
+}
+
+/// Why a copy could not be read.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ReadFault {
+    /// The vendor rejected the request, or the link failed.
+    #[error(transparent)]
+    Refused(#[from] ChunkRejection),
+    /// The vendor sent bytes that failed verification.
+    #[error(transparent)]
+    InvalidData(#[from] VerifyError),
+    /// The vendor sent nothing, or less than the minimum rate, for too long.
+    #[error("the vendor stopped sending")]
+    Unresponsive,
+    /// The gateway has no access token for the vendor.
+    #[error("the vendor is no longer a member of this cluster")]
+    UnknownVendor,
+}

@@ -1,0 +1,221 @@
+//! The first step of a write: look up the class, choose the session, allocate the blob, and reserve memory
+//! for one chunk.
+
+use crate::cluster::leases::{LeasePool, ReservationKey};
+use crate::cluster::session::Session;
+use crate::data::chunker::Chunker;
+use crate::data::engine::Engine;
+use crate::data::put::layout::parity_bytes;
+use crate::error::Error;
+use crate::kek::ObjectKey;
+use crate::memory::MemoryPermit;
+use bytes::Bytes;
+use std::sync::Arc;
+use ullage_model::fat::rows::ClassRow;
+use ullage_model::ids::{BlobId, KekId};
+use ullage_model::namespace::rows::WrappedKey;
+use ullage_model::rejection::{Rejection, ReservationProblem};
+use ullage_model::units::stored_bytes;
+
+/// The parameters of a write that are known before its first byte.
+#[derive(Clone, Debug)]
+pub struct PutRequest {
+    /// The name of the requested class.
+    pub class: String,
+    /// The declared plaintext size, if any.
+    pub bytes: Option<u64>,
+    /// The reservation to take space from, if any.
+    pub reserved: Option<ReservationUse>,
+    /// For tracing only.
+    pub request_id: u64,
+}
+
+/// The reservation that a body takes its space from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReservationUse {
+    /// The reservation and its user.
+    pub reserved: ReservationKey,
+    /// Whether this request names the reservation itself. Otherwise it was named earlier, and the write falls
+    /// back to general space if the reservation has become unusable.
+    pub is_explicit: bool,
+}
+
+/// A write that is ready to start. Everything that it needs to make progress has been reserved.
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub session: Arc<Session>,
+    /// The leases that it takes space from.
+    pub lease_pool: Arc<LeasePool>,
+    /// Whether it may fall back to general space if the reservation is unusable.
+    pub may_fall_back: bool,
+    /// Replaced if the class changes during the upload.
+    pub class: Arc<ClassRow>,
+    pub blob: BlobId,
+    /// The blob's key, wrapped as it will be stored.
+    pub key: WrappedKey,
+    /// The blob's key, wrapped only by the KEK.
+    data_key: WrappedKey,
+    /// The largest plaintext size that is stored inline; 0 disables inlining.
+    pub inline_bytes: u64,
+    /// For tracing only.
+    pub request_id: u64,
+    /// The declared plaintext size.
+    pub announced: Option<u64>,
+    /// The part of each chunk's memory that is reserved for its parity.
+    pub parity_bytes: u64,
+    permit: Arc<MemoryPermit>,
+}
+
+impl Plan {
+    /// Plans a write. `may_inline` says whether this kind of body can be stored inline in the FAT.
+    ///
+    /// # Errors
+    /// If the class does not exist, no session can be opened, or no memory is available.
+    pub async fn new(
+        engine: &Engine,
+        request: &PutRequest,
+        may_inline: bool,
+    ) -> Result<(Self, Chunker), Error> {
+        let mut session = engine.keeper.live_session().await?;
+        if !session.view().classes.contains_key(&request.class) {
+            engine.keeper.refresh().await?;
+            session = engine.keeper.session();
+        }
+        let view = session.view();
+        let Some(class) = view.classes.get(&request.class) else {
+            return Err(Rejection::NoSuchClass(request.class.clone()).into());
+        };
+        let inline_bytes = if may_inline {
+            engine.inline_cap(&view.inline)
+        } else {
+            0
+        };
+        let needed = request.bytes.unwrap_or(u64::MAX).min(class.chunk_bytes);
+        let parity_bytes = parity_bytes(class.stripe_shape(needed));
+        let permit = Arc::new(engine.upload_memory.admit(needed + parity_bytes).await?);
+        let (blob_key, key) = session.new_blob();
+        let lease_pool = match request.reserved {
+            Some(usage) => session.reserved.get_or_create(usage.reserved),
+            None => Arc::clone(&session.lease_pool),
+        };
+        let plan = Self {
+            lease_pool,
+            may_fall_back: request.reserved.is_some_and(|usage| !usage.is_explicit),
+            class: Arc::clone(class),
+            blob: blob_key.blob(),
+            data_key: key.clone(),
+            key,
+            inline_bytes,
+            request_id: request.request_id,
+            announced: request.bytes,
+            parity_bytes,
+            permit,
+            session,
+        };
+        let chunker = Chunker::new(blob_key, plan.class.chunk_bytes);
+        Ok((plan, chunker))
+    }
+
+    /// Plans storing an existing chunk of `blob` in the layout of `class`. The chunk is already encrypted, so the
+    /// plan has no key. Its memory also covers reading the chunk, which may need as much again for decoding.
+    ///
+    /// # Errors
+    /// If no memory is available.
+    pub async fn for_conversion(
+        engine: &Engine,
+        session: Arc<Session>,
+        class: Arc<ClassRow>,
+        (blob, plaintext_bytes): (BlobId, u64),
+    ) -> Result<Self, Error> {
+        let parity_bytes = parity_bytes(class.stripe_shape(plaintext_bytes));
+        let no_key = WrappedKey {
+            kek: KekId(0),
+            bytes: Bytes::new(),
+        };
+        let needed = plaintext_bytes + parity_bytes.max(plaintext_bytes);
+        Ok(Self {
+            permit: Arc::new(engine.upload_memory.admit(needed).await?),
+            lease_pool: Arc::clone(&session.lease_pool),
+            may_fall_back: false,
+            class,
+            blob,
+            key: no_key.clone(),
+            data_key: no_key,
+            inline_bytes: 0,
+            request_id: 0,
+            announced: None,
+            parity_bytes,
+            session,
+        })
+    }
+
+    /// Returns the same plan under `rule`, which is that of its class for one layout.
+    pub(super) fn with_rule(&self, rule: ClassRow) -> Self {
+        Self {
+            class: Arc::new(rule),
+            ..self.clone()
+        }
+    }
+
+    /// Wraps the blob's key for its object. This is done last, because the bucket's default encryption or the
+    /// KEK may change during the upload.
+    pub(super) fn wrap_key(&mut self, engine: &Engine, object: Option<&ObjectKey>) -> Result<(), Error> {
+        let context = &engine.context;
+        self.key = context
+            .kek
+            .wrap_for_object(self.blob, &self.data_key, object, &*context.random)?;
+        Ok(())
+    }
+
+    /// Returns the same plan with general space, if `error` allows that fallback: the reservation has ended
+    /// or belongs to another user. There is no fallback if the reservation is merely used up or too small,
+    /// because its owner must be made aware of that.
+    #[must_use]
+    pub fn without_reservation(&self, error: &Error) -> Option<Self> {
+        let Error::Rejected(Rejection::Reservation { problem, .. }) = error else {
+            return None;
+        };
+        let must_stay = matches!(problem, ReservationProblem::UsedUp | ReservationProblem::Short);
+        (self.may_fall_back && !must_stay).then(|| Self {
+            lease_pool: Arc::clone(&self.session.lease_pool),
+            may_fall_back: false,
+            ..self.clone()
+        })
+    }
+
+    /// Returns the maximum plaintext size of the next chunk, after `sent` bytes of the body.
+    #[must_use]
+    pub fn next_chunk_bytes(&self, chunk_bytes: u64, sent: u64) -> u64 {
+        self.announced.map_or(chunk_bytes, |announced| {
+            chunk_bytes.min(announced.saturating_sub(sent))
+        })
+    }
+
+    /// Fails with `Error::BodyLength` if the body is longer than declared.
+    pub fn check_length(&self, bytes: u64) -> Result<(), Error> {
+        match self.announced {
+            Some(announced) if bytes > announced => Err(Error::BodyLength { declared: announced }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails with `Error::BodyLength` if the complete body does not have the declared length.
+    pub fn check_final_length(&self, bytes: u64) -> Result<(), Error> {
+        match self.announced {
+            Some(announced) if bytes != announced => Err(Error::BodyLength { declared: announced }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the buffer capacity for a chunk of `plaintext_bytes`.
+    #[must_use]
+    pub fn capacity(plaintext_bytes: u64) -> usize {
+        usize::try_from(stored_bytes(plaintext_bytes)).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the memory that this body was admitted with.
+    #[must_use]
+    pub fn permit(&self) -> Arc<MemoryPermit> {
+        Arc::clone(&self.permit)
+    }
+}

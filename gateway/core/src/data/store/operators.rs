@@ -1,0 +1,454 @@
+//! Operator queries and commands for users, access keys, classes, vendors and the FAT.
+
+use super::Store;
+use crate::cluster::metad_client::BackupBytes;
+use crate::error::Error;
+use bytes::Bytes;
+use ullage_model::cluster_time::WallTime;
+use ullage_model::codec::Versioned as _;
+use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::backup_progress::BackupProgressRow;
+use ullage_model::fat::class::BOUNDS_LEVEL;
+use ullage_model::fat::rows::{
+    ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClassRow3, LeaseRow, LeaseVendorRow, MoveRecord,
+    PlacementConstraints, Selection, SpaceRow, SpaceRow1, VendorRow, VendorState,
+};
+use ullage_model::fat::trust::TRUST_LEVEL;
+use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIf1, WhatIfResult};
+use ullage_model::ids::{CopyId, UserId, VendorId};
+use ullage_model::limits::LIST_PAGE_KEYS_MAX;
+use ullage_model::namespace::lookup::UserObjectsCursor;
+use ullage_model::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
+use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
+use ullage_model::query::TrustQuery;
+use ullage_model::query::{Query, QueryResponse};
+use ullage_model::rejection::{Rejection, check_level};
+use ullage_model::reply::Reply;
+use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
+use ullage_protocol::enrol::{InviteRequest, JoinToken};
+use ullage_protocol::members::{MembersReply, MembersRequest};
+use ullage_protocol::metad::StatusReply;
+use ullage_protocol::repair::RepairStatusReply;
+use ullage_protocol::scrub::{ScrubRequest, ScrubResponse};
+
+/// A page of (bucket name, key, version) entries, and the cursor for the next page.
+pub type UserObjects = (Vec<(String, String, VersionRow)>, Option<UserObjectsCursor>);
+
+impl Store {
+    /// Creates a user and its first access key. The secret is sealed under the KEK.
+    ///
+    /// # Errors
+    /// `Rejected(UserExists)` if the name is taken.
+    pub async fn create_user(
+        &self,
+        name: &str,
+        policy: UserPolicy,
+        access_key: &str,
+        secret: &str,
+    ) -> Result<UserId, Error> {
+        let context = &self.engine.context;
+        let command = SessionCommand::CreateUser {
+            name: name.to_owned(),
+            policy,
+            access_key: access_key.to_owned(),
+            sealed_secret: context.kek.seal_secret(access_key, secret, &*context.random),
+        };
+        let reply = self.submit(command, None).await?;
+        expect_response!(reply, Reply::User(user) => user, "create user")
+    }
+
+    /// Changes a user's policy. It takes effect immediately on this gateway and for writes on all gateways.
+    /// Reads on other gateways see it within [`crate::limits::SETTINGS_CACHE_TTL`].
+    ///
+    /// # Errors
+    /// `Rejected(NoSuchUser)` if the user does not exist.
+    pub async fn set_user_policy(&self, user: UserId, policy: UserPolicy) -> Result<(), Error> {
+        let command = SessionCommand::SetUserPolicy { user, policy };
+        let set = self.submit(command, None).await;
+        self.engine.settings.invalidate_user(user);
+        expect_response!(set?, Reply::Done => (), "set user policy")
+    }
+
+    /// Deletes an access key.
+    ///
+    /// # Errors
+    /// `Rejected(NoSuchAccessKey)` if the key does not exist.
+    pub async fn delete_access_key(&self, access_key: &str) -> Result<(), Error> {
+        let command = SessionCommand::DeleteAccessKey {
+            access_key: access_key.to_owned(),
+        };
+        let deleted = self.submit(command, None).await;
+        self.engine.settings.invalidate_access_key(access_key);
+        expect_response!(deleted?, Reply::Done => (), "delete access key")
+    }
+
+    /// Returns all users.
+    pub async fn users(&self) -> Result<Vec<UserRow>, Error> {
+        expect_response!(self.query(Query::Users).await?, QueryResponse::Users(users) => users, "users")
+    }
+
+    /// Returns those of `names` that do not belong to a user. Accepts any number of names.
+    pub async fn unknown_user_names(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
+        let mut unknown = Vec::new();
+        for names in names.chunks(LIST_PAGE_KEYS_MAX) {
+            let response = self.query(Query::UsersNamed(names.to_vec())).await?;
+            let known = expect_response!(response, QueryResponse::UsersNamed(known) => known, "users")?;
+            let named = names.iter().zip(known);
+            unknown.extend(named.filter(|(_, known)| !known).map(|(name, _)| name.clone()));
+        }
+        Ok(unknown)
+    }
+
+    /// Returns all access keys with their users.
+    pub async fn access_keys(&self) -> Result<Vec<(String, UserId)>, Error> {
+        expect_response!(self.query(Query::AccessKeys).await?, QueryResponse::AccessKeys(keys) => keys, "list access keys")
+    }
+
+    /// Returns the cluster's open and closing leases, with their per-vendor rows.
+    pub async fn leases(&self) -> Result<Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>, Error> {
+        expect_response!(self.query(Query::Leases).await?, QueryResponse::Leases(leases) => leases, "leases")
+    }
+
+    /// Returns all vendors with their space by device class. A vendor that is not healthy is reported as
+    /// having no free space.
+    pub async fn vendors(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
+        let mut vendors = self.vendors_in_fat().await?;
+        for (vendor, spaces) in &mut vendors {
+            if vendor.state != VendorState::Healthy {
+                spaces.iter_mut().for_each(|(_, space)| space.discard_free());
+                vendor.devices.iter_mut().for_each(|device| device.free = 0);
+            }
+        }
+        Ok(vendors)
+    }
+
+    async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
+        if self.view().format_level >= SpaceRow::LEVEL {
+            return expect_response!(self.query(Query::Space).await?, QueryResponse::Space(vendors) => vendors, "vendor space");
+        }
+        // The query may be served by a metadata node that runs an earlier release.
+        let vendors = expect_response!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
+        let convert = |(name, space): (String, SpaceRow1)| (name, SpaceRow::from(space));
+        let convert = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(convert).collect());
+        Ok(vendors.into_iter().map(convert).collect())
+    }
+
+    /// Returns all classes that have been defined.
+    pub async fn classes(&self) -> Result<Vec<ClassRow>, Error> {
+        self.refresh().await?;
+        let view = self.view();
+        Ok(view
+            .classes
+            .values()
+            .filter(|class| !view.undefined_classes.contains(&class.name.as_str()))
+            .map(|class| ClassRow::clone(class))
+            .collect())
+    }
+
+    /// Returns the defined or built-in class called `name`.
+    pub async fn class(&self, name: &str) -> Result<Option<ClassRow>, Error> {
+        self.refresh().await?;
+        Ok(self.view().classes.get(name).map(|class| ClassRow::clone(class)))
+    }
+
+    /// Encrypts a listing cursor for `user`. Every gateway of the cluster can open it.
+    pub fn seal_cursor(&self, user: UserId, cursor: &[u8]) -> bytes::Bytes {
+        let context = &self.engine.context;
+        context
+            .kek
+            .seal_cursor(&user.0.to_be_bytes(), cursor, &*context.random)
+    }
+
+    /// The inverse of [`Store::seal_cursor`]. Returns `None` if the cursor was modified or belongs to another
+    /// user.
+    pub fn open_cursor(&self, user: UserId, sealed: &[u8]) -> Option<zeroize::Zeroizing<Vec<u8>>> {
+        self.engine
+            .context
+            .kek
+            .open_cursor(&user.0.to_be_bytes(), sealed)
+            .ok()
+    }
+
+    /// Returns a page of the FAT entries of one user's objects. See `Query::UserObjects`.
+    pub async fn user_objects(
+        &self,
+        user: UserId,
+        after: Option<UserObjectsCursor>,
+        limit: usize,
+    ) -> Result<UserObjects, Error> {
+        let response = self.query(Query::UserObjects { user, after, limit }).await?;
+        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows, next), "list user's objects")
+    }
+
+    /// Returns a page of object versions that have a chunk with no currently readable copy. Below
+    /// [`UNREADABLE_LEVEL`], only versions with lost chunks are found.
+    pub async fn unreadable_objects(
+        &self,
+        after: Option<UserObjectsCursor>,
+        limit: usize,
+    ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), Error> {
+        if self.view().format_level >= UNREADABLE_LEVEL {
+            let response = self.query(Query::UnreadableObjects { after, limit }).await?;
+            return expect_response!(response, QueryResponse::UnreadableObjects(rows, next) => (rows, next), "list unreadable objects");
+        }
+        let lost = |(bucket, key, version)| UnreadableObject {
+            bucket,
+            key,
+            version,
+            is_lost: true,
+        };
+        let response = self.query(Query::LostObjects { after, limit }).await?;
+        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "list lost objects")
+    }
+
+    /// Returns the copies after `after` that the FAT assigns to a vendor, ordered by ID, and whether there
+    /// are more.
+    pub async fn copies(
+        &self,
+        vendor: VendorId,
+        after: Option<CopyId>,
+        limit: usize,
+    ) -> Result<(Vec<(CopyId, ChunkLocation)>, bool), Error> {
+        let query = Query::Copies { vendor, after, limit };
+        expect_response!(self.query(query).await?, QueryResponse::Copies(copies, more) => (copies, more), "copies")
+    }
+
+    /// Scans one page of a vendor's copies after `after`. Returns how many of them are the only currently
+    /// readable copy of their chunk, and the cursor for the next page.
+    pub async fn sole_copies(
+        &self,
+        vendor: VendorId,
+        after: Option<CopyId>,
+    ) -> Result<(u64, Option<CopyId>), Error> {
+        let query = Query::SoleCopies { vendor, after };
+        expect_response!(self.query(query).await?, QueryResponse::SoleCopies(sole, next) => (sole, next), "count sole copies")
+    }
+
+    /// Creates or changes a class, and refreshes this gateway's view.
+    ///
+    /// If the cluster's format level does not support write quorums yet, the class is rejected if
+    /// `has_write_quorum` is set, and otherwise stored without one. Unsupported placement constraints are
+    /// always rejected.
+    pub async fn set_class(&self, class: ClassRow, has_write_quorum: bool) -> Result<(), Error> {
+        let command = match self.repair_status().await?.chunks {
+            // The format level may have been raised too recently for this gateway's view to show it.
+            Some(_)
+                if self.view().format_level >= BOUNDS_LEVEL
+                    || class.bounds != PlacementConstraints::default() =>
+            {
+                Command::SetClassBounds(ClassRow3::from(&class))
+            }
+            Some(_) => Command::SetClassRow(ClassRow2::from(&class)),
+            None if class.bounds != PlacementConstraints::default() => {
+                let reason = "region, latency and availability constraints require the format level of this release; run `ullage admin upgrade finalize`";
+                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
+            }
+            None if has_write_quorum => {
+                let reason = "a write quorum requires the format level of this release; run `ullage admin upgrade finalize`";
+                return Err(Error::Rejected(Rejection::Invalid(reason.to_owned())));
+            }
+            None => Command::SetClass(ClassRow1::from(&class)),
+        };
+        self.operate(command, "set class").await
+    }
+
+    /// Returns the status of repair and rebalancing.
+    pub async fn repair_status(&self) -> Result<RepairStatusReply, Error> {
+        Ok(self.engine.context.metad.repair_status().await?)
+    }
+
+    /// Returns or advances the rotation of the cluster secret.
+    ///
+    /// # Errors
+    /// Fails if the step would lock out a service.
+    pub async fn rotate_secret(&self, request: RotationRequest) -> Result<RotationStatus, Error> {
+        Ok(self.engine.context.metad.rotate_secret(request).await?)
+    }
+
+    /// Starts a scrub of all devices of `vendor`.
+    ///
+    /// # Errors
+    /// Fails if the vendor is unknown or revoked.
+    pub async fn request_scrub(&self, vendor: VendorId) -> Result<ScrubResponse, Error> {
+        let metad = &self.engine.context.metad;
+        Ok(metad.request_scrub(ScrubRequest { vendor }).await?)
+    }
+
+    /// Streams a backup of the metadata from any metadata node that responds. See [`BackupBytes`].
+    pub async fn backup(&self) -> Result<BackupBytes, Error> {
+        Ok(self.engine.context.metad.backup().await?)
+    }
+
+    /// Returns a segment of the log after entry `after`, or `None` if no metadata node that responds has those entries.
+    pub async fn backup_log(&self, after: Option<u64>) -> Result<Option<Bytes>, Error> {
+        Ok(self.engine.context.metad.backup_log(after).await?)
+    }
+
+    /// Records the progress of the continuous backup. `None` stops monitoring it.
+    pub async fn set_backup_progress(&self, progress: Option<BackupProgressRow>) -> Result<(), Error> {
+        self.operate_without_refresh(Command::SetBackupProgress(progress), "record backup progress")
+            .await
+    }
+
+    /// Returns the most recent moves of each chunk, in request order. Accepts at most
+    /// `limits::LOCATE_PAGE_CHUNKS` chunks.
+    pub async fn moves(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<MoveRecord>>, Error> {
+        expect_response!(self.query(Query::Moves(places)).await?, QueryResponse::Moves(moves) => moves, "moves")
+    }
+
+    /// Returns how the vendors of each chunk were selected, in request order. Accepts at most
+    /// `limits::LOCATE_PAGE_CHUNKS` chunks.
+    pub async fn selections(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<Selection>>, Error> {
+        let query = match self.view().format_level >= TRUST_LEVEL {
+            true => Query::Trust(TrustQuery::Selections(places)),
+            false => Query::Selections(places),
+        };
+        let response = self.query(query).await?;
+        expect_response!(response, QueryResponse::Selections(selections) => selections, "selections")
+    }
+
+    /// Simulates a placement without storing anything.
+    ///
+    /// # Errors
+    /// `Rejected` if the class is invalid.
+    pub async fn what_if(&self, request: WhatIf) -> Result<(WhatIfResult, Option<LayoutEffects>), Error> {
+        let (level, class) = (self.view().format_level, &request.class);
+        if level >= TRUST_LEVEL || class.bounds.max_copies_per_owner.is_some() || class.data_shards.is_some()
+        {
+            check_level(level, TRUST_LEVEL)?;
+            let response = self
+                .query(Query::Trust(TrustQuery::WhatIf(Box::new(request))))
+                .await?;
+            let result = expect_response!(response, QueryResponse::Prediction(result) => result, "what-if simulation")?;
+            let prediction = *result?;
+            return Ok((prediction.result, Some(prediction.layout)));
+        }
+        let query = Query::WhatIf(Box::new(WhatIf1 {
+            class: ClassRow3::from(&request.class),
+            bytes: request.bytes,
+            without: request.without,
+        }));
+        let response = self.query(query).await?;
+        let result =
+            expect_response!(response, QueryResponse::WhatIf(result) => result, "what-if simulation")?;
+        Ok((*result?, None))
+    }
+
+    /// Starts or cancels the drain of a vendor.
+    ///
+    /// # Errors
+    /// Rejected if a class could not be satisfied without the vendor, unless the drain is `forced`.
+    pub async fn drain_vendor(&self, vendor: VendorId, drain: bool, forced: bool) -> Result<(), Error> {
+        let command = Command::DrainVendor {
+            vendor,
+            drain,
+            forced,
+        };
+        self.operate(command, "drain vendor").await
+    }
+
+    /// Puts a vendor into maintenance for `duration_ms`. A duration of 0 ends the maintenance.
+    pub async fn maintain_vendor(&self, vendor: VendorId, duration_ms: u64) -> Result<(), Error> {
+        let command = Command::MaintainVendor {
+            vendor,
+            ttl_ms: duration_ms,
+        };
+        self.operate(command, "set vendor maintenance").await
+    }
+
+    /// Sets how long a vendor may be offline before it is declared lost. 0 restores the cluster's default.
+    ///
+    /// # Errors
+    /// Rejected below the required format level.
+    pub async fn set_lost_after(&self, vendor: VendorId, offline_ms: u64) -> Result<(), Error> {
+        let command = Command::SetLostAfter { vendor, offline_ms };
+        Box::pin(self.refresh()).await?;
+        ullage_model::rejection::check_level(self.view().format_level, command.level())?;
+        self.operate(command, "set vendor's lost-after time").await
+    }
+
+    /// Records the completion of a backup that started at `time`.
+    ///
+    /// # Errors
+    /// Rejected below format level 4.
+    pub async fn record_backup(&self, time: WallTime) -> Result<(), Error> {
+        self.operate(Command::NoteBackup { time }, "record backup").await
+    }
+
+    /// Allows vendors to delete copies from earlier epochs that the FAT does not refer to.
+    ///
+    /// # Errors
+    /// Rejected below format level 4, and while chunks are lost unless `forced` is set.
+    pub async fn end_quarantine(&self, forced: bool) -> Result<(), Error> {
+        let command = Command::EndQuarantine { forced };
+        self.operate(command, "end quarantine").await
+    }
+
+    /// Raises the cluster's format level.
+    ///
+    /// # Errors
+    /// Rejected if a metadata node does not support that level.
+    pub async fn raise_format(&self, to: u32) -> Result<(), Error> {
+        self.operate(Command::RaiseFormat { to }, "raise format level")
+            .await
+    }
+
+    pub(super) async fn operate(&self, command: Command, request_name: &'static str) -> Result<(), Error> {
+        self.operate_without_refresh(command, request_name).await?;
+        self.refresh().await
+    }
+
+    async fn operate_without_refresh(
+        &self,
+        command: Command,
+        request_name: &'static str,
+    ) -> Result<(), Error> {
+        match self.engine.context.metad.operate(command).await? {
+            Reply::Done => Ok(()),
+            Reply::Refused(rejection) => Err(rejection.into()),
+            _ => Err(Error::UnexpectedResponse(request_name)),
+        }
+    }
+
+    /// Lists or changes the members of the metadata service.
+    ///
+    /// # Errors
+    /// `OutcomeUnknown` if a change may or may not have been applied.
+    pub async fn members(&self, request: MembersRequest) -> Result<MembersReply, Error> {
+        Ok(self.engine.context.metad.members(request).await?)
+    }
+
+    /// Creates a join token that admits one vendor and expires after `ttl_ms` of cluster time.
+    pub async fn invite(&self, ttl_ms: u64) -> Result<JoinToken, Error> {
+        let request = InviteRequest { ttl_ms };
+        Ok(self.engine.context.metad.invite(request).await?.token)
+    }
+
+    /// Revokes a vendor permanently.
+    ///
+    /// # Errors
+    /// `Rejected(NoSuchVendor)` if the vendor does not exist.
+    pub async fn revoke_vendor(&self, vendor: VendorId) -> Result<(), Error> {
+        self.operate(Command::RevokeVendor { vendor }, "revoke vendor")
+            .await
+    }
+
+    /// Sets a bucket's quota.
+    ///
+    /// # Errors
+    /// `Rejected(NoSuchBucket)` if the bucket does not exist.
+    pub async fn set_quota(&self, bucket: &BucketRow, quota: Quota) -> Result<(), Error> {
+        let command = SessionCommand::SetBucketQuota {
+            bucket: bucket.bucket,
+            quota,
+        };
+        let set = self.submit(command, None).await;
+        self.engine.settings.invalidate_bucket(&bucket.name);
+        expect_response!(set?, Reply::Done => (), "set bucket quota")
+    }
+
+    /// Returns the status of the metadata service.
+    pub async fn status(&self) -> Result<StatusReply, Error> {
+        Ok(self.engine.context.metad.status().await?)
+    }
+}
