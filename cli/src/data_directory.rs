@@ -21,6 +21,14 @@ pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
     if root.join("store.toml").exists() {
         return Ok(());
     }
+    if root.join("metad").is_dir() && root.join("vendors").is_dir() {
+        anyhow::bail!(BadConfiguration(format!(
+            "{0}/store.toml is missing, although the directory contains a store\nWhat to do: check the disk, and create the file \
+             with three lines: `vendors = N` for the number of directories in {0}/vendors, `devices_per_vendor = N` for the \
+             number of directories d1, d2 and so on in each of them, and `device_capacity = BYTES`",
+            root.display()
+        )));
+    }
     let known = [
         "lock",
         "kek",

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
+use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{layout, settle};
 
@@ -71,7 +72,7 @@ async fn flipped_bit_in_the_log_stops_the_store_until_the_loss_is_accepted() -> 
     );
     let s3 = store.s3()?;
     read(&s3, 0..50).await?;
-    write(&s3, 100..103).await?;
+    write(&s3.retrying(Fault::Restore), 100..103).await?;
     read(&s3, 100..103).await
 }
 
@@ -164,7 +165,7 @@ async fn damage_to_small_files_is_recovered_without_loss() -> anyhow::Result<()>
         ("ullage-metad", 50),
         ("raft-log/CURRENT", 12),
     ]) {
-        write(&store.s3()?, number..number + 1).await?;
+        write(&store.s3()?.retrying(Fault::Restore), number..number + 1).await?;
         store.kill()?;
         let file = metad.join(name);
         ullage_integration::faults::flip_bit(&file, offset, 1)?;
@@ -174,4 +175,24 @@ async fn damage_to_small_files_is_recovered_without_loss() -> anyhow::Result<()>
         fs::remove_dir_all(metad.join("before-recovery"))?;
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lost_settings_file_is_named_and_can_be_written_again() -> anyhow::Result<()> {
+    let mut store = store_with(1).await?;
+    store.stop().await?;
+    let file = store.data().join("store.toml");
+    let settings = fs::read_to_string(&file)?;
+    fs::remove_file(&file)?;
+    store.spawn()?;
+    ensure!(!store.wait_exit(ready_deadline()).await?.success());
+    let log = store.log()?;
+    ensure!(log.contains(&format!("{} is missing", file.display())), "{log}");
+    for line in settings.lines() {
+        let (name, _) = line.split_once(" = ").context("not a setting")?;
+        ensure!(log.contains(&format!("`{name} = ")), "{log}");
+    }
+    fs::write(&file, settings)?;
+    store.restart().await?;
+    read(&store.s3()?, 0..1).await
 }
