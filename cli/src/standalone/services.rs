@@ -22,11 +22,11 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::api::context::{Readiness, RootKeys};
-use ullage_gateway::data::store::{Store, StoreParts};
-use ullage_gateway::environment::{SystemClock, SystemRandomness};
 use ullage_gateway::http::{Listeners, ServerParts, ServerSettings, ShutdownTiming};
-use ullage_gateway::kek::Kek;
-use ullage_gateway::metrics::Metrics;
+use ullage_gateway_core::data::store::{Store, StoreParts};
+use ullage_gateway_core::environment::{SystemClock, SystemRandomness};
+use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::metrics::Metrics;
 use ullage_metad::config::MetadConfig;
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_metad::store::Budget;
@@ -402,9 +402,14 @@ async fn start_store(
         random: Arc::new(SystemRandomness),
         kek,
         metrics: Metrics::register(registry).context("cannot set up the gateway's metrics")?,
-        config: settings.gateway.clone(),
+        upload_memory: settings.gateway.upload_memory,
+        inline_bytes: settings.gateway.inline_bytes,
     };
-    Ok(Arc::new(
-        Store::start(parts).await.context("cannot start the gateway")?,
-    ))
+    let failed = || {
+        format!(
+            "cannot start the gateway with the key in {}",
+            settings.store.data.join("kek").display()
+        )
+    };
+    Ok(Arc::new(Store::start(parts).await.with_context(failed)?))
 }

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::ensure;
 use rand::Rng as _;
 use ullage_integration::admin_json::Admin;
+use ullage_integration::content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{binary, ready_deadline};
 use ullage_integration::http1::Body;
@@ -31,12 +32,7 @@ fn files_containing(directory: &Path, needle: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     visit_files(directory, &mut |path| {
         let parts = read_sparse(path).unwrap_or_default();
-        let contains_needle = |(_, bytes): &(u64, Vec<u8>)| {
-            let needle = needle.as_bytes();
-            bytes
-                .windows(needle.len())
-                .any(|window| window[0] == needle[0] && window == needle)
-        };
+        let contains_needle = |(_, bytes): &(u64, Vec<u8>)| content::find(bytes, needle.as_bytes()).is_some();
         if path.to_string_lossy().contains(needle) || parts.iter().any(contains_needle) {
             found.push(path.to_owned());
         }
@@ -164,10 +160,10 @@ async fn wrong_kek_prevents_start_and_changes_nothing() -> anyhow::Result<()> {
     standalone.spawn()?;
     let status = standalone.wait_exit(ready_deadline()).await?;
     assert!(!status.success());
-    let log = standalone.log_tail().to_lowercase();
+    let log = standalone.log_tail();
     assert!(
-        log.contains("kek") || log.contains("key-encryption key"),
-        "the error must mention the key:\n{log}"
+        log.contains(&format!("with the key in {}", kek.display())) && log.contains("sealed under KEK"),
+        "the error must name the key's file:\n{log}"
     );
 
     std::fs::write(&kek, original)?;
