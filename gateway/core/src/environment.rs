@@ -17,7 +17,7 @@
 //!   iteration order of a hash map.
 //! - `Clock::monotonic` must advance with tokio's time, because deadlines are computed from it and awaited
 //!   with tokio's timers.
-//! - `std::time::Instant` is used only in `api/s3/pipeline.rs`, to time requests for metrics.
+//! - `std::time::Instant` is used only in `gateway/src/api/s3/pipeline.rs`, to time requests for metrics.
 
 use std::fmt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

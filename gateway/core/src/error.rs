@@ -1,10 +1,16 @@
 //! The error type of the gateway's data path. It covers rejections by the metadata service and failed
 //! transfers to and from vendors, and is independent of any client protocol.
 
+mod read;
+
+pub use read::{AbortReason, ReadError, ReadFault, SalvageError, VerifyError};
+
 use ullage_model::ids::{BlobId, ChunkId};
 use ullage_model::rejection::Rejection;
+use ullage_model::typed::UnexpectedResponse;
 use ullage_protocol::frames::CryptError;
 use ullage_protocol::metad::MetadError;
+use ullage_transport::supervisor::TaskFailure;
 
 /// The reason in [`Error::SlowDown`] when the metadata service is overloaded, rather than this gateway.
 pub const METAD_OVERLOADED: &str = "the metadata service is overloaded";
@@ -54,19 +60,18 @@ pub enum Error {
     #[error("cannot read any valid copy of a chunk of {blob}: {reason}")]
     Unreadable {
         blob: BlobId,
-        /// The errors from the last copies that were tried.
-        reason: String,
+        reason: Box<ReadError>,
+        /// Whether the chunk should be readable again once offline vendors return.
+        is_offline: bool,
     },
     /// The stored bytes of a chunk could not be read for a conversion.
     #[error("cannot read chunk {chunk}: {reason}")]
-    ChunkUnreadable { chunk: ChunkId, reason: String },
+    ChunkUnreadable { chunk: ChunkId, reason: Box<ReadError> },
     /// No copy of a chunk could be read, and a vendor that has one is at its monthly traffic limit.
     #[error("a chunk of {0} cannot be read until a vendor's monthly traffic limit is reset or raised")]
     TrafficLimit(BlobId),
-    /// A read was aborted, for example because it waited too long for memory, or because the object was
-    /// replaced after the read's registration had expired.
     #[error("the read was aborted: {0}")]
-    ReadAborted(&'static str),
+    ReadAborted(AbortReason),
     /// The key-encryption key is not the cluster's.
     #[error("the key-encryption key {0} is not the key that this cluster's data was sealed with")]
     WrongKek(ullage_model::ids::KekId),
@@ -79,9 +84,18 @@ pub enum Error {
     /// A gateway setting is invalid.
     #[error("configuration error: {0}")]
     Config(String),
+    /// The gateway has shut down because a background task panicked.
+    #[error("{0}; restart the gateway")]
+    Task(TaskFailure),
     /// A response from the metadata service does not match the request. Contains the name of the request.
     #[error("unexpected internal response (request: {0})")]
     UnexpectedResponse(&'static str),
+}
+
+impl From<UnexpectedResponse> for Error {
+    fn from(error: UnexpectedResponse) -> Self {
+        Self::UnexpectedResponse(error.0)
+    }
 }
 
 impl From<Rejection> for Error {

@@ -2,8 +2,8 @@
 //! Allocation Table. Below it, [`cluster`] manages the session, leased space and the clients of the other
 //! services. The S3 and admin APIs are in `ullage-gateway`, so a change to a handler does not rebuild this crate.
 //!
-//! The body of an `async fn` is compiled in every crate that awaits it. Large entry points therefore return
-//! boxed futures.
+//! The body of an `async fn` is compiled in every crate that awaits it. Large ones therefore return boxed
+//! futures where the allocation does not matter.
 
 pub mod cluster;
 pub mod data;

@@ -140,7 +140,7 @@ async fn upload_fails_over_from_stalled_vendor_within_seconds() {
         let took = began.elapsed();
         // Depending on the random placement, up to three consecutive chunks hit the stalled vendor. The
         // upload itself takes less than a second.
-        let time_limit = 3 * TRANSFER_STALL_TIMEOUT.0 + Duration::from_secs(1);
+        let time_limit = 3 * TRANSFER_STALL_TIMEOUT.initial + Duration::from_secs(1);
         assert!(took < time_limit, "{vendor}: {took:?}");
         harness.agents.set_stopped(vendor, false);
         tokio::time::sleep(Duration::from_secs(40)).await;

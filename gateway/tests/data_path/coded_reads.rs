@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use ullage_gateway_core::cluster::agent_client::{AgentClient, ChunkStream, ReportStream, StoredStream};
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
-use ullage_gateway_core::limits::{READ_MEMORY, SLICE_BYTES};
+use ullage_gateway_core::limits::{READ_BLOCK_BYTES, READ_MEMORY};
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::{ChunkRow, ClassRow, CopyState};
 use ullage_model::ids::{CopyId, VendorId};
@@ -375,7 +375,7 @@ async fn wrong_parity_is_blamed_only_if_it_fails_its_digest() {
 async fn degraded_reads_complete_while_they_hold_all_read_memory() {
     let coded = Coded::new(CHUNK).await;
     let reader = coded.reader(&[(0, Trouble::Frozen)]).await;
-    let clients = (0..READ_MEMORY / SLICE_BYTES.0 + 20).map(|_| reader.read(0, SHARD));
+    let clients = (0..READ_MEMORY / READ_BLOCK_BYTES.short + 20).map(|_| reader.read(0, SHARD));
     join_all(clients).await;
 }
 

@@ -17,6 +17,7 @@ use crate::support::harness::{Harness, Setup, parts};
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::limits::BlockSizes;
 use ullage_model::limits::{CHUNKS_PER_SLICE, FRAME_BYTES};
 use ullage_model::rejection::Rejection;
 
@@ -78,10 +79,10 @@ async fn startup_fails_with_wrong_kek() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn short_object_takes_one_request_and_long_object_starts_with_short_slice() {
-    let (short, long) = ullage_gateway_core::limits::SLICE_BYTES;
+async fn short_object_takes_one_request_and_long_object_starts_with_short_block() {
+    let BlockSizes { short, long } = ullage_gateway_core::limits::READ_BLOCK_BYTES;
     // With two vendors, the first read measures a link that can serve every later object. Unmeasured links
-    // get short slices.
+    // get short blocks.
     let harness = Harness::new(Setup {
         vendors: 2,
         ..Setup::default()

@@ -11,11 +11,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_gateway_core::data::get::ObjectStream;
 use ullage_gateway_core::data::store::Store;
-use ullage_gateway_core::error::Error;
-use ullage_gateway_core::limits::{READ_MEMORY, READ_REGISTRATION_TTL, SLICE_BYTES};
+use ullage_gateway_core::error::{AbortReason, Error};
+use ullage_gateway_core::limits::{READ_BLOCK_BYTES, READ_MEMORY, READ_REGISTRATION_TTL};
 use ullage_gateway_core::metrics::Metrics;
 use ullage_model::command::Command;
-use ullage_model::fat::rows::{ClassRow, ClassRow1};
+use ullage_model::fat::legacy::ClassRow1;
+use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::{CHUNK_BYTES_DEFAULT, FRAME_BYTES};
 use ullage_model::namespace::lookup::ByteRange;
@@ -284,7 +285,7 @@ async fn short_read_overtakes_read_ahead_of_long_reads() {
         fixture.get(0, FRAME_BYTES).await.unwrap()
     };
     let (_, took) = tokio::join!(fixture.measure(4), short);
-    // The short read waits for the bytes in flight, and for at most one slice (about a second) of each
+    // The short read waits for the bytes in flight, and for at most one block (about a second) of each
     // other client.
     assert!(took < 8 * SECOND, "{took:?}");
 }
@@ -302,7 +303,7 @@ async fn paused_client_does_not_block_link_for_others() {
 
 #[tokio::test(start_paused = true)]
 async fn reads_wait_for_memory_held_by_slow_vendors() {
-    let bytes = SLICE_BYTES.0;
+    let bytes = READ_BLOCK_BYTES.short;
     let fixture = ReadFixture::new(&[symmetric_link(20, 50)], 1, 1, bytes).await;
     // The last client gets its memory after about ten seconds.
     let clients = READ_MEMORY / bytes + 100;
@@ -327,7 +328,7 @@ async fn read_may_outlast_its_registration_unless_object_is_deleted() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn slice_that_fails_after_registration_expires_is_located_again() {
+async fn block_that_fails_after_registration_expires_is_located_again() {
     let fixture = ReadFixture::new(&[symmetric_link(10, 50)], 1, 1, FRAME_BYTES * 8).await;
     let mut stream = fixture.open(0, FRAME_BYTES * 8).await;
     fixture.writer.delete("0").await.unwrap();
@@ -335,14 +336,14 @@ async fn slice_that_fails_after_registration_expires_is_located_again() {
     fixture.links.set_link(VendorId(1), TRICKLE);
     let outcome = stream.next().await;
     assert!(
-        matches!(outcome, Err(Error::ReadAborted(reason)) if reason.contains("replaced or deleted")),
+        matches!(outcome, Err(Error::ReadAborted(AbortReason::RegistrationExpired))),
         "{outcome:?}"
     );
 }
 
 #[tokio::test(start_paused = true)]
 async fn read_waiting_for_memory_outlasts_its_registration() {
-    let bytes = SLICE_BYTES.0;
+    let bytes = READ_BLOCK_BYTES.short;
     let fixture = ReadFixture::new(&[symmetric_link(1, 50)], 1, 1, 2 * MIB).await;
     let mut stream = fixture.open(0, 2 * MIB).await;
     let expires = Instant::now() + READ_REGISTRATION_TTL;

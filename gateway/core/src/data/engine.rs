@@ -24,7 +24,7 @@ pub struct Engine {
     pub settings: SettingsCache,
     /// The memory budget for incoming bodies.
     pub upload_memory: Budget,
-    /// The budget for hedged reads of slow slices.
+    /// The budget for hedged reads of slow blocks.
     pub hedge_budget: HedgeBudget,
     /// The memory budget for outgoing bytes.
     pub read_memory: Budget,

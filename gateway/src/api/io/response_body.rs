@@ -13,7 +13,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 use tracing::warn;
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
-use ullage_gateway_core::error::Error;
+use ullage_gateway_core::error::{AbortReason, Error};
 
 /// An object's verified bytes.
 pub(crate) type ObjectBytes = BoxStream<'static, Result<Bytes, Error>>;
@@ -120,9 +120,7 @@ impl Body for ResponseBody {
                     }
                     None => {
                         cancellation.disarm();
-                        Poll::Ready(Some(Err(Error::ReadAborted(
-                            "the object's data ended before the expected length",
-                        ))))
+                        Poll::Ready(Some(Err(Error::ReadAborted(AbortReason::Truncated))))
                     }
                 }
             }

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tracing::{debug, info};
 use ullage_gateway_core::data::get::{Lookup, ObjectName};
 use ullage_gateway_core::data::store::Store;
-use ullage_gateway_core::error::Error;
+use ullage_gateway_core::error::{AbortReason, Error};
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::TargetId;
@@ -76,7 +76,7 @@ impl Source {
                     .found();
                 let object = object
                     .filter(|it| it.version.version == id)
-                    .ok_or(Error::ReadAborted("the version was deleted"))?;
+                    .ok_or(Error::ReadAborted(AbortReason::VersionDeleted))?;
                 Ok::<_, Error>(object.read(first, bytes).into_stream())
             }
         });

@@ -31,13 +31,15 @@ use ullage_metad::store::{Budget, DataDirectory, DiskBehaviour, MemoryDisk, Stat
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
-use ullage_model::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
+use ullage_model::fat::legacy::ClassRow1;
+use ullage_model::fat::move_controls::{ControlChange, MoveKind};
 use ullage_model::fat::rows::Characteristics;
-use ullage_model::fat::rows::{ClassRow, ClassRow1, PlacementConstraints, VendorState};
+use ullage_model::fat::rows::{ClassRow, PlacementConstraints, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::fat::{ledger, query};
 use ullage_model::ids::{CopyId, VendorId};
 use ullage_model::invariants;
+use ullage_model::levels::MOVE_CONTROLS_LEVEL;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::reply::Reply;
 use ullage_transport::certificate_authority::ClusterSecret;
@@ -225,9 +227,7 @@ impl Metad {
 impl Drop for Metad {
     /// Some tests start one cluster after another. In paused time, an abandoned one would slow down all later ones.
     fn drop(&mut self) {
-        if let Ok(heartbeats) = self.heartbeats.get_mut() {
-            heartbeats.values().for_each(JoinHandle::abort);
-        }
+        self.heartbeats.get_mut().values().for_each(JoinHandle::abort);
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(Arc::clone(&self.service).shutdown());
         }

@@ -1,15 +1,15 @@
-//! Chooses the copy that a slice is read from, and sizes slices and read-ahead to suit the links.
+//! Chooses the copy that a block is read from, and sizes blocks and read-ahead to suit the links.
 //!
 //! Copies are ordered by the scores of their paths. The preferred copy is used unless another one would
-//! deliver the slice clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
+//! deliver the block clearly sooner. On a fast network backlogs are short, so near copies get the reads; on
 //! slow links the backlogs decide, so every uplink is used.
 
-use super::fetch::{ReadSlice, run_index};
+use super::fetch::{ReadBlock, run_index};
 use crate::cluster::flow::{Flows, Load, bytes_in};
 use crate::cluster::paths::{AvoidReason, Direction};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::limits::{READ_AHEAD_BYTES, SLICE_BYTES};
+use crate::limits::{READ_AHEAD_BYTES, READ_BLOCK_BYTES};
 use std::time::Duration;
 use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, VendorState};
 use ullage_model::ids::VendorId;
@@ -19,11 +19,18 @@ use ullage_model::ids::VendorId;
 /// more to read from the vendor that has the bytes cached from an earlier read.
 const SCORE_TOLERANCE: u16 = 100;
 
-/// A link with at least this many bytes per second counts as fast. A long slice then takes an eighth of a
+/// A link with at least this many bytes per second counts as fast. A long block then takes an eighth of a
 /// second.
-const FAST_RATE: u64 = 8 * SLICE_BYTES.1;
+const FAST_RATE: u64 = 8 * READ_BLOCK_BYTES.long;
 /// How much later than the soonest copy a preferred copy may deliver: on a slow link, and on a fast one.
-const PREFERENCE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_millis(200));
+const PREFERENCE: Preference = Preference {
+    slow: Duration::from_millis(50),
+    fast: Duration::from_millis(200),
+};
+struct Preference {
+    slow: Duration,
+    fast: Duration,
+}
 /// Shorter round trips need no additional read-ahead, and on a busy machine they mostly measure scheduling.
 const LONG_ROUND_TRIP: Duration = Duration::from_millis(10);
 /// Read-ahead in bandwidth-delay products. The measured rate lags while TCP and the read-ahead itself still
@@ -57,19 +64,19 @@ impl Links {
         self.best_rate.is_some_and(|rate| rate < FAST_RATE)
     }
 
-    /// Slices are short unless a link is known to be fast, so that slow links finish at about the same
+    /// Blocks are short unless a link is known to be fast, so that slow links finish at about the same
     /// time.
-    pub(super) fn slice_bytes(self) -> u64 {
+    pub(super) fn block_bytes(self) -> u64 {
         if is_fast(self.best_rate) {
-            SLICE_BYTES.1
+            READ_BLOCK_BYTES.long
         } else {
-            SLICE_BYTES.0
+            READ_BLOCK_BYTES.short
         }
     }
 
     /// The read-ahead that keeps these links busy.
     pub(super) fn read_ahead(self) -> u64 {
-        self.products.min(READ_AHEAD_BYTES.1)
+        self.products.min(READ_AHEAD_BYTES.max)
     }
 }
 
@@ -86,11 +93,11 @@ fn is_fast(rate: Option<u64>) -> bool {
 pub(super) fn candidates<'a>(
     engine: &Engine,
     session: &Session,
-    slice: &'a ReadSlice,
+    block: &'a ReadBlock,
     kind: &CopyKind,
     tried: &[&CopyRow],
 ) -> Vec<&'a CopyRow> {
-    let copies = slice.row.copies.iter();
+    let copies = block.row.copies.iter();
     let untried = copies.filter(|copy| copy.kind == *kind && !tried.contains(copy));
     let mut copies: Vec<&CopyRow> = untried.collect();
     if copies.iter().any(|copy| copy.state == CopyState::Good) {
@@ -112,7 +119,7 @@ pub(super) fn candidates<'a>(
     let equally_good = ranking
         .chosen
         .partition_point(|&(_, score)| score + SCORE_TOLERANCE >= best);
-    ranking.chosen[..equally_good].sort_by_cached_key(|&(vendor, _)| rendezvous_hash(slice, vendor));
+    ranking.chosen[..equally_good].sort_by_cached_key(|&(vendor, _)| rendezvous_hash(block, vendor));
     let mut vendors: Vec<VendorId> = ranking.chosen.iter().map(|&(vendor, _)| vendor).collect();
     vendors.sort_by_key(|vendor| !context.agents.is_local(*vendor));
     for (vendor, _, reason) in &ranking.avoided {
@@ -156,7 +163,7 @@ pub(super) fn soonest<'a>(
     };
     let best = (0..loads.len()).map(finish).min()?;
     let is_good = |at: &usize| {
-        let (slow, fast) = PREFERENCE;
+        let Preference { slow, fast } = PREFERENCE;
         finish(*at) <= best + if is_fast(loads[*at].rate) { fast } else { slow }
     };
     let chosen = current.into_iter().chain(0..loads.len()).find(is_good)?;
@@ -165,13 +172,13 @@ pub(super) fn soonest<'a>(
 
 /// Returns the sort key of `vendor` among equally good vendors (rendezvous hashing). The order is
 /// pseudo-random, differs for the next run of the chunk, and is the same whenever these bytes are read.
-fn rendezvous_hash(slice: &ReadSlice, vendor: VendorId) -> [u8; 32] {
+fn rendezvous_hash(block: &ReadBlock, vendor: VendorId) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
-    let chunk = slice.row.chunk;
+    let chunk = block.row.chunk;
     for part in [
         chunk.lease.0,
         u64::from(chunk.counter),
-        run_index(slice.span.first),
+        run_index(block.span.first),
         vendor.0,
     ] {
         hasher.update(&part.to_be_bytes());

@@ -6,23 +6,24 @@
 //! who is wrong, and the frames are decoded from those very bytes. A vendor therefore cannot fail a read by
 //! responding correctly only when it is checked.
 
-use super::fetch::ReadSlice;
+use super::fetch::ReadBlock;
 use super::gather::{Gather, Source, SourceCheck};
 use super::shards::DataShard;
-use super::verify::{FrameDecryptor, FrameSpan, VerifyError};
+use super::verify::{FrameDecryptor, FrameSpan};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::limits::{PRESSURE_POLL_INTERVAL, SLICE_BYTES};
+use crate::error::ReadError;
+use crate::limits::{PRESSURE_POLL_INTERVAL, READ_BLOCK_BYTES};
 use crate::memory::{MemoryPermit, PooledBuffer};
 use std::sync::Arc;
 use ullage_model::fat::rows::StripeShape;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::stored_bytes;
-use ullage_protocol::erasure::{self, ErasureError};
+use ullage_protocol::erasure;
 use ullage_protocol::frames::STORED_FRAME;
 
 /// The number of frames that are decoded at a time when no memory can be borrowed.
-const SHORT_ROUND_FRAMES: u64 = SLICE_BYTES.0 / FRAME_BYTES;
+const SHORT_ROUND_FRAMES: u64 = READ_BLOCK_BYTES.short / FRAME_BYTES;
 
 /// Verified plaintext that was decoded.
 pub(super) struct Decoded {
@@ -31,22 +32,14 @@ pub(super) struct Decoded {
     pub(super) plain: PooledBuffer,
 }
 
-#[derive(Debug, thiserror::Error)]
-enum DecodeError {
-    #[error(transparent)]
-    Code(#[from] ErasureError),
-    #[error(transparent)]
-    Verify(#[from] VerifyError),
-}
-
 /// Decodes the frames of `span`, which are all in `shard`. If memory is short, it decodes only the first few.
 pub(super) async fn decode_frames(
     engine: &Engine,
     session: &Session,
-    slice: &ReadSlice,
+    block: &ReadBlock,
     shard: DataShard,
     mut span: FrameSpan,
-) -> Result<Decoded, String> {
+) -> Result<Decoded, ReadError> {
     let memory;
     (memory, span.count) = reserve_round(engine, shard.shape, span.count).await;
     let capacity = usize::try_from(span.plaintext_bytes()).unwrap_or(usize::MAX);
@@ -55,16 +48,16 @@ pub(super) async fn decode_frames(
     let mut gather = Gather {
         engine,
         session,
-        row: &slice.row,
+        row: &block.row,
         frames: first..first + span.count,
         without: Some(shard.number),
         check: SourceCheck::Deferred,
-        priority: &|| slice.priority(),
-        request_id: slice.request_id,
+        priority: &|| block.priority(),
+        request_id: block.request_id,
     };
     loop {
         let sources = gather.run().await?;
-        let mut decryptor = FrameDecryptor::after(&slice.key, span, plain.bytes.len() as u64 / FRAME_BYTES);
+        let mut decryptor = FrameDecryptor::after(&block.key, span, plain.bytes.len() as u64 / FRAME_BYTES);
         let skipped = plain.bytes.len() as u64 / FRAME_BYTES * STORED_FRAME as u64;
         let range = skipped..stored_bytes(span.plaintext_bytes());
         match open_decoded(engine, shard, &sources, range, &mut decryptor, &mut plain.bytes) {
@@ -72,10 +65,15 @@ pub(super) async fn decode_frames(
                 let first = span.first;
                 return Ok(Decoded { first, plain });
             }
-            Err(DecodeError::Verify(_)) if gather.check == SourceCheck::Deferred => {
+            Err(ReadError::Verify(_)) if gather.check == SourceCheck::Deferred => {
                 gather.check = SourceCheck::Digest;
             }
-            Err(error) => return Err(format!("cannot decode shard {}: {error}", shard.number)),
+            Err(error) => {
+                return Err(ReadError::Undecodable {
+                    shard: shard.number,
+                    cause: Box::new(error),
+                });
+            }
         }
     }
 }
@@ -85,36 +83,34 @@ pub(super) fn stripe_memory_bytes(shape: StripeShape) -> u64 {
     u64::from(shape.data_shards) * u64::from(shape.shard_frames) * STORED_FRAME as u64
 }
 
-/// Reads a slice that covers a whole chunk from `k` whole shards, into the empty buffer `plain`. This
+/// Reads a block that covers a whole chunk from `k` whole shards, into the empty buffer `plain`. This
 /// transfers no more than a healthy read, whereas decoding shard by shard fetches the other shards repeatedly.
 /// After an error, `plain` holds the frames that were verified before it.
 pub(super) async fn read_stripe(
     engine: &Engine,
     session: &Session,
-    slice: &ReadSlice,
+    block: &ReadBlock,
     shape: StripeShape,
     plain: &mut Vec<u8>,
-) -> Result<(), String> {
+) -> Result<(), ReadError> {
     let gather = Gather {
         engine,
         session,
-        row: &slice.row,
+        row: &block.row,
         frames: 0..shape.shard_frames.into(),
         without: None,
         check: SourceCheck::Deferred,
-        priority: &|| slice.priority(),
-        request_id: slice.request_id,
+        priority: &|| block.priority(),
+        request_id: block.request_id,
     };
     engine.hedge_budget.earn();
     let sources = gather.run().await?;
-    let mut decryptor = FrameDecryptor::new(&slice.key, slice.span);
+    let mut decryptor = FrameDecryptor::new(&block.key, block.span);
     for number in 0..shape.data_shards {
-        let opened = match sources.iter().find(|source| source.shard == number) {
-            Some(source) => decryptor
-                .push(&source.stored.bytes, plain)
-                .map_err(DecodeError::from),
+        match sources.iter().find(|source| source.shard == number) {
+            Some(source) => decryptor.push(&source.stored.bytes, plain)?,
             None => {
-                let length = stored_bytes(shape.shard_plaintext_bytes(slice.row.plaintext_bytes, number));
+                let length = stored_bytes(shape.shard_plaintext_bytes(block.row.plaintext_bytes, number));
                 open_decoded(
                     engine,
                     DataShard { shape, number },
@@ -122,10 +118,9 @@ pub(super) async fn read_stripe(
                     0..length,
                     &mut decryptor,
                     plain,
-                )
+                )?;
             }
-        };
-        opened.map_err(|error| error.to_string())?;
+        }
     }
     Ok(())
 }
@@ -159,7 +154,7 @@ fn open_decoded(
     range: std::ops::Range<u64>,
     decryptor: &mut FrameDecryptor<'_>,
     plain: &mut Vec<u8>,
-) -> Result<(), DecodeError> {
+) -> Result<(), ReadError> {
     let metrics = &engine.context.metrics;
     // Both are at most the length of a chunk.
     let [start, end] = [range.start, range.end].map(|offset| usize::try_from(offset).unwrap_or(usize::MAX));

@@ -1,8 +1,8 @@
-//! Fetches one slice of one chunk, and returns only verified bytes.
+//! Fetches one block of one chunk, and returns only verified bytes.
 //!
-//! The slice first waits for capacity on the link of the vendor that is expected to deliver it soonest.
+//! The block first waits for capacity on the link of the vendor that is expected to deliver it soonest.
 //! While it waits it moves to another copy if that vendor's backlog has become shorter, which spreads reads
-//! over all copies in proportion to their rates. Slices that are close to their client's position are
+//! over all copies in proportion to their rates. Blocks that are close to their client's position are
 //! admitted before read-ahead.
 //!
 //! The total duration of a request is not limited. If it falls behind, a second request (a hedge) is sent to
@@ -11,22 +11,22 @@
 //!
 //! In an erasure-coded chunk, the copies are those of the data shard that holds the frames, and usually there
 //! is only one. Decoding from the other shards then takes the place of the next copy, both as a hedge and after
-//! a failure. A slice is fetched one shard at a time, so it stays valid if the chunk is converted to another
+//! a failure. A block is fetched one shard at a time, so it stays valid if the chunk is converted to another
 //! layout during the read.
 
 use super::choose;
 use super::decode::{self, Decoded};
 use super::hedge::{self, Pace, Reason};
 use super::shards::{self, DataShard};
-use super::transfer::{CopyRead, ReadFault, ReadTransfer, has_stalled, record_read_failure};
+use super::transfer::{CopyRead, ReadTransfer, has_stalled, record_read_failure};
 use crate::cluster::flow::{Admission, Permit};
 use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
 use crate::data::get::locate::Locator;
 use crate::data::get::verify::{FrameDecryptor, FrameSpan};
-use crate::error::Error;
-use crate::limits::{HEDGE_DELAY_RANGE, RELOCATIONS, SLICE_BYTES};
+use crate::error::{Error, ReadError, ReadFault};
+use crate::limits::{HEDGE_DELAY_RANGE, READ_BLOCK_BYTES, RELOCATIONS};
 use crate::memory::MemoryPermit;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -45,14 +45,14 @@ use ullage_model::traffic::TrafficState;
 use ullage_model::units::stored_bytes;
 use ullage_protocol::frames::BlobKey;
 
-/// How often a slice checks its requests and its position in the queue.
-pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.0;
-/// How long a slice waits for the lookup of vendors that it can be read without.
+/// How often a block checks its requests and its position in the queue.
+pub(super) const CHECK_INTERVAL: Duration = HEDGE_DELAY_RANGE.min;
+/// How long a block waits for the lookup of vendors that it can be read without.
 const OPTIONAL_LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// A range of frames of one chunk that is fetched as a unit.
 #[derive(Clone, Debug)]
-pub struct ReadSlice {
+pub struct ReadBlock {
     /// The blob's key.
     pub key: Arc<BlobKey>,
     pub span: FrameSpan,
@@ -72,8 +72,8 @@ pub struct ReadSlice {
     pub request_id: u64,
 }
 
-impl ReadSlice {
-    /// Returns the distance from the client's position, so that the slice that the client needs next is
+impl ReadBlock {
+    /// Returns the distance from the client's position, so that the block that the client needs next is
     /// admitted first.
     pub(super) fn priority(&self) -> u64 {
         self.offset
@@ -82,9 +82,9 @@ impl ReadSlice {
 }
 
 /// Returns the index of the run that contains `frame`. A run is an aligned range of a chunk's frames, the
-/// size of a long slice. A read that needs a whole run requests it at once.
+/// size of a long block. A read that needs a whole run requests it at once.
 pub(super) fn run_index(frame: u64) -> u64 {
-    frame * FRAME_BYTES / SLICE_BYTES.1
+    frame * FRAME_BYTES / READ_BLOCK_BYTES.long
 }
 
 /// Looks up the vendors of `chunk` that a partial view lacks. If the known ones suffice, the lookup may fail, so
@@ -126,71 +126,85 @@ fn is_readable_from(copies: &[&CopyKind], data_shards: Option<u8>) -> bool {
     shards.collect::<BTreeSet<_>>().len() >= usize::from(needed)
 }
 
-/// Fetches a slice, and looks up its location again if no copy can be read. `stripe_memory` is given
-/// for a slice that covers a whole degraded chunk, and holds its shards while they are decoded.
+/// Fetches a block, and looks up its location again if no copy can be read. `stripe_memory` is given
+/// for a block that covers a whole degraded chunk, and holds its shards while they are decoded.
 ///
 /// # Errors
 /// `Unreadable` if no copy could be read and verified, `TrafficLimit` if a vendor's monthly limit prevents
 /// the read, or `SessionLost` if the session has ended.
-pub async fn fetch(
+pub fn fetch(
     engine: Arc<Engine>,
     session: Arc<Session>,
-    mut slice: ReadSlice,
+    mut block: ReadBlock,
     permit: Arc<MemoryPermit>,
     stripe_memory: Option<MemoryPermit>,
-) -> Result<Bytes, Error> {
-    use_holders(&session, &slice.row).await?;
-    let capacity = usize::try_from(slice.span.plaintext_bytes()).unwrap_or(usize::MAX);
-    let mut buffer = engine.pool.take(capacity, Some(permit));
-    if let (Some(_memory), Some(shape)) = (stripe_memory, slice.row.shape()) {
-        let reading = decode::read_stripe(&engine, &session, &slice, shape, &mut buffer.bytes);
-        if let Err(reason) = Box::pin(reading).await {
-            let chunk = slice.row.chunk;
-            tracing::debug!(%chunk, reason, "cannot read a whole stripe at once; reading it shard by shard");
-        }
-    }
-    let mut relocations = 0;
-    while buffer.bytes.len() < capacity {
-        if relocations > 0 {
-            use_holders(&session, &slice.row).await?;
-        }
-        let before = buffer.bytes.len();
-        let attempt = FetchAttempt::new(&engine, &session, &slice, &mut buffer.bytes);
-        let Err(failure) = attempt.run().await else {
-            continue;
-        };
-        if session.has_ended() {
-            return Err(Error::SessionLost);
-        }
-        // An attempt that fetched frames does not count. The number of frames limits how many such attempts
-        // there can be.
-        relocations += u32::from(buffer.bytes.len() == before);
-        if relocations > RELOCATIONS {
-            let blob = slice.key.blob();
-            if is_any_at_traffic_limit(&session, &slice.row) {
-                return Err(Error::TrafficLimit(blob));
+) -> BoxFuture<'static, Result<Bytes, Error>> {
+    Box::pin(async move {
+        use_holders(&session, &block.row).await?;
+        let capacity = usize::try_from(block.span.plaintext_bytes()).unwrap_or(usize::MAX);
+        let mut buffer = engine.pool.take(capacity, Some(permit));
+        if let (Some(_memory), Some(shape)) = (stripe_memory, block.row.shape()) {
+            let reading = decode::read_stripe(&engine, &session, &block, shape, &mut buffer.bytes);
+            if let Err(reason) = Box::pin(reading).await {
+                let chunk = block.row.chunk;
+                tracing::debug!(%chunk, %reason, "cannot read a whole stripe at once; reading it shard by shard");
             }
-            tracing::error!(%blob, chunk = %slice.row.chunk, reason = %failure, "no copy of a chunk can be read");
-            return Err(Error::Unreadable {
-                blob,
-                reason: failure,
-            });
         }
-        let copies = slice.row.copies.iter();
-        let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
-        engine.keeper.ensure_vendors_known(&vendors).await?;
-        if relocations == RELOCATIONS {
-            // The next attempt is the last, and a vendor may have restarted at another address.
-            engine.keeper.refresh().await?;
+        let mut relocations = 0;
+        while buffer.bytes.len() < capacity {
+            if relocations > 0 {
+                use_holders(&session, &block.row).await?;
+            }
+            let before = buffer.bytes.len();
+            let attempt = FetchAttempt::new(&engine, &session, &block, &mut buffer.bytes);
+            let Err(failure) = attempt.run().await else {
+                continue;
+            };
+            if session.has_ended() {
+                return Err(Error::SessionLost);
+            }
+            // An attempt that fetched frames does not count. The number of frames limits how many such attempts
+            // there can be.
+            relocations += u32::from(buffer.bytes.len() == before);
+            if relocations > RELOCATIONS {
+                let blob = block.key.blob();
+                if is_any_at_traffic_limit(&session, &block.row) {
+                    return Err(Error::TrafficLimit(blob));
+                }
+                tracing::error!(%blob, chunk = %block.row.chunk, reason = %failure, "no copy of a chunk can be read");
+                return Err(Error::Unreadable {
+                    blob,
+                    is_offline: awaits_offline_vendor(&session, &block.row),
+                    reason: Box::new(failure),
+                });
+            }
+            let copies = block.row.copies.iter();
+            let vendors: Vec<VendorId> = copies.map(|copy| copy.vendor).collect();
+            engine.keeper.ensure_vendors_known(&vendors).await?;
+            if relocations == RELOCATIONS {
+                // The next attempt is the last, and a vendor may have restarted at another address.
+                engine.keeper.refresh().await?;
+            }
+            let span = Locator::relocate(&block.source, &session, block.offset).await?;
+            match span.place {
+                SpanLocation::Chunk { index, row, .. } if index == block.span.index => block.row = row,
+                _ => return Err(Error::UnexpectedResponse("a chunk location query")),
+            }
         }
-        let span = Locator::relocate(&slice.source, &session, slice.offset).await?;
-        match span.place {
-            SpanLocation::Chunk { index, row, .. } if index == slice.span.index => slice.row = row,
-            _ => return Err(Error::UnexpectedResponse("a chunk location query")),
-        }
-    }
-    engine.context.metrics.read_bytes.inc_by(slice.bytes as u64);
-    Ok(Bytes::from_owner(buffer).slice(slice.skip..slice.skip + slice.bytes))
+        engine.context.metrics.read_bytes.inc_by(block.bytes as u64);
+        Ok(Bytes::from_owner(buffer).slice(block.skip..block.skip + block.bytes))
+    })
+}
+
+/// Whether `chunk` still has enough copies or shards, and the leader reports one of their vendors as offline.
+fn awaits_offline_vendor(session: &Session, chunk: &ChunkRow) -> bool {
+    let view = session.view();
+    let readable = chunk.copies.iter().filter(|copy| copy.state.is_readable());
+    let mut states = readable
+        .map(|copy| view.state(copy.vendor))
+        .filter(|state| *state != VendorState::Revoked);
+    let needed = chunk.shape().map_or(1, |shape| usize::from(shape.data_shards));
+    states.clone().count() >= needed && states.any(|state| state != VendorState::Healthy)
 }
 
 /// Whether a vendor with a readable copy of `chunk` has reported that its traffic limit makes it reject
@@ -203,23 +217,23 @@ fn is_any_at_traffic_limit(session: &Session, chunk: &ChunkRow) -> bool {
         .any(|report| report.state() >= TrafficState::AtLimit)
 }
 
-/// One attempt at a slice, or at its part in one shard, in which each copy is requested at most once.
+/// One attempt at a block, or at its part in one shard, in which each copy is requested at most once.
 struct FetchAttempt<'a> {
     engine: &'a Engine,
     session: &'a Session,
-    slice: &'a ReadSlice,
+    block: &'a ReadBlock,
     /// The shard that holds the first missing frame, if the chunk is erasure-coded.
     shard: Option<DataShard>,
-    /// The slice's frames, up to the end of `shard`.
+    /// The block's frames, up to the end of `shard`.
     span: FrameSpan,
     /// The verified frames from the start of the span.
     plain: &'a mut Vec<u8>,
     transfers: Vec<ReadTransfer<'a>>,
     queued: Option<QueuedRequest<'a>>,
     tried: Vec<&'a CopyRow>,
-    decoding: Option<BoxFuture<'a, Result<Decoded, String>>>,
+    decoding: Option<BoxFuture<'a, Result<Decoded, ReadError>>>,
     has_decoding_failed: bool,
-    last_failure: Option<String>,
+    last_failure: Option<ReadError>,
 }
 
 /// A request that waits for capacity on its vendor's link.
@@ -233,21 +247,21 @@ enum Event {
     Admitted(Permit),
     /// The transfer at this index has ended.
     Ended(usize, Result<(), ReadFault>),
-    Decoded(Result<Decoded, String>),
+    Decoded(Result<Decoded, ReadError>),
     Check,
 }
 
 impl<'a> FetchAttempt<'a> {
-    fn new(engine: &'a Engine, session: &'a Session, slice: &'a ReadSlice, plain: &'a mut Vec<u8>) -> Self {
-        let mut span = slice.span;
-        let shard = DataShard::holding(&slice.row, span.first + plain.len() as u64 / FRAME_BYTES);
+    fn new(engine: &'a Engine, session: &'a Session, block: &'a ReadBlock, plain: &'a mut Vec<u8>) -> Self {
+        let mut span = block.span;
+        let shard = DataShard::holding(&block.row, span.first + plain.len() as u64 / FRAME_BYTES);
         if let Some(shard) = shard {
             span.count = span.count.min(shard.frames().end - span.first);
         }
         Self {
             engine,
             session,
-            slice,
+            block,
             shard,
             span,
             plain,
@@ -260,7 +274,7 @@ impl<'a> FetchAttempt<'a> {
         }
     }
 
-    async fn run(mut self) -> Result<(), String> {
+    async fn run(mut self) -> Result<(), ReadError> {
         self.engine.hedge_budget.earn();
         let mut check = std::pin::pin!(tokio::time::sleep(CHECK_INTERVAL));
         loop {
@@ -281,7 +295,7 @@ impl<'a> FetchAttempt<'a> {
                 Event::Ended(at, outcome) => self.end(at, outcome),
                 Event::Decoded(outcome) => self.end_decoding(outcome),
                 Event::Check if self.transfers.is_empty() && self.session.has_ended() => {
-                    return Err("the gateway's session has ended".to_owned());
+                    return Err(ReadError::SessionEnded);
                 }
                 Event::Check => {
                     self.check();
@@ -296,19 +310,16 @@ impl<'a> FetchAttempt<'a> {
     }
 
     /// Turns to the best source that is left, or returns the last failure if there is none.
-    fn begin_next(&mut self) -> Result<(), String> {
+    fn begin_next(&mut self) -> Result<(), ReadError> {
         let prefers_decoding = |shard| {
-            let ranked = shards::ranked(self.engine, self.session, &self.slice.row);
+            let ranked = shards::ranked(self.engine, self.session, &self.block.row);
             shards::prefers_decoding(self.engine, &ranked, shard, self.missing_bytes())
         };
         match (self.best_copy(), self.decodable_shard()) {
             (None, Some(shard)) => self.start_decoding(shard),
             (Some(_), Some(shard)) if prefers_decoding(shard) => self.start_decoding(shard),
             (Some(copy), _) => self.wait_for(copy),
-            (None, None) => {
-                let failure = self.last_failure.take();
-                return Err(failure.unwrap_or_else(|| "the chunk has no copies".to_owned()));
-            }
+            (None, None) => return Err(self.last_failure.take().unwrap_or(ReadError::NoCopies)),
         }
         Ok(())
     }
@@ -337,7 +348,7 @@ impl<'a> FetchAttempt<'a> {
         let kind = self
             .shard
             .map_or(CopyKind::Whole, |it| CopyKind::Shard(it.number));
-        let candidates = choose::candidates(self.engine, self.session, self.slice, &kind, &self.tried);
+        let candidates = choose::candidates(self.engine, self.session, self.block, &kind, &self.tried);
         let queued_at = self.queued.as_ref().map(|queued| queued.copy.vendor);
         let flows = &self.engine.context.flows;
         choose::soonest(flows, &candidates, self.missing_bytes(), queued_at)
@@ -345,7 +356,7 @@ impl<'a> FetchAttempt<'a> {
 
     fn wait_for(&mut self, copy: &'a CopyRow) {
         let context = &self.engine.context;
-        let (bytes, priority) = (self.missing_bytes(), self.slice.priority());
+        let (bytes, priority) = (self.missing_bytes(), self.block.priority());
         self.queued = Some(QueuedRequest {
             copy,
             admission: context
@@ -375,15 +386,15 @@ impl<'a> FetchAttempt<'a> {
         let frames = self.plain.len() as u64 / FRAME_BYTES;
         let copy_start = self.shard.map_or(0, |shard| shard.frames().start);
         let read = CopyRead {
-            row: &self.slice.row,
+            row: &self.block.row,
             copy,
             frames: self.span.first + frames - copy_start..self.span.first + self.span.count - copy_start,
-            request_id: self.slice.request_id,
+            request_id: self.block.request_id,
         };
-        let decryptor = FrameDecryptor::after(&self.slice.key, self.span, frames);
+        let decryptor = FrameDecryptor::after(&self.block.key, self.span, frames);
         match ReadTransfer::start(self.engine, self.session, &read, decryptor, permit) {
             Ok(transfer) => self.transfers.push(transfer),
-            Err(fault) => self.failed(copy, &fault),
+            Err(fault) => self.failed(copy, fault),
         }
     }
 
@@ -391,13 +402,16 @@ impl<'a> FetchAttempt<'a> {
         let transfer = self.transfers.remove(at);
         match outcome {
             Ok(()) => transfer.succeeded(),
-            Err(fault) => self.failed(transfer.copy, &fault),
+            Err(fault) => self.failed(transfer.copy, fault),
         }
     }
 
-    fn failed(&mut self, copy: &CopyRow, fault: &ReadFault) {
-        record_read_failure(self.engine, self.session, &self.slice.row, copy, fault);
-        self.last_failure = Some(format!("{}: {fault}", copy.vendor));
+    fn failed(&mut self, copy: &CopyRow, fault: ReadFault) {
+        record_read_failure(self.engine, self.session, &self.block.row, copy, &fault);
+        self.last_failure = Some(ReadError::CopyFailed {
+            vendor: copy.vendor,
+            fault,
+        });
     }
 
     /// Ends the requests that have stalled, and decides where the next request waits, if one is needed.
@@ -420,7 +434,10 @@ impl<'a> FetchAttempt<'a> {
         });
         if let Some(QueuedRequest { copy, .. }) = frozen {
             self.tried.push(copy);
-            self.last_failure = Some(format!("{}: {}", copy.vendor, ReadFault::Unresponsive));
+            self.last_failure = Some(ReadError::CopyFailed {
+                vendor: copy.vendor,
+                fault: ReadFault::Unresponsive,
+            });
         }
         if self.missing_bytes() == 0 {
             return;
@@ -434,7 +451,7 @@ impl<'a> FetchAttempt<'a> {
             let reason = || self.hedge_reason(copy, self.missing_bytes());
             self.transfers.is_empty() || reason().is_some_and(|it| self.engine.hedge_budget.can_spend(it))
         });
-        let priority = self.slice.priority();
+        let priority = self.block.priority();
         match (next, &mut self.queued) {
             (Some(copy), Some(queued)) if queued.copy == copy => queued.admission.set_priority(priority),
             (Some(copy), _) => self.wait_for(copy),
@@ -456,12 +473,12 @@ impl<'a> FetchAttempt<'a> {
             ..self.span
         };
         self.decoding =
-            Some(decode::decode_frames(self.engine, self.session, self.slice, shard, missing).boxed());
+            Some(decode::decode_frames(self.engine, self.session, self.block, shard, missing).boxed());
     }
 
     /// Appends the decoded frames that no request has delivered meanwhile, and decodes the next ones if any are
     /// still missing.
-    fn end_decoding(&mut self, outcome: Result<Decoded, String>) {
+    fn end_decoding(&mut self, outcome: Result<Decoded, ReadError>) {
         self.decoding = None;
         match outcome {
             Ok(Decoded { first, plain }) => {
@@ -487,7 +504,7 @@ impl<'a> FetchAttempt<'a> {
             return;
         };
         let (engine, bytes) = (self.engine, self.missing_bytes());
-        let ranked = shards::ranked(engine, self.session, &self.slice.row);
+        let ranked = shards::ranked(engine, self.session, &self.block.row);
         let Some(sources) = shards::decoding_load(engine, &ranked, shard, bytes) else {
             return;
         };

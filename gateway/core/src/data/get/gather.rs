@@ -9,12 +9,12 @@
 use super::fetch::CHECK_INTERVAL;
 use super::hedge::{self, Pace};
 use super::shards::{self, Candidate, Standing};
-use super::transfer::{CopyRead, FrameSink, ReadFault, ReadTransfer, has_stalled, record_read_failure};
-use super::verify::VerifyError;
+use super::transfer::{CopyRead, FrameSink, ReadTransfer, has_stalled, record_read_failure};
 use crate::cluster::flow::Permit;
 use crate::cluster::paths::Direction;
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
+use crate::error::{ReadError, ReadFault, VerifyError};
 use crate::memory::PooledBuffer;
 use parking_lot::Mutex;
 use std::ops::Range;
@@ -65,7 +65,7 @@ struct Claims<'a> {
     claimed: Vec<u8>,
     /// The vendors that were replaced for being slow. That happens at most once to each.
     replaced: Vec<VendorId>,
-    last_failure: Option<String>,
+    last_failure: Option<ReadError>,
 }
 
 /// Why a worker stopped reading a source.
@@ -76,7 +76,7 @@ enum Interruption {
 
 impl<'a> Gather<'a> {
     /// Returns [`ChunkRow::needed`] sources, or the reason why there are not enough.
-    pub(super) async fn run(&self) -> Result<Vec<Source>, String> {
+    pub(super) async fn run(&self) -> Result<Vec<Source>, ReadError> {
         let padding = shards::padding_at(self.row, self.frames.start);
         let claims = Mutex::new(Claims {
             spares: shards::ranked(self.engine, self.session, self.row),
@@ -93,7 +93,7 @@ impl<'a> Gather<'a> {
         Ok(sources)
     }
 
-    async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source, String> {
+    async fn read_any(&self, claims: &Mutex<Claims<'a>>) -> Result<Source, ReadError> {
         let mut candidate = claims.lock().claim(self.row)?;
         loop {
             let interruption = match self.read(candidate, claims).await {
@@ -104,7 +104,7 @@ impl<'a> Gather<'a> {
                 Err(interruption) => interruption,
             };
             let mut claims = claims.lock();
-            claims.release(candidate, &interruption);
+            claims.release(candidate, interruption);
             candidate = claims.claim(self.row)?;
         }
     }
@@ -203,16 +203,12 @@ impl<'a> Gather<'a> {
 }
 
 impl<'a> Claims<'a> {
-    fn claim(&mut self, row: &ChunkRow) -> Result<Candidate<'a>, String> {
+    fn claim(&mut self, row: &ChunkRow) -> Result<Candidate<'a>, ReadError> {
         let is_free = |spare: &Candidate<'_>| !self.claimed.contains(&spare.shard);
         let Some(at) = self.spares.iter().position(is_free) else {
-            let shortage = match row.needed() {
-                1 => "no copy can be read".to_owned(),
-                needed => format!("fewer than {needed} shards can be read"),
-            };
-            return Err(match &self.last_failure {
-                Some(failure) => format!("{shortage} ({failure})"),
-                None => shortage,
+            return Err(ReadError::TooFewSources {
+                needed: row.needed(),
+                last_failure: self.last_failure.clone().map(Box::new),
             });
         };
         let candidate = self.spares.remove(at);
@@ -220,11 +216,11 @@ impl<'a> Claims<'a> {
         Ok(candidate)
     }
 
-    fn release(&mut self, candidate: Candidate<'a>, interruption: &Interruption) {
+    fn release(&mut self, candidate: Candidate<'a>, interruption: Interruption) {
         self.claimed.retain(|&shard| shard != candidate.shard);
         let vendor = candidate.copy.vendor;
         match interruption {
-            Interruption::Failed(fault) => self.last_failure = Some(format!("{vendor}: {fault}")),
+            Interruption::Failed(fault) => self.last_failure = Some(ReadError::CopyFailed { vendor, fault }),
             Interruption::Replaced => {
                 self.replaced.push(vendor);
                 let standing = candidate.standing.max(Standing::Slow);

@@ -54,7 +54,7 @@ pub enum Reason {
 /// Whether a request should be hedged on the link `other`, which would have `bytes` more to move.
 #[must_use]
 pub fn reason(pace: &Pace, other: &Load, bytes: u64) -> Option<Reason> {
-    let stall = HEDGE_DELAY_RANGE.1 + pace.round_trip * ROUND_TRIPS_TO_FIRST_BYTE;
+    let stall = HEDGE_DELAY_RANGE.max + pace.round_trip * ROUND_TRIPS_TO_FIRST_BYTE;
     if pace.stalled_for >= stall {
         return Some(Reason::Stalled);
     }
@@ -62,17 +62,17 @@ pub fn reason(pace: &Pace, other: &Load, bytes: u64) -> Option<Reason> {
     (pace.elapsed >= pace.allowed && is_sooner).then_some(Reason::Behind)
 }
 
-/// A token bucket for hedges. Each attempt to fetch a slice earns a fraction of a hedge, up to a limit.
+/// A token bucket for hedges. Each attempt to fetch a block earns a fraction of a hedge, up to a limit.
 #[derive(Debug)]
 pub struct HedgeBudget {
-    /// In tokens. One hedge costs [`HEDGE_BUDGET`]`.0` tokens.
+    /// In tokens. One hedge costs [`HEDGE_BUDGET`]`.reads_per_hedge` tokens.
     tokens: AtomicU32,
 }
 
 impl Default for HedgeBudget {
     fn default() -> Self {
         Self {
-            tokens: AtomicU32::new(HEDGE_BUDGET.0 * HEDGE_BUDGET.1),
+            tokens: AtomicU32::new(HEDGE_BUDGET.reads_per_hedge * HEDGE_BUDGET.burst),
         }
     }
 }
@@ -80,7 +80,7 @@ impl Default for HedgeBudget {
 impl HedgeBudget {
     /// Adds the token for one attempt.
     pub fn earn(&self) {
-        let max_tokens = HEDGE_BUDGET.0 * HEDGE_BUDGET.1;
+        let max_tokens = HEDGE_BUDGET.reads_per_hedge * HEDGE_BUDGET.burst;
         let more = |tokens: u32| (tokens < max_tokens).then_some(tokens + 1);
         // The update fails only if the bucket is full.
         let _ = self
@@ -90,7 +90,7 @@ impl HedgeBudget {
 
     /// Whether [`HedgeBudget::try_spend`] would allow a hedge now.
     pub fn can_spend(&self, reason: Reason) -> bool {
-        reason == Reason::Stalled || self.tokens.load(Ordering::Relaxed) >= HEDGE_BUDGET.0
+        reason == Reason::Stalled || self.tokens.load(Ordering::Relaxed) >= HEDGE_BUDGET.reads_per_hedge
     }
 
     /// Returns whether a hedge may be sent, and charges it to the budget unless the vendor has stalled.
@@ -101,7 +101,7 @@ impl HedgeBudget {
     /// As [`HedgeBudget::try_spend`], for a hedge that consists of several `requests`. It costs at most a full
     /// bucket, because it would otherwise never be allowed.
     pub fn try_spend_many(&self, reason: Reason, requests: u32) -> bool {
-        let cost = HEDGE_BUDGET.0 * requests.min(HEDGE_BUDGET.1);
+        let cost = HEDGE_BUDGET.reads_per_hedge * requests.min(HEDGE_BUDGET.burst);
         reason == Reason::Stalled
             || self
                 .tokens
@@ -158,10 +158,10 @@ mod tests {
     #[test]
     fn hedge_by_decoding_costs_one_hedge_per_shard_up_to_a_full_bucket() {
         let hedges = HedgeBudget::default();
-        assert!(hedges.try_spend_many(Reason::Behind, HEDGE_BUDGET.1 - 1));
+        assert!(hedges.try_spend_many(Reason::Behind, HEDGE_BUDGET.burst - 1));
         assert!(!hedges.try_spend_many(Reason::Behind, 2));
         assert!(hedges.try_spend(Reason::Behind));
-        assert!(HedgeBudget::default().try_spend_many(Reason::Behind, HEDGE_BUDGET.1 + 1));
+        assert!(HedgeBudget::default().try_spend_many(Reason::Behind, HEDGE_BUDGET.burst + 1));
     }
 
     #[test]
@@ -170,9 +170,9 @@ mod tests {
         let allowed: u32 = (0..100)
             .map(|_| u32::from(hedges.try_spend(Reason::Behind)))
             .sum();
-        assert_eq!(allowed, HEDGE_BUDGET.1, "the initial burst is limited");
+        assert_eq!(allowed, HEDGE_BUDGET.burst, "the initial burst is limited");
         assert!(hedges.try_spend(Reason::Stalled));
-        for _ in 1..HEDGE_BUDGET.0 {
+        for _ in 1..HEDGE_BUDGET.reads_per_hedge {
             hedges.earn();
             assert!(!hedges.try_spend(Reason::Behind));
         }
@@ -183,7 +183,7 @@ mod tests {
             .map(|_| u32::from(hedges.try_spend(Reason::Behind)))
             .sum();
         assert_eq!(
-            allowed, HEDGE_BUDGET.1,
+            allowed, HEDGE_BUDGET.burst,
             "tokens do not accumulate beyond the burst limit"
         );
     }

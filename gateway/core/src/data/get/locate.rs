@@ -2,12 +2,12 @@
 //! queried again if they turn out to be stale.
 
 use crate::cluster::session::Session;
-use crate::error::Error;
+use crate::error::{AbortReason, Error};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use ullage_model::namespace::lookup::{LocateSource, LocatedSpan};
 use ullage_model::namespace::rows::Content;
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::typed::query;
 
 /// A cursor over the spans of one version.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ impl Locator {
         match self.spans.front() {
             Some(span) if span.offset <= offset && offset < span.offset + span.bytes => Ok(span.clone()),
             Some(_) => Err(Error::UnexpectedResponse("a chunk location query")),
-            None => Err(Error::ReadAborted("the object's data has been deleted")),
+            None => Err(Error::ReadAborted(AbortReason::DataDeleted)),
         }
     }
 
@@ -94,16 +94,11 @@ impl Locator {
         let Some(source) = self.source.clone() else {
             return Ok(Vec::new());
         };
-        let reply = session
-            .query(Query::Locate {
-                source,
-                offset,
-                bytes,
-            })
-            .await?;
-        match reply.response {
-            QueryResponse::Located(spans) => Ok(spans),
-            _ => Err(Error::UnexpectedResponse("a chunk location query")),
-        }
+        let query = query::Locate {
+            source,
+            offset,
+            bytes,
+        };
+        session.read(query).await
     }
 }

@@ -37,7 +37,7 @@ use ullage_model::namespace::lookup::{
     ByteRange, LocateSource, LocatedObject, LocatedPart, LocatedSpan, ObjectLookup, PageSize,
 };
 use ullage_model::namespace::rows::{DeleteMarkerRow, VersionRow, Versioning};
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::typed::query;
 
 /// The number of chunk locations that are returned together with the version.
 const FIRST_PAGE_CHUNKS: u32 = 16;
@@ -72,12 +72,11 @@ impl<T> Lookup<T> {
         }
     }
 
-    fn from_response(response: QueryResponse, make: impl FnOnce(LocatedObject) -> T) -> Result<Self, Error> {
+    fn from_response(response: ObjectLookup, make: impl FnOnce(LocatedObject) -> T) -> Self {
         match response {
-            QueryResponse::Object(ObjectLookup::Nothing) => Ok(Self::NotFound),
-            QueryResponse::Object(ObjectLookup::DeleteMarker(row)) => Ok(Self::DeleteMarker(row)),
-            QueryResponse::Object(ObjectLookup::Object(response)) => Ok(Self::Found(make(*response))),
-            _ => Err(Error::UnexpectedResponse("an object lookup")),
+            ObjectLookup::Nothing => Self::NotFound,
+            ObjectLookup::DeleteMarker(row) => Self::DeleteMarker(row),
+            ObjectLookup::Object(response) => Self::Found(make(*response)),
         }
     }
 }
@@ -121,15 +120,15 @@ impl RegisteredRead {
         Ok(Self { session, reader })
     }
 
-    async fn look_up(&self, name: &ObjectName, range: ByteRange) -> Result<QueryResponse, Error> {
+    async fn look_up(&self, name: &ObjectName, range: ByteRange) -> Result<ObjectLookup, Error> {
         let range = Some((range, PageSize(FIRST_PAGE_CHUNKS)));
-        Ok(self.session.query(name.query(range)).await?.response)
+        self.session.read(name.query(range)).await
     }
 }
 
 impl ObjectName {
-    fn query(&self, range: Option<(ByteRange, PageSize)>) -> Query {
-        Query::Object {
+    fn query(&self, range: Option<(ByteRange, PageSize)>) -> query::Object {
+        query::Object {
             bucket: self.bucket,
             key: self.key.clone(),
             version: self.version,
@@ -152,13 +151,12 @@ pub async fn head(
     let session = engine.keeper.live_session().await?;
     // A page size of 0 omits the locations of the part's bytes.
     let range = part.map(|number| (ByteRange::Part(number), PageSize(0)));
-    Lookup::from_response(session.query(name.query(range)).await?.response, |response| {
-        FoundVersion {
-            name: versioning.visible_name(response.version.name()),
-            version: response.version,
-            part: response.part,
-        }
-    })
+    let response = session.read(name.query(range)).await?;
+    Ok(Lookup::from_response(response, |response| FoundVersion {
+        name: versioning.visible_name(response.version.name()),
+        version: response.version,
+        part: response.part,
+    }))
 }
 
 /// Looks up a version and the locations of its bytes in `range`. `versioning` is the bucket's versioning
@@ -173,7 +171,8 @@ pub async fn open(
     range: ByteRange,
 ) -> Result<Lookup<Object>, Error> {
     let registered_read = RegisteredRead::begin(engine).await?;
-    Lookup::from_response(registered_read.look_up(&name, range).await?, |response| {
+    let response = registered_read.look_up(&name, range).await?;
+    Ok(Lookup::from_response(response, |response| {
         // Pin the version, so that later lookups are not affected by new writes to the key.
         name.version = Some(response.version.name());
         Object {
@@ -186,7 +185,7 @@ pub async fn open(
             registered_read,
             spans: response.spans,
         }
-    })
+    }))
 }
 
 impl Object {

@@ -7,7 +7,7 @@
 use super::sealed::{join, read_sealed_chunk};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, ReadError, SalvageError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, CopyState, SalvageSource};
@@ -27,17 +27,17 @@ pub async fn read_offered_chunk(
     row: &ChunkRow,
     layouts: &[OfferedLayout],
 ) -> Result<Bytes, Error> {
-    let mut failure = String::new();
+    let mut failure = SalvageError::TooFewOffers;
     for layout in std::iter::repeat_n(layouts, ATTEMPTS).flatten() {
         match read_layout(engine, session, row, layout).await {
             Ok(sealed) if Digest::of(&sealed) == row.digest => return Ok(sealed),
-            Ok(_) => "they do not match its digest".clone_into(&mut failure),
+            Ok(_) => failure = SalvageError::Digest,
             Err(reason) => failure = reason,
         }
     }
     Err(Error::ChunkUnreadable {
         chunk: row.chunk,
-        reason: format!("it could not be recovered from quarantined copies: {failure}"),
+        reason: Box::new(ReadError::NotSalvaged(failure)),
     })
 }
 
@@ -47,12 +47,13 @@ async fn read_layout(
     session: &Session,
     row: &ChunkRow,
     layout: &OfferedLayout,
-) -> Result<Bytes, String> {
+) -> Result<Bytes, SalvageError> {
     let mut sources = layout.sources.clone();
     // Vendors are drawn instead of shards, so that a liar gains nothing by offering many.
     let (random, mut ranks) = (|| engine.context.random.number(), BTreeMap::new());
     sources.sort_by_cached_key(|(_, source)| (*ranks.entry(source.vendor).or_insert_with(random), random()));
-    let (mut shards, mut failure) = (BTreeMap::new(), String::new());
+    let mut shards = BTreeMap::new();
+    let mut failure = SalvageError::TooFewOffers;
     for (shard, source) in sources {
         if shards.contains_key(&shard) {
             continue;
@@ -64,7 +65,7 @@ async fn read_layout(
         let stored = match read_sealed_chunk(engine, session, &row_of(source, plaintext_bytes)).await {
             Ok(stored) => stored,
             Err(error) => {
-                failure = error.to_string();
+                failure = SalvageError::Read(error);
                 continue;
             }
         };
@@ -77,7 +78,7 @@ async fn read_layout(
                 .iter()
                 .map(|(shard, stored)| (*shard, &stored[..]))
                 .collect();
-            return join(engine, row, shape, &inputs).map_err(|error| error.to_string());
+            return join(engine, row, shape, &inputs).map_err(SalvageError::Erasure);
         }
     }
     Err(failure)

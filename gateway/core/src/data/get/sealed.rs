@@ -6,7 +6,7 @@
 use super::gather::{Gather, SourceCheck};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
-use crate::error::Error;
+use crate::error::{Error, ReadError};
 use crate::limits::READ_AHEAD_BYTES;
 use bytes::Bytes;
 use ullage_model::fat::rows::{ChunkRow, StripeShape};
@@ -15,7 +15,7 @@ use ullage_model::units::{frames, stored_bytes};
 use ullage_protocol::erasure::{self, ErasureError};
 
 /// The priority in the links' queues, which is behind the normal read-ahead of clients.
-const PRIORITY: u64 = READ_AHEAD_BYTES.0;
+const PRIORITY: u64 = READ_AHEAD_BYTES.normal;
 
 /// Returns the encrypted frames of the chunk, whether it is stored as copies or as shards. Copies that are
 /// proven to be damaged are reported. The caller reserves the memory: the chunk's stored size for a replicated
@@ -25,12 +25,14 @@ const PRIORITY: u64 = READ_AHEAD_BYTES.0;
 /// `ChunkUnreadable` if too few copies or shards can be read and verified, or `SessionLost` if the session has
 /// ended.
 pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRow) -> Result<Bytes, Error> {
-    let unreadable = |reason: String| {
+    let unreadable = |reason: ReadError| {
         if session.has_ended() {
             return Error::SessionLost;
         }
-        let chunk = row.chunk;
-        Error::ChunkUnreadable { chunk, reason }
+        Error::ChunkUnreadable {
+            chunk: row.chunk,
+            reason: Box::new(reason),
+        }
     };
     let vendors: Vec<VendorId> = row.copies.iter().map(|copy| copy.vendor).collect();
     engine.keeper.ensure_vendors_known(&vendors).await?;
@@ -49,13 +51,12 @@ pub async fn read_sealed_chunk(engine: &Engine, session: &Session, row: &ChunkRo
     let Some(shape) = row.shape() else {
         // The digest of a whole copy is the chunk's digest, so it has been checked.
         let copy = sources.pop().map(|source| Bytes::from_owner(source.stored));
-        return copy.ok_or_else(|| unreadable("no copy can be read".to_owned()));
+        return copy.ok_or_else(|| unreadable(ReadError::NoCopies));
     };
     let inputs: Vec<(u8, &[u8])> = sources.iter().map(|it| (it.shard, it.stored.as_ref())).collect();
-    let sealed = join(engine, row, shape, &inputs).map_err(|error| unreadable(error.to_string()))?;
+    let sealed = join(engine, row, shape, &inputs).map_err(|error| unreadable(error.into()))?;
     if Digest::of(&sealed) != row.digest {
-        let reason = "its shards match their digests, but the joined chunk does not match its digest";
-        return Err(unreadable(reason.to_owned()));
+        return Err(unreadable(ReadError::JoinedDigest));
     }
     Ok(sealed)
 }

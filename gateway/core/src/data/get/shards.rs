@@ -2,7 +2,7 @@
 //!
 //! Decoding one shard reads `k` others, so a read decodes only if the shard's own vendor is unavailable or
 //! far slower than they are. The path table remembers failures, so a long read does not wait for the same
-//! offline vendor again with every slice.
+//! offline vendor again with every block.
 
 use crate::cluster::flow::Load;
 use crate::cluster::paths::{AvoidReason, Direction};

@@ -1,24 +1,24 @@
-//! The bytes of an object as a stream, fetched in slices ahead of the client.
+//! The bytes of an object as a stream, fetched in blocks ahead of the client.
 //!
-//! The slice that the client needs next uses the memory that the read was admitted with; read-ahead borrows
+//! The block that the client needs next uses the memory that the read was admitted with; read-ahead borrows
 //! memory only while half of the budget stays free. When the session ends or the read's registration expires,
 //! the stream drops its read-ahead, registers again and locates the rest of the same version.
 
 use super::choose::Links;
 use super::decode::stripe_memory_bytes;
-use super::fetch::{self, ReadSlice, fetch};
+use super::fetch::{self, ReadBlock, fetch};
 use super::locate::Locator;
 use super::shards::{self, DataShard};
 use super::verify::{FrameDecryptor, FrameSpan};
-use super::window::{BufferGate, ReadWindow, SliceFuture, WindowRegistration};
+use super::window::{BlockFuture, BufferGate, ReadWindow, WindowRegistration};
 use super::{Lookup, Object, ObjectName, RegisteredRead};
 use crate::cluster::paths::Direction;
 use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
-use crate::error::Error;
+use crate::error::{AbortReason, Error};
 use crate::limits::{
-    PRESSURE_POLL_INTERVAL, READ_ADMISSION_TIMEOUT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
-    READ_REGISTRATION_TTL, SENT_COPIED_BYTES, SLICE_BYTES, SLICES_IN_FLIGHT,
+    BlockSizes, PRESSURE_POLL_INTERVAL, READ_ADMISSION_TIMEOUT, READ_AHEAD_BYTES, READ_AHEAD_CHUNKS,
+    READ_BLOCK_BYTES, READ_BLOCKS_IN_FLIGHT, READ_REGISTRATION_TTL, SENT_COPIED_BYTES,
 };
 use crate::memory::MemoryPermit;
 use bytes::Bytes;
@@ -40,11 +40,11 @@ use ullage_protocol::frames::BlobKey;
 
 /// The maximum number of sessions that one read may span.
 const SESSIONS_PER_READ: u32 = 3;
-/// How long a slice is polled only by its client before it gets its own task. This is well below the one
+/// How long a block is polled only by its client before it gets its own task. This is well below the one
 /// second after which a link counts as stalled.
 const INLINE_TIME: Duration = Duration::from_millis(200);
 
-/// How far a slice may extend.
+/// How far a block may extend.
 #[derive(Clone, Copy)]
 enum Reach {
     /// At most this many bytes of whole frames, within one run and one shard.
@@ -91,14 +91,14 @@ pub struct ObjectStream {
     locator: Locator,
     object_key: ReadKey,
     key: Option<Arc<BlobKey>>,
-    /// The offset up to which slices have been scheduled.
+    /// The offset up to which blocks have been scheduled.
     scheduled: u64,
     /// The offset up to which bytes have been delivered to the client.
     delivered: u64,
-    /// A copy of `delivered` that is shared with the slices in flight.
+    /// A copy of `delivered` that is shared with the blocks in flight.
     position: Arc<AtomicU64>,
     end: u64,
-    /// The slices that are fetched ahead of the client.
+    /// The blocks that are fetched ahead of the client.
     window: Arc<ReadWindow>,
     /// Set from when the read is first admitted until it ends, even while its window is evicted.
     registration: Option<WindowRegistration>,
@@ -199,9 +199,9 @@ impl ObjectStream {
         self.registered_read.reader.is_expired(now)
     }
 
-    /// Returns the next bytes of the head slice: all of them unless memory is scarce. Bytes that were
+    /// Returns the next bytes of the head block: all of them unless memory is scarce. Bytes that were
     /// delivered cannot be evicted even if the client never consumes them, so under memory pressure the
-    /// client gets small copied buffers, and the slice stays in the window where it can be evicted.
+    /// client gets small copied buffers, and the block stays in the window where it can be evicted.
     fn next_buffer(&self) -> Option<Bytes> {
         if self.engine.read_memory.is_scarce() {
             let next_buffer = self.window.split_head(SENT_COPIED_BYTES)?;
@@ -223,22 +223,20 @@ impl ObjectStream {
             bytes: self.end - self.delivered,
         };
         let response = self.registered_read.look_up(&self.name, range).await?;
-        match Lookup::from_response(response, |response| response)? {
+        match Lookup::from_response(response, |response| response) {
             Lookup::Found(response) if response.version.version == self.version => {
                 self.locator = Locator::new(&response.version.content, response.spans, self.end);
                 Ok(())
             }
-            _ => Err(Error::ReadAborted(
-                "the object was replaced or deleted after the read's registration had expired",
-            )),
+            _ => Err(Error::ReadAborted(AbortReason::RegistrationExpired)),
         }
     }
 
-    /// Starts slices until the window is full. The head slice uses the read's own memory, and further
-    /// slices start only if memory can be borrowed now. A client that stops reading keeps its read-ahead,
+    /// Starts blocks until the window is full. The head block uses the read's own memory, and further
+    /// blocks start only if memory can be borrowed now. A client that stops reading keeps its read-ahead,
     /// so borrowing leaves half of the memory for future reads.
     async fn schedule(&mut self) -> Result<(), Error> {
-        while self.scheduled < self.end && self.window.in_flight() < SLICES_IN_FLIGHT {
+        while self.scheduled < self.end && self.window.in_flight() < READ_BLOCKS_IN_FLIGHT {
             let span = self
                 .locator
                 .span_at(&self.registered_read.session, self.scheduled)
@@ -251,13 +249,13 @@ impl ObjectStream {
             }
             let remaining = self.end - self.scheduled;
             let links = match &span.place {
-                SpanLocation::Chunk { row, .. } if remaining > SLICE_BYTES.0 => {
+                SpanLocation::Chunk { row, .. } if remaining > READ_BLOCK_BYTES.short => {
                     Links::of(&self.engine.context.flows, row)
                 }
                 _ => Links::default(),
             };
             let usual = READ_AHEAD_BYTES
-                .0
+                .normal
                 .min(span.extent.chunk_bytes * READ_AHEAD_CHUNKS);
             if self.scheduled - self.delivered >= usual.max(links.read_ahead()) {
                 return Ok(());
@@ -281,7 +279,7 @@ impl ObjectStream {
                 // Reading ahead shard by shard would fetch the sources again for each missing shard.
                 return Ok(());
             } else {
-                let max_bytes = links.slice_bytes();
+                let max_bytes = links.block_bytes();
                 match self
                     .engine
                     .read_memory
@@ -291,12 +289,11 @@ impl ObjectStream {
                     None => return Ok(()),
                 }
             };
-            let slice = self.slice(span, reach)?;
-            self.scheduled += slice.bytes as u64;
+            let block = self.block(span, reach)?;
+            self.scheduled += block.bytes as u64;
             let engine = Arc::clone(&self.engine);
             let session = Arc::clone(&self.registered_read.session);
-            let mut fetching: SliceFuture =
-                Box::pin(fetch(engine, session, slice, Arc::clone(&memory), stripe_memory));
+            let mut fetching = fetch(engine, session, block, Arc::clone(&memory), stripe_memory);
             if !is_head || self.scheduled < self.end {
                 fetching = in_background(fetching);
             }
@@ -342,7 +339,7 @@ impl ObjectStream {
             .map_or(u64::MAX, |shard| shard.frames().end * FRAME_BYTES - start)
     }
 
-    /// Returns memory for the head slice, and the slice's maximum size. The slice is short, to reduce
+    /// Returns memory for the head block, and the block's maximum size. The block is short, to reduce
     /// the time to first byte, unless one request can fetch all `remaining` bytes and the links are not known
     /// to be slow.
     async fn head_memory(
@@ -352,7 +349,7 @@ impl ObjectStream {
         links: Links,
     ) -> Result<(Arc<MemoryPermit>, u64), Error> {
         let own = self.own_memory().await?;
-        let (short, long) = SLICE_BYTES;
+        let BlockSizes { short, long } = READ_BLOCK_BYTES;
         if (short + 1..=long.min(in_shard)).contains(&remaining)
             && !links.are_slow()
             && let Some(borrowed) = self.engine.read_memory.try_borrow(remaining)
@@ -369,7 +366,7 @@ impl ObjectStream {
         if let Some(own) = self.window.own() {
             return Ok(own);
         }
-        let needed = SLICE_BYTES.0.min(self.end - self.delivered);
+        let needed = READ_BLOCK_BYTES.short.min(self.end - self.delivered);
         let context = &self.engine.context;
         let began = context.clock.monotonic();
         let own = loop {
@@ -382,9 +379,7 @@ impl ObjectStream {
                             && context.flows.has_backlog(Direction::Read)) =>
                 {
                     if waited >= READ_REGISTRATION_TTL {
-                        return Err(Error::ReadAborted(
-                            "timed out waiting for the gateway's read memory",
-                        ));
+                        return Err(Error::ReadAborted(AbortReason::MemoryTimeout));
                     }
                     tokio::time::sleep(PRESSURE_POLL_INTERVAL).await;
                 }
@@ -418,10 +413,10 @@ impl ObjectStream {
         }
     }
 
-    /// Returns the slice of `span` that starts at the scheduled offset. It ends with the span, the
+    /// Returns the block of `span` that starts at the scheduled offset. It ends with the span, the
     /// requested range, or its `reach`, whichever comes first. Ending at runs ([`fetch::run_index`]) makes all
     /// reads of the chunk request the same ranges.
-    fn slice(&mut self, span: LocatedSpan, reach: Reach) -> Result<ReadSlice, Error> {
+    fn block(&mut self, span: LocatedSpan, reach: Reach) -> Result<ReadBlock, Error> {
         let in_shard = self.bytes_left_in_shard(&span);
         let key = self.key_of(&span.extent)?;
         let SpanLocation::Chunk { index, offset, row } = span.place else {
@@ -439,7 +434,7 @@ impl ObjectStream {
             .min(self.end)
             .saturating_sub(self.scheduled);
         let first = start / FRAME_BYTES;
-        let run_end = (fetch::run_index(first) + 1) * SLICE_BYTES.1;
+        let run_end = (fetch::run_index(first) + 1) * READ_BLOCK_BYTES.long;
         let window_end = match reach {
             Reach::Bytes(max_bytes) => (first * FRAME_BYTES)
                 .saturating_add(max_bytes)
@@ -461,7 +456,7 @@ impl ObjectStream {
             return Err(invalid);
         }
         let source = self.locator.source().cloned().ok_or(invalid)?;
-        Ok(ReadSlice {
+        Ok(ReadBlock {
             key,
             span: frame_span,
             row,
@@ -503,7 +498,8 @@ impl ObjectStream {
             .and_then(|()| decryptor.finish())
             .map_err(|error| Error::Unreadable {
                 blob: extent.blob,
-                reason: error.to_string(),
+                is_offline: false,
+                reason: Box::new(error.into()),
             })?;
         self.engine.context.metrics.read_bytes.inc_by(stop - start);
         // Both are at most the length of `plain`.
@@ -528,12 +524,12 @@ impl ObjectStream {
     }
 }
 
-/// Moves a slice to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
-/// while the client requests bytes, and a slice that made no progress in between would occupy its vendor's
+/// Moves a block to its own task if it is not complete after [`INLINE_TIME`]. The window is polled only
+/// while the client requests bytes, and a block that made no progress in between would occupy its vendor's
 /// link and make it look stalled to all other reads. Starting the task at once would decrypt bytes so early
 /// that they leave the processor's cache before they are sent, which costs a tenth of the throughput on a
 /// fast network.
-fn in_background(fetching: SliceFuture) -> SliceFuture {
+fn in_background(fetching: BlockFuture) -> BlockFuture {
     let inline = Arc::new(Mutex::new(Some(fetching)));
     let handover = Arc::downgrade(&inline);
     let continuing = async move {
@@ -551,7 +547,7 @@ fn in_background(fetching: SliceFuture) -> SliceFuture {
         task.poll_unpin(cx).map(|joined| match joined {
             Ok(Some(fetched)) => fetched,
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            Ok(None) | Err(_) => Err(Error::ReadAborted("the gateway is shutting down")),
+            Ok(None) | Err(_) => Err(Error::ReadAborted(AbortReason::ShuttingDown)),
         })
     }))
 }

@@ -1,12 +1,13 @@
 //! One read request to one copy: its progress, its timeouts, and how its outcome is recorded for the vendor.
 
 use super::hedge::Pace;
-use super::verify::{FrameDecryptor, VerifyError};
+use super::verify::FrameDecryptor;
 use crate::cluster::agent_client::StoredStream;
 use crate::cluster::flow::{Load, Permit};
 use crate::cluster::paths::{self, Direction, Fault, PathTable};
 use crate::cluster::session::Session;
 use crate::data::engine::Engine;
+use crate::error::{ReadFault, VerifyError};
 use crate::limits::{READ_STARVATION_TIMEOUT, TRANSFER_STALL_TIMEOUT};
 use futures::{StreamExt as _, TryFutureExt as _};
 use std::ops::Range;
@@ -68,7 +69,7 @@ pub(super) struct ReadTransfer<'a, S = FrameDecryptor<'a>> {
     expected: Duration,
     /// When the last frame was completed, or when the request began.
     last_frame: Duration,
-    /// Plaintext bytes that it has added to the slice.
+    /// Plaintext bytes that it has added to the block.
     contributed: u64,
 }
 
@@ -219,7 +220,7 @@ fn time_in_flight(load: &Load) -> Duration {
 pub(super) fn has_stalled(paths: &PathTable, vendor: VendorId, load: &Load, waited: Duration) -> bool {
     let stalled = load.stalled_for.min(waited);
     // The first comparison avoids the path table lookup for healthy reads.
-    stalled >= TRANSFER_STALL_TIMEOUT.1
+    stalled >= TRANSFER_STALL_TIMEOUT.min
         && stalled >= paths.stall_timeout(vendor, Direction::Read) + 4 * load.round_trip
 }
 
@@ -254,21 +255,4 @@ pub(super) fn record_read_failure(
     if let Some(lost) = lost {
         session.report_damaged(copy.vendor, DamagedCopy { copy: copy_id, lost });
     }
-}
-
-/// Why a copy could not be read.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum ReadFault {
-    /// The vendor rejected the request, or the link failed.
-    #[error(transparent)]
-    Refused(#[from] ChunkRejection),
-    /// The vendor sent bytes that failed verification.
-    #[error(transparent)]
-    InvalidData(#[from] VerifyError),
-    /// The vendor sent nothing, or less than the minimum rate, for too long.
-    #[error("the vendor stopped sending")]
-    Unresponsive,
-    /// The gateway has no access token for the vendor.
-    #[error("the vendor is no longer a member of this cluster")]
-    UnknownVendor,
 }

@@ -1,10 +1,11 @@
 //! Decrypts stored bytes. Every frame is authenticated before any of its bytes are delivered. This module is
 //! pure.
 
+use crate::error::VerifyError;
 use ullage_model::limits::FRAME_BYTES;
 use ullage_model::units::frames;
 use ullage_protocol::frames::frame_position;
-use ullage_protocol::frames::{BlobKey, CryptError, FRAME, STORED_FRAME, TAG};
+use ullage_protocol::frames::{BlobKey, FRAME, STORED_FRAME, TAG};
 
 /// A range of frames in one chunk, and that chunk's position in its blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,25 +50,6 @@ impl FrameSpan {
         let rest = self.chunk_plaintext_bytes - (self.first + frame) * FRAME_BYTES;
         usize::try_from(rest.min(FRAME_BYTES)).unwrap_or(FRAME)
     }
-}
-
-/// Why stored bytes could not be decrypted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum VerifyError {
-    /// A frame failed authentication.
-    #[error(transparent)]
-    Frame(#[from] CryptError),
-    /// Fewer bytes arrived than the frames require.
-    #[error("{missing} frames are missing")]
-    TooShort {
-        /// The number of incomplete frames.
-        missing: u64,
-    },
-    #[error("received more bytes than were requested")]
-    TooLong,
-    /// A whole copy or shard differs from the digest that was recorded when it was written.
-    #[error("the copy does not match its digest")]
-    Digest,
 }
 
 /// Decrypts the frames of a span as their stored bytes arrive, in buffers of any size.

@@ -9,8 +9,8 @@
 //! aborted only if that wait reaches `READ_REGISTRATION_TTL`.
 //!
 //! A window is evicted only between the client's requests for bytes, never while the client is waiting for a
-//! slice. Bytes that have already been delivered cannot be evicted, so while less than a quarter of the
-//! budget is free, the stream delivers small copied buffers one at a time ([`BufferGate`]), and the slice
+//! block. Bytes that have already been delivered cannot be evicted, so while less than a quarter of the
+//! budget is free, the stream delivers small copied buffers one at a time ([`BufferGate`]), and the block
 //! stays in the window.
 //!
 //! This module does not decide which bytes to fetch; `stream.rs` does.
@@ -28,23 +28,23 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-/// A slice that is being fetched.
-pub type SliceFuture = BoxFuture<'static, Result<Bytes, Error>>;
+/// A block that is being fetched.
+pub type BlockFuture = BoxFuture<'static, Result<Bytes, Error>>;
 
 /// The bytes that one read has fetched or is fetching, and the memory reserved for them.
 ///
 /// The client is either waiting for bytes ([`ReadWindow::mark_active`]) or has received some and not
 /// requested more ([`ReadWindow::mark_idle`]). Another task may evict the bytes only in the second state, in
-/// which no task is waiting for the slices in flight.
+/// which no task is waiting for the blocks in flight.
 #[derive(Default)]
 pub struct ReadWindow(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    in_flight: FuturesOrdered<SliceFuture>,
-    /// The undelivered part of the head slice.
+    in_flight: FuturesOrdered<BlockFuture>,
+    /// The undelivered part of the head block.
     head: Bytes,
-    /// The memory that the read was admitted with, which is used for the head slice.
+    /// The memory that the read was admitted with, which is used for the head block.
     own: Option<Arc<MemoryPermit>>,
     /// All memory reserved for this read.
     reserved: Vec<Weak<MemoryPermit>>,
@@ -91,10 +91,10 @@ impl ReadWindow {
         self.state().in_flight.len()
     }
 
-    /// Adds a slice and its `memory`, which is `None` if the bytes need no permit.
-    pub fn push(&self, slice: SliceFuture, memory: Option<&Arc<MemoryPermit>>) {
+    /// Adds a block and its `memory`, which is `None` if the bytes need no permit.
+    pub fn push(&self, block: BlockFuture, memory: Option<&Arc<MemoryPermit>>) {
         let mut state = self.state();
-        state.in_flight.push_back(slice);
+        state.in_flight.push_back(block);
         if let Some(memory) = memory {
             state.reserved.retain(|permit| permit.strong_count() > 0);
             state.reserved.push(Arc::downgrade(memory));
@@ -113,24 +113,24 @@ impl ReadWindow {
         state.own = Some(own);
     }
 
-    /// Polls for the next slice. Returns `None` if none is in flight.
+    /// Polls for the next block. Returns `None` if none is in flight.
     pub fn poll_next(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Error>>> {
         Pin::new(&mut self.state().in_flight).poll_next(cx)
     }
 
-    /// Makes `bytes` the head slice.
+    /// Makes `bytes` the head block.
     pub fn set_head(&self, bytes: Bytes) {
         self.state().head = bytes;
     }
 
-    /// Removes and returns up to `max_bytes` from the start of the head slice.
+    /// Removes and returns up to `max_bytes` from the start of the head block.
     pub fn split_head(&self, max_bytes: usize) -> Option<Bytes> {
         let mut state = self.state();
         let max_bytes = max_bytes.min(state.head.len());
         (max_bytes > 0).then(|| {
             let buffer = state.head.split_to(max_bytes);
             if state.head.is_empty() {
-                // An empty `Bytes` would still hold the slice's memory.
+                // An empty `Bytes` would still hold the block's memory.
                 state.head = Bytes::new();
             }
             buffer
@@ -150,7 +150,7 @@ impl ReadWindow {
         let reserved = std::mem::take(&mut state.reserved);
         let bytes = |of: &[Weak<MemoryPermit>]| -> u64 {
             let mut live: Vec<_> = of.iter().filter_map(Weak::upgrade).collect();
-            // Several slices share the read's own memory, so count each permit once.
+            // Several blocks share the read's own memory, so count each permit once.
             live.sort_by_key(|live| Arc::as_ptr(live).addr());
             live.dedup_by(|a, b| Arc::ptr_eq(a, b));
             live.iter().map(|live| live.bytes()).sum()
@@ -317,8 +317,8 @@ mod tests {
     fn window_with_memory(budget: &Budget, bytes: u64) -> Arc<ReadWindow> {
         let window = Arc::new(ReadWindow::default());
         let own = Arc::new(budget.try_reserve(bytes).unwrap());
-        let slice = std::future::ready(Ok(Bytes::new())).boxed();
-        window.push(slice, Some(&own));
+        let block = std::future::ready(Ok(Bytes::new())).boxed();
+        window.push(block, Some(&own));
         window.set_own(own);
         window
     }
