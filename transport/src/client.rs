@@ -3,8 +3,8 @@
 mod body;
 mod channel_binding;
 mod links;
+mod peeked_stream;
 mod pool;
-mod primed;
 #[cfg(test)]
 mod tests;
 mod watch;

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::bail;
 use futures::{StreamExt as _, TryStreamExt as _};
-use ullage_gateway::cluster::metad_client::MetadClient as _;
-use ullage_gateway::cluster::network::NetworkMetad;
-use ullage_gateway::environment::SystemRandomness;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::cluster::metad_client::MetadClient as _;
+use ullage_gateway_core::cluster::network::NetworkMetad;
+use ullage_gateway_core::environment::SystemRandomness;
+use ullage_gateway_core::kek::Kek;
 use ullage_integration::cluster::Cluster;
 use ullage_integration::http1::Body;
 use ullage_integration::latencies::Latencies;

@@ -7,7 +7,7 @@ use super::prune::Retention;
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::fmt;
-use ullage_metad::backup::{FILE_EXTENSION, Header, Segment};
+use ullage_metad::backup::{FILE_EXTENSION, Header, LogSegment};
 use ullage_s3_protocol::time::UnixMs;
 
 pub const LOG_DIRECTORY: &str = "ullage-log/";
@@ -61,7 +61,7 @@ impl ChainFile {
         })
     }
 
-    pub fn segment(segment: &Segment) -> anyhow::Result<Self> {
+    pub fn segment(segment: &LogSegment) -> anyhow::Result<Self> {
         let header = &segment.header;
         Ok(Self {
             timeline: Timeline::of(&header.state)?,

@@ -10,7 +10,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::runtime::Handle;
-use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, Segment};
+use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 use ullage_s3_client::signing::system_time;
@@ -166,9 +166,9 @@ impl Files {
         Ok(chain)
     }
 
-    pub fn segment(&self, file: ChainFile) -> Result<Segment, BackupError> {
+    pub fn segment(&self, file: ChainFile) -> Result<LogSegment, BackupError> {
         let mut input = decrypt(self.place.read(&file.to_string())?, self.key.as_ref())?;
-        let segment = Segment::decode(&read_up_to(&mut input, SEGMENT_BYTES_MAX)?)?;
+        let segment = LogSegment::decode(&read_up_to(&mut input, SEGMENT_BYTES_MAX)?)?;
         check_name(file, ChainFile::segment(&segment))?;
         Ok(segment)
     }

@@ -4,7 +4,7 @@ use super::{generate_secret, write_private};
 use crate::BadConfiguration;
 use crate::admin::{CREDENTIALS_FILE, Credentials};
 use std::path::Path;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::kek::Kek;
 use ullage_transport::secret_file;
 
 pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> {

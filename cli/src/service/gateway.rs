@@ -10,9 +10,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 use toml::Value;
-use ullage_gateway::cluster::agent_client::AgentClient;
 use ullage_gateway::config::GatewayConfig;
-use ullage_gateway::error::Error;
+use ullage_gateway_core::cluster::agent_client::AgentClient;
+use ullage_gateway_core::error::Error;
 use ullage_settings::Flags;
 
 /// Options of `ullage gateway`.

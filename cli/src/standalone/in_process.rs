@@ -5,7 +5,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
-use ullage_gateway::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
+use ullage_gateway_core::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use ullage_metad::node::Metad;
 use ullage_model::command::Command;
 use ullage_model::fat::query::{CompareReply, CompareRequest};

@@ -15,8 +15,8 @@ use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use ullage_gateway::api::admin as gateway_admin;
-use ullage_gateway::cluster::network::VENDOR_PORT_ROUTES;
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::cluster::network::VENDOR_PORT_ROUTES;
+use ullage_gateway_core::kek::Kek;
 use ullage_integration::clients::repository;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::credentials::Credentials as Keys;

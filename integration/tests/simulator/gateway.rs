@@ -20,15 +20,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use ullage_gateway::cluster::instance::Instance;
-use ullage_gateway::cluster::metad_client::MetadClient;
-use ullage_gateway::config::GatewayConfig;
-use ullage_gateway::data::settings::{Bucket, bucket_ref};
-use ullage_gateway::data::store::{Store, StoreParts};
-use ullage_gateway::error::Error;
-use ullage_gateway::kek::Kek;
-use ullage_gateway::metrics::Metrics;
 use ullage_gateway::{ClusterConnections, Environment, connect};
+use ullage_gateway_core::cluster::instance::Instance;
+use ullage_gateway_core::cluster::metad_client::MetadClient;
+use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
+use ullage_gateway_core::data::store::{Store, StoreParts};
+use ullage_gateway_core::error::Error;
+use ullage_gateway_core::kek::Kek;
+use ullage_gateway_core::metrics::Metrics;
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::limits::INLINE_BYTES_MAX;
@@ -121,18 +120,15 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
     tokio::spawn(connected.run_background(CancellationToken::new()));
     let parts = StoreParts {
         name: Host::Gateway(host.number).to_string(),
-        metad: Arc::<ullage_gateway::cluster::network::NetworkMetad>::clone(&connected.metad)
+        metad: Arc::<ullage_gateway_core::cluster::network::NetworkMetad>::clone(&connected.metad)
             as Arc<dyn MetadClient>,
         agents: Arc::new(connected.agents.clone()),
         clock: Arc::clone(&environment.clock),
         random: Arc::clone(&environment.random),
         kek: Kek::new(&[7; 32]),
         metrics: Metrics::register(&environment.registry)?,
-        config: GatewayConfig {
-            inline_bytes: if host.plan.inline { INLINE_BYTES_MAX } else { 0 },
-            upload_memory: UPLOAD_MEMORY,
-            ..GatewayConfig::default()
-        },
+        inline_bytes: if host.plan.inline { INLINE_BYTES_MAX } else { 0 },
+        upload_memory: UPLOAD_MEMORY,
     };
     let store = loop {
         match Store::start(parts.clone()).await {

@@ -54,7 +54,7 @@ impl ullage_vendor_agent::MonotonicClock for HostClock {
     }
 }
 
-impl ullage_gateway::environment::Clock for HostClock {
+impl ullage_gateway_core::environment::Clock for HostClock {
     fn monotonic(&self) -> Duration {
         self.elapsed()
     }
@@ -89,7 +89,7 @@ impl SeededRandomness {
     }
 }
 
-impl ullage_gateway::environment::Randomness for SeededRandomness {
+impl ullage_gateway_core::environment::Randomness for SeededRandomness {
     fn fill(&self, bytes: &mut [u8]) {
         self.0.lock().fill_bytes(bytes);
     }

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use ullage_integration::cluster::Cluster;
 use ullage_integration::standalone::{Options, Standalone};
 
-use crate::first_hour::{admin, check, command};
+use crate::beginner_mistakes::{admin, check, command};
 
 const METAD: &str =
     "data = 'data'\npeers = ['127.0.0.1:9310']\nadvertise = '127.0.0.1:9310'\ncluster_secret_file = 'secret'";

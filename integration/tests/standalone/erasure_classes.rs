@@ -9,7 +9,7 @@ use ullage_integration::s3::Request;
 use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
 
-use crate::first_hour::{admin, check, command};
+use crate::beginner_mistakes::{admin, check, command};
 
 const MIB: u64 = 1 << 20;
 

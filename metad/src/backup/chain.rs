@@ -1,6 +1,6 @@
 //! The input of a restore. The command line finds, downloads and decrypts the files, so this crate needs no S3 client.
 
-use super::{BackupError, Header, Reader, Segment};
+use super::{BackupError, Header, LogSegment, Reader};
 use std::fmt;
 use std::io::{BufReader, Read};
 
@@ -21,7 +21,7 @@ pub struct Chain {
     /// The header of the chain's last file. The cluster's CA may have changed since the full backup.
     pub last_header: Header,
     /// The segments with their names, in order. They may overlap each other and the full backup.
-    pub segments: Box<dyn Iterator<Item = Result<(String, Segment), String>>>,
+    pub segments: Box<dyn Iterator<Item = Result<(String, LogSegment), String>>>,
 }
 
 impl Chain {

@@ -8,14 +8,14 @@
 
 mod chain;
 mod format;
+mod log_segment;
 mod read;
-mod segment;
 mod write;
 
 pub use chain::{BackupSource, Chain};
 pub use format::{BackupPosition, FILE_EXTENSION, Header, HistoryMark};
+pub use log_segment::{LogSegment, LogSegmentHeader};
 pub use read::{Reader, StreamVerifier, Summary, TAIL_BYTES};
-pub use segment::{Segment, SegmentHeader};
 pub use write::write;
 
 /// The log target for the progress of backups and restores, which is shown by default.

@@ -55,7 +55,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
         (interval, interval)
     };
     let next_round = Instant::now() + interval;
-    let impaired = offload(metad, leadership, |metad, leadership| {
+    let impaired = run_blocking(metad, leadership, |metad, leadership| {
         let state = metad.stale();
         classes::impaired(
             leadership,
@@ -65,7 +65,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     let impaired = impaired.await?.into_iter().map(|(class, _)| class);
     let wanted: Arc<[String]> = impaired.filter(|class| class != DEFAULT_CLASS).collect();
     let mut is_scanning = step_scans(metad, leadership, &wanted).await?;
-    let report = offload(metad, leadership, |metad, leadership| {
+    let report = run_blocking(metad, leadership, |metad, leadership| {
         let state = metad.stale();
         let rows = Throttled::new(state.snapshot(), metad.scan_pause_budget());
         if !is_warm(metad, leadership, &rows)? {
@@ -94,13 +94,13 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     Ok(())
 }
 
-async fn offload<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     metad: &Arc<Metad>,
     leadership: &Arc<Leadership>,
     work: impl FnOnce(&Metad, &Leadership) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, Error> {
     let (node, leadership) = (Arc::clone(metad), Arc::clone(leadership));
-    Ok(metad.offload(move || work(&node, &leadership)).await??)
+    Ok(metad.run_blocking(move || work(&node, &leadership)).await??)
 }
 
 /// Returns whether another step is due. Each scan works on a copy, so that a status request never waits for a
@@ -111,7 +111,7 @@ async fn step_scans(
     wanted: &Arc<[String]>,
 ) -> Result<bool, Error> {
     let wanted = Arc::clone(wanted);
-    let step = offload(metad, leadership, move |metad, leadership| {
+    let step = run_blocking(metad, leadership, move |metad, leadership| {
         let (state, health) = (metad.stale(), &leadership.health);
         let rows = state.snapshot();
         let mut unreadable = health.unreadable.lock().clone();

@@ -67,6 +67,6 @@ impl Metad {
             let _previous = leadership.roster.lock().replace(Arc::new(roster));
             Ok(())
         };
-        self.offload(refresh).await?
+        self.run_blocking(refresh).await?
     }
 }

@@ -8,7 +8,7 @@ use super::digest::{self, Digest};
 use super::log_store::PurgeMark;
 use super::machine::{Machine as _, ModelMachine};
 use super::types::{decode, decode_entry};
-use crate::backup::{Chain, Header, Segment, Summary};
+use crate::backup::{Chain, Header, LogSegment, Summary};
 use crate::error::Error;
 use crate::store::{Budget, LogDatabase, Seed, StateDatabase, StateWrite};
 use bytes::Bytes;
@@ -79,7 +79,7 @@ pub(super) fn replay(
 }
 
 /// Applies the entries of `segment` that follow `state`, and updates `state`.
-fn advance(rows: &StateDatabase, state: &mut Header, segment: &Segment) -> Result<(), String> {
+fn advance(rows: &StateDatabase, state: &mut Header, segment: &LogSegment) -> Result<(), String> {
     let overlap = state.log_index.checked_sub(segment.header.after);
     let overlap = overlap.ok_or_else(|| format!("log entry {} is missing", state.log_index + 1))?;
     let entries = usize::try_from(overlap)
@@ -138,7 +138,7 @@ pub(super) fn write(rows: &StateDatabase, changes: Vec<Change>) -> Result<(), Er
     })
 }
 
-/// Returns the first entries of `range`, which must be applied already, as [`Segment::entries`]. Returns none if the first
+/// Returns the first entries of `range`, which must be applied already, as [`LogSegment::entries`]. Returns none if the first
 /// one is purged.
 pub(super) fn read(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, Error> {
     let corrupt = |error: std::io::Error| Error::Corrupt {
@@ -171,8 +171,8 @@ pub(super) fn read(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, E
 
 #[cfg(test)]
 mod tests {
-    use super::{Budget, Bytes, Header, Seed, Segment, advance, digest};
-    use crate::backup::SegmentHeader;
+    use super::{Budget, Bytes, Header, LogSegment, Seed, advance, digest};
+    use crate::backup::LogSegmentHeader;
 
     #[test]
     fn replay_skips_overlap_and_rejects_a_gap_or_another_digest() {
@@ -183,13 +183,13 @@ mod tests {
             changes: hex::encode(digest),
             ..Header::default()
         };
-        let segment = Segment {
-            header: SegmentHeader {
+        let segment = LogSegment {
+            header: LogSegmentHeader {
                 state: state(6, digest::extend(&[1; 32], 6, &[])),
                 after: 4,
                 time_ms: 0,
                 cluster_time_ms: 0,
-                ..SegmentHeader::default()
+                ..LogSegmentHeader::default()
             },
             entries: vec![Bytes::new(); 2],
         };

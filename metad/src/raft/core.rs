@@ -14,7 +14,7 @@ use super::state_machine::StateMachine;
 use super::types::{LogId, StoredMembership, TypeConfig};
 use super::wire::{PeerError, PeerInfo};
 use crate::error::Error;
-use crate::store::{DataDirectory, States, offload};
+use crate::store::{DataDirectory, States, run_blocking};
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::metrics::RaftServerMetrics;
@@ -130,7 +130,7 @@ impl Core {
     /// Durably records that this node belongs to `cluster`.
     pub(super) async fn adopt(&self, cluster: u128) -> Result<(), Error> {
         let data = Arc::clone(&self.data);
-        offload(self.states.blocks(), move || data.adopt(cluster)).await??;
+        run_blocking(self.states.blocks(), move || data.adopt(cluster)).await??;
         self.me.set_cluster(cluster);
         Ok(())
     }

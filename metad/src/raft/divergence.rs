@@ -16,7 +16,7 @@ use super::state_machine::{APPLIED_ROW, Position};
 use super::types::{HEADER_BYTES, LogId, TypeConfig, Vote, decode, decode_header, log_id};
 use super::wire::{COMMITTED, Committed, CommittedRequest};
 use crate::error::Error;
-use crate::store::{LogDatabase, offload};
+use crate::store::{LogDatabase, run_blocking};
 use openraft::{RaftState, ServerState};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
@@ -98,6 +98,7 @@ impl Link {
         let evidence = RollbackRow {
             witness: format!("metadata node {}", target.address),
             index: entry.index,
+            replaced_cluster: None,
         };
         if self.divergence.members().insert(node, evidence).is_none() {
             tracing::error!(
@@ -186,7 +187,7 @@ impl Core {
         let log = local.and_then(|(_, log)| log.upgrade());
         let log = log.ok_or_else(|| stopped("the log is closed"))?;
         let read = move || log.entries(entry.index..entry.index + 1, usize::MAX);
-        let stored = offload(self.states.blocks(), read).await?;
+        let stored = run_blocking(self.states.blocks(), read).await?;
         let Some((index, stored)) = stored.inspect_err(|error| self.health.record_error(error))?.pop() else {
             return Ok(None);
         };

@@ -11,7 +11,7 @@ use super::types::{TypeConfig, Vote};
 use super::wire::{
     Addressed, AppendBytes, HEARTBEAT, PRE_VOTE, PeerError, PeerResponse, TRANSFER, VOTE, encode_append,
 };
-use crate::store::{SnapshotDirectory, offload};
+use crate::store::{SnapshotDirectory, run_blocking};
 use futures::{Stream, StreamExt};
 use openraft::alias::SnapshotOf;
 use openraft::base::{BoxFuture, BoxStream};
@@ -277,7 +277,7 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             closed = cancel => Err(closed.into()),
         };
         // The last handle of a replaced snapshot deletes its files, which can take seconds.
-        offload(directory.blocks(), move || drop(directory))
+        run_blocking(directory.blocks(), move || drop(directory))
             .await
             .map_err(unreachable)?;
         result

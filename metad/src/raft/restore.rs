@@ -27,7 +27,7 @@ use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, lo
 use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET};
 use crate::clock::wall_ms;
 use crate::error::Error;
-use crate::store::{Budget, RECOVERED, Seed, StateSnapshot, States, offload};
+use crate::store::{Budget, RECOVERED, Seed, StateSnapshot, States, run_blocking};
 use openraft::Membership;
 use openraft::alias::SnapshotOf;
 use openraft::impls::BasicNode;
@@ -167,7 +167,7 @@ pub(super) async fn prepare(
         return Ok(RestorePreparation::default());
     }
     let (path, states, budget) = (from.path(), Arc::clone(states), budget.clone());
-    let restored = offload(true, move || load_backup(&from, recovery_file, &states, &budget)).await??;
+    let restored = run_blocking(true, move || load_backup(&from, recovery_file, &states, &budget)).await??;
     let missing = restored.is_none().then_some(path);
     if let Some(path) = &missing {
         if peers.is_none() {
@@ -271,7 +271,7 @@ impl Core {
             (MEMBERSHIP_ROW, encode(&membership).map_err(stopped)?),
         ];
         let states = Arc::clone(&self.states);
-        let snapshot = offload(states.blocks(), move || states.seed_into_snapshot(seed, rows)).await??;
+        let snapshot = run_blocking(states.blocks(), move || states.seed_into_snapshot(seed, rows)).await??;
         let meta = SnapshotMeta {
             last_log_id: Some(last),
             last_membership: membership,
@@ -281,7 +281,7 @@ impl Core {
         let installed = self.raft.install_full_snapshot(vote, snapshot).await;
         installed.map_err(stopped)?;
         match alone {
-            Some(recovered) => offload(true, move || remove(&recovered)).await?,
+            Some(recovered) => run_blocking(true, move || remove(&recovered)).await?,
             None => Ok(()),
         }
     }

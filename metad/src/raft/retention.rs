@@ -18,7 +18,7 @@ use super::state_machine::StateMachine;
 use super::types::TypeConfig;
 use crate::error::Error;
 use crate::space::query_file_system;
-use crate::store::{States, offload};
+use crate::store::{States, run_blocking};
 use openraft::async_runtime::WatchReceiver;
 use openraft::storage::{RaftLogStorage, RaftStateMachine};
 use openraft::{Raft, RaftMetrics};
@@ -147,7 +147,7 @@ impl LogTrimmer {
     async fn snapshot_bytes(&self) -> Result<u64, Error> {
         let states = Arc::clone(&self.states);
         let list = move || states.snapshot().map(|snapshot| snapshot.files()).transpose();
-        let files = offload(self.states.blocks(), list).await??;
+        let files = run_blocking(self.states.blocks(), list).await??;
         Ok(files.iter().flatten().map(|(_, bytes)| bytes).sum())
     }
 
@@ -166,7 +166,7 @@ impl LogTrimmer {
 
     async fn flush_tombstones(&self) -> Result<bool, Error> {
         let state = self.states.current();
-        offload(self.states.blocks(), move || state.flush_tombstones_if_needed()).await?
+        run_blocking(self.states.blocks(), move || state.flush_tombstones_if_needed()).await?
     }
 
     /// Purges entries beyond the retention size, in steps large enough to justify a sync, and deletes the
@@ -197,7 +197,7 @@ impl LogTrimmer {
             let excess = log.purge_target(keep_bytes.saturating_add(hold_bytes), snapshot)?;
             Ok::<_, Error>(unneeded.max(excess))
         };
-        if let Some(target) = offload(self.states.blocks(), find_target).await?? {
+        if let Some(target) = run_blocking(self.states.blocks(), find_target).await?? {
             self.raft.trigger().purge_log(target).await.map_err(stopped)?;
         }
         Ok(())

@@ -5,7 +5,7 @@ use super::metrics::Metrics;
 use super::state_machine::Position;
 use super::types::{StoredMembership, TypeConfig, decode, fatal};
 use crate::error::Error;
-use crate::store::{OpenState, SnapshotDirectory, States, offload};
+use crate::store::{OpenState, SnapshotDirectory, States, run_blocking};
 use openraft::alias::{SnapshotMetaOf, SnapshotOf};
 use openraft::storage::RaftSnapshotBuilder;
 use std::io;
@@ -47,7 +47,7 @@ impl Builder {
     /// Creates a durable checkpoint, and makes it the current snapshot unless a newer one exists.
     pub(super) async fn build(&self) -> Result<(SnapshotMeta, Arc<SnapshotDirectory>), Error> {
         let (states, state, started) = (Arc::clone(&self.states), Arc::clone(&self.state), Instant::now());
-        let created = offload(states.blocks(), move || states.checkpoint(&state)).await??;
+        let created = run_blocking(states.blocks(), move || states.checkpoint(&state)).await??;
         let meta = meta_of(&created).map_err(|error| Error::damaged(created.path(), error.to_string()))?;
         let (states, snapshot, own_log_id) =
             (Arc::clone(&self.states), Arc::clone(&created), meta.last_log_id);
@@ -56,7 +56,7 @@ impl Builder {
                 meta_of(current).is_ok_and(|current| current.last_log_id > own_log_id)
             })
         };
-        if offload(self.states.blocks(), publish).await?? {
+        if run_blocking(self.states.blocks(), publish).await?? {
             self.metrics
                 .snapshot_seconds
                 .observe(started.elapsed().as_secs_f64());

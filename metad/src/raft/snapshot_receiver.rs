@@ -8,7 +8,7 @@ use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, encode};
 use super::wire::{FileOffer, PeerError, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{Checksums, IncomingSnapshot, Pace, SnapshotDirectory, offload};
+use crate::store::{Checksums, IncomingSnapshot, Pace, SnapshotDirectory, run_blocking};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::{BoxStream, StreamExt};
 use openraft::alias::SnapshotOf;
@@ -162,7 +162,7 @@ async fn transfer(
     let blocks = core.states.blocks();
     let (states, files) = (Arc::clone(&core.states), offer.files.clone());
     let checksums = Arc::clone(&core.receiving.checksums);
-    let (mut incoming, wanted) = offload(blocks, move || {
+    let (mut incoming, wanted) = run_blocking(blocks, move || {
         let incoming = states.incoming()?;
         let wanted = missing(&incoming, &files, &checksums)?;
         Ok::<_, Error>((incoming, wanted))
@@ -204,7 +204,7 @@ async fn transfer(
             let (name, length) = (file.name.clone(), piece.len() as u64);
             let end = offset + length;
             let is_sync_due = end == file.bytes || end / SYNC_BYTES > offset / SYNC_BYTES;
-            incoming = offload(blocks, move || {
+            incoming = run_blocking(blocks, move || {
                 incoming.write(&name, offset, &piece)?;
                 if is_sync_due {
                     incoming.sync(&name)?;
@@ -217,7 +217,7 @@ async fn transfer(
         }
         let checksums = Arc::clone(&core.receiving.checksums);
         checksums.evict(&file.name);
-        incoming = offload(blocks, move || {
+        incoming = run_blocking(blocks, move || {
             if checksums.of(incoming.path(), &file.name)? != file.blake3 {
                 incoming.remove(&file.name)?;
                 return Err(receive_error(&format!("checksum mismatch in {}", file.name)));
@@ -227,7 +227,7 @@ async fn transfer(
         .await??;
     }
     let states = Arc::clone(&core.states);
-    let snapshot = offload(blocks, move || states.received(incoming)).await??;
+    let snapshot = run_blocking(blocks, move || states.received(incoming)).await??;
     let expected = offer.meta.last_log_id;
     let verify = move |pace: &mut Pace| {
         if !meta_of(&snapshot).is_ok_and(|found| found.last_log_id == expected) {

@@ -10,7 +10,7 @@ use super::state_machine::RAFT_ROWS;
 use super::types::{TypeConfig, Vote, decode, encode};
 use super::wire::{FileOffer, RESPONSE_BYTES_MAX, SNAPSHOT, SnapshotOffer, SnapshotReceiverMessage};
 use crate::error::Error;
-use crate::store::{Checksums, Pace, SnapshotDirectory, offload};
+use crate::store::{Checksums, Pace, SnapshotDirectory, run_blocking};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt};
 use http::HeaderMap;
@@ -172,7 +172,7 @@ async fn offer(
     checksums: &Arc<Checksums>,
 ) -> Result<Vec<FileOffer>, Error> {
     let (listed, blocks) = (Arc::clone(directory), directory.blocks());
-    let files: BTreeMap<String, u64> = offload(blocks, move || listed.files())
+    let files: BTreeMap<String, u64> = run_blocking(blocks, move || listed.files())
         .await??
         .into_iter()
         .collect();
@@ -185,7 +185,7 @@ async fn offer(
             let checksum = checksums.of(directory.path(), &name);
             checksum.map(|blake3| FileOffer { name, bytes, blake3 })
         };
-        offers.push(offload(blocks, describe).await??);
+        offers.push(run_blocking(blocks, describe).await??);
     }
     Ok(offers)
 }
@@ -208,7 +208,8 @@ async fn send_files(
             .ok_or_else(|| send_error("the receiver requested a file that is not in the offer"))?;
         while offset < file.bytes {
             let (from, name) = (Arc::clone(directory), file.name.clone());
-            let piece = offload(directory.blocks(), move || from.read(&name, offset, BLOCK_BYTES)).await??;
+            let piece =
+                run_blocking(directory.blocks(), move || from.read(&name, offset, BLOCK_BYTES)).await??;
             if piece.is_empty() {
                 return Err(Error::damaged(
                     directory.path(),

@@ -14,7 +14,7 @@ use super::metrics::Metrics;
 use super::snapshot::{Builder, SnapshotMeta, meta_of};
 use super::types::{Entry, LogId, ReplyBytes, StoredMembership, TypeConfig, decode, encode, fatal};
 use crate::error::Error;
-use crate::store::{OpenState, SnapshotDirectory, StateWrite, States, offload};
+use crate::store::{OpenState, SnapshotDirectory, StateWrite, States, run_blocking};
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt};
 use openraft::entry::RaftEntry;
@@ -211,7 +211,7 @@ impl StateMachine {
             return Err(Error::damaged(snapshot.path(), reason));
         }
         let states = Arc::clone(&self.states);
-        offload(states.blocks(), move || states.install(&snapshot)).await??;
+        run_blocking(states.blocks(), move || states.install(&snapshot)).await??;
         let (machine, digests) = (Arc::clone(&self.machine), Arc::clone(&self.digests));
         let installed = Self::new(Arc::clone(&self.states), machine, digests, self.metrics.clone())?;
         *self = Self {

@@ -4,7 +4,7 @@
 
 use super::core::Core;
 use super::status::Leadership;
-use crate::store::offload;
+use crate::store::run_blocking;
 use openraft::async_runtime::WatchReceiver;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ pub(super) async fn mark_format(core: Arc<Core>) {
         let level = row.ok().flatten().map_or(0, |row| row.format_level);
         if level > marked {
             let data = Arc::clone(&core.data);
-            let result = offload(data.blocks(), move || data.raise_format(level)).await;
+            let result = run_blocking(data.blocks(), move || data.raise_format(level)).await;
             match result.and_then(|result| result) {
                 Ok(()) => marked = level,
                 Err(error) => {
@@ -105,7 +105,7 @@ pub(super) async fn sync_high_water(core: Arc<Core>) {
     loop {
         tokio::time::sleep(HIGH_WATER_SYNC_INTERVAL).await;
         let high_water = Arc::clone(core.data.high_water());
-        if let Err(error) = offload(core.data.blocks(), move || high_water.sync())
+        if let Err(error) = run_blocking(core.data.blocks(), move || high_water.sync())
             .await
             .flatten()
         {
@@ -119,7 +119,7 @@ impl Core {
     /// Durably marks the data directory as quarantined.
     pub(super) async fn quarantine(&self, reason: &str) {
         let (data, reason) = (Arc::clone(&self.data), reason.to_owned());
-        let result = offload(self.data.blocks(), move || data.quarantine(&reason)).await;
+        let result = run_blocking(self.data.blocks(), move || data.quarantine(&reason)).await;
         if let Err(error) = result.and_then(|result| result) {
             tracing::error!(%error, "cannot quarantine the data directory");
         }

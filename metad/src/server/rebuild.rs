@@ -8,7 +8,7 @@ use crate::config::MetadFile;
 use crate::error::Error;
 use crate::node::FIRST_GROUP;
 use crate::raft::{cluster_led_at, is_repairable};
-use crate::store::{DataDirectory, NO_CLUSTER, ca_record, offload, quarantine};
+use crate::store::{DataDirectory, NO_CLUSTER, ca_record, quarantine, run_blocking};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -106,7 +106,7 @@ async fn try_replace(file: &MetadFile, client: &Client, node: u64, reason: &str)
     }
     let data = file.data.clone();
     let recorded = reason.to_owned();
-    let moved = offload(true, move || quarantine::move_aside(&data, &recorded)).await;
+    let moved = run_blocking(true, move || quarantine::move_aside(&data, &recorded)).await;
     let kept = moved.flatten().map_err(|error| error.to_string())?;
     tracing::warn!(reason, kept = %kept.display(), "rebuilding this metadata replica from the other nodes");
     Ok(())

@@ -16,11 +16,11 @@ use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps};
-use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{query, reservation};
 use ullage_model::ids::{LeaseId, ReservationId, UserId};
+use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::LEASE_MS;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -269,7 +269,7 @@ impl Metad {
             let (leadership, request) = (self.leading().await?, space_request.request.clone());
             let choose =
                 move || choose_rows(&**state, &choice(&request), &|vendor| leadership.load_of(vendor));
-            return self.offload(choose).await?.map_err(unavailable);
+            return self.run_blocking(choose).await?.map_err(unavailable);
         }
         choose_rows(&**state, &request, &load).map_err(unavailable)
     }

@@ -2,12 +2,12 @@
 //! the leader.
 
 use super::unavailable;
-use crate::backup::{self, BackupError, Header, HistoryMark, Segment, SegmentHeader};
+use crate::backup::{self, BackupError, Header, HistoryMark, LogSegment, LogSegmentHeader};
 use crate::clock::wall_ms;
 use crate::error::Error;
 use crate::node::Metad;
 use crate::raft::applied_position;
-use crate::store::{StateSnapshot, offload};
+use crate::store::{StateSnapshot, run_blocking};
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use std::io;
@@ -65,7 +65,7 @@ impl Metad {
         Ok(stream::poll_fn(move |context| receiver.poll_recv(context)).boxed())
     }
 
-    /// Returns an encoded [`Segment`] of the log after entry `after`, or `None` if this node does not have those entries. Unless
+    /// Returns an encoded [`LogSegment`] of the log after entry `after`, or `None` if this node does not have those entries. Unless
     /// it is full, the segment includes every write acknowledged before this call. Without `after`, it has no entries.
     ///
     /// # Errors
@@ -77,12 +77,12 @@ impl Metad {
         let header = {
             let rows = state.snapshot();
             let state = describe(&rows, self.backup_ca())?;
-            SegmentHeader {
+            LogSegmentHeader {
                 after: after.unwrap_or(state.log_index),
                 time_ms: state.time_ms,
                 cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?.0,
                 state,
-                ..SegmentHeader::default()
+                ..LogSegmentHeader::default()
             }
         };
         if header.after > header.state.log_index {
@@ -93,14 +93,14 @@ impl Metad {
         let read = self.group.log_reader();
         let encode = move || {
             let _permit = permit;
-            let Some(mut segment) = Segment::collect(header, |first| read(first..end))? else {
+            let Some(mut segment) = LogSegment::collect(header, |first| read(first..end))? else {
                 return Ok(None);
             };
             segment.header.history_before = mark(&lineage, segment.header.after, &read)?;
             segment.header.history_at_end = mark(&lineage, segment.last(), &read)?;
             segment.encode().map(Some).map_err(unavailable)
         };
-        offload(true, encode).await?
+        run_blocking(true, encode).await?
     }
 
     fn backup_ca(&self) -> Option<[u8; 32]> {

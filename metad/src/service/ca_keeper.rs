@@ -15,9 +15,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 use ullage_model::address::is_same;
 use ullage_model::command::Command;
-use ullage_model::fat::cluster_ca::{self, CA_LEVEL, CaChange, CaRow, Fingerprint};
+use ullage_model::fat::cluster_ca::{self, CaChange, CaRow, Fingerprint};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{OUTBOUND_ONLY_ADDRESS, VendorState};
+use ullage_model::levels::CA_LEVEL;
 use ullage_protocol::cluster_ca::{CaReply, REPORT_INTERVAL_MS};
 use ullage_protocol::metad::MetadError;
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
@@ -99,7 +100,7 @@ impl CaKeeper {
             let data = self.data.clone();
             let written = self
                 .metad
-                .offload(move || ca_record::write(&data, &row).map(|()| row));
+                .run_blocking(move || ca_record::write(&data, &row).map(|()| row));
             *record = Some(written.await??);
         }
         Ok(())

@@ -4,12 +4,12 @@
 use super::member_calls::enrolment_unsupported;
 use super::unavailable;
 use crate::node::Metad;
-use crate::store::offload;
+use crate::store::run_blocking;
 use std::sync::Arc;
 use ullage_model::command::Command;
-use ullage_model::fat::ADMIN_LEVEL;
 use ullage_model::fat::query;
 use ullage_model::fat::vendor::RegisterRequest;
+use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_model::signature::PublicKey;
 use ullage_protocol::enrol::{InviteRequest, JOIN_MS, JoinReply, JoinToken};
@@ -28,7 +28,7 @@ impl Metad {
             return Err(MetadError::Refused(Rejection::NotInvited));
         };
         let ca = Arc::clone(&issuing.ca);
-        let reading = offload(true, move || JoinKey::read_for(&path, &ca));
+        let reading = run_blocking(true, move || JoinKey::read_for(&path, &ca));
         reading.await.map_err(unavailable)?.map_err(|error| {
             tracing::warn!(%error, "cannot read the join key; vendors cannot join with it");
             MetadError::Unavailable(

@@ -227,7 +227,7 @@ impl DataDirectory {
         quarantine::begin(&self.path, reason)
     }
 
-    /// Whether operations on it may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         self.memory.is_none()

@@ -113,7 +113,7 @@ impl LogDatabase {
         self.sync_written(self.written())
     }
 
-    /// Whether operations on it may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         matches!(self.backend, Backend::Rocks(_))

@@ -4,6 +4,7 @@
 //!
 //! Each part has two backends: files and RocksDB, or an in-memory equivalent for simulations.
 
+mod blocking;
 pub mod ca_record;
 mod checksums;
 mod directory;
@@ -15,7 +16,6 @@ mod log_inspection;
 mod log_rocks;
 mod marker;
 mod memory;
-mod offload;
 mod options;
 mod pointer;
 pub mod quarantine;
@@ -28,6 +28,7 @@ mod steps;
 mod throttled;
 mod verify;
 
+pub use blocking::run_blocking;
 pub use checksums::Checksums;
 pub use directory::DataDirectory;
 pub(crate) use directory::RECOVERED;
@@ -38,7 +39,6 @@ pub use log::{LogDatabase, LogEntry};
 pub(crate) use log_inspection::{InspectedLog, Tail};
 pub use marker::{Identity, NO_CLUSTER};
 pub use memory::{DiskBehaviour, DiskCopy, MemoryDisk};
-pub use offload::offload;
 pub use options::Budget;
 pub(crate) use salvage::{Salvage, unless_damaged};
 pub use seed::Seed;

@@ -120,7 +120,7 @@ impl SnapshotDirectory {
         read_at(&self.directory.path.join(name), offset, bytes)
     }
 
-    /// Whether operations on it may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         self.image.is_none()
@@ -278,7 +278,7 @@ impl States {
         }
     }
 
-    /// Whether operations on it may block; see [`super::offload`].
+    /// Whether operations on it may block; see [`super::run_blocking`].
     #[must_use]
     pub fn blocks(&self) -> bool {
         matches!(self.backend, Backend::Files(_))

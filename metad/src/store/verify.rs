@@ -36,7 +36,7 @@ impl Pace {
         scan: impl FnOnce(&mut Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let _guard = self.cancelled.clone().drop_guard();
-        super::offload(blocks, move || scan(&mut self)).await?
+        super::run_blocking(blocks, move || scan(&mut self)).await?
     }
 
     /// Uses a tenth of a core and of the disk's time.

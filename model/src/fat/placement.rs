@@ -16,7 +16,7 @@
 //! | owners, probation ([`Limits`]) | the vendors can hold `write_quorum` copies within the limits | the copies are within the limits |
 //!
 //! The maximum latency depends on the writer, so each gateway measures and enforces it itself
-//! (`gateway/src/data/put/choose.rs`). Latency and availability change from day to day, so they constrain
+//! (`gateway/core/src/data/put/choose.rs`). Latency and availability change from day to day, so they constrain
 //! only new copies and never cause a move.
 //!
 //! `write_quorum` equals `copies` below format level 3. For each copy that a write lacks,
@@ -30,12 +30,12 @@
 //! write, the write is rejected with `StaleSettings`, and the gateway's next attempt is checked against the
 //! new rule.
 
-use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::ledger;
 use crate::fat::rows::{ChunkRow, ClassRow, CopyState, DeviceState, StripeShape, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::{COPIES_MAX, PIECES_MAX};
 use crate::rejection::{BadCopyState, ChunkReason, Reason, Rejection, Violation};
 use crate::store::{Read, StoreError};

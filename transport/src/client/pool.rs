@@ -4,7 +4,7 @@
 mod reversed;
 
 use super::links::Links;
-use super::primed::PrimedStream;
+use super::peeked_stream::PeekedStream;
 use super::watch::{ConnectionMonitor, drive};
 use super::{ClientLimits, Target};
 use crate::activity::{Activity, ObservedStream};
@@ -422,7 +422,7 @@ impl Pool {
         let binding = Binding::of(stream.get_ref().1).map_err(|error| error.to_string())?;
         // The server verifies the client certificate after the handshake has finished on this side. Its first
         // bytes show that it accepted the connection, so wait for them before sending any call.
-        let stream = PrimedStream::wait_for_first_bytes(Unbuffered::new(stream, activity.clone())).await?;
+        let stream = PeekedStream::wait_for_first_bytes(Unbuffered::new(stream, activity.clone())).await?;
         let window_bytes = activity.link.stream_window(self.limits.stream_window_bytes);
         let handshake = Builder::new()
             .enable_push(false)
@@ -510,7 +510,7 @@ enum SlotLookup {
     Full,
 }
 
-type Wire = PrimedStream<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<ObservedStream<BoxStream>>>>>;
+type Wire = PeekedStream<Unbuffered<tokio_rustls::client::TlsStream<ReadAhead<ObservedStream<BoxStream>>>>>;
 
 /// A newly established connection.
 struct NewConnection {

@@ -4,10 +4,10 @@
 use super::{Client, ROOT, TIMEOUT, conditions, etag_of, expect_value, md5_of, put_outcome};
 use crate::linearizability::{Action, Condition, Value};
 use rand::Rng;
-use ullage_gateway::data::get::{Lookup, ObjectName};
-use ullage_gateway::data::settings::bucket_ref;
-use ullage_gateway::data::store::{CopyPartRequest, CopyRequest};
-use ullage_gateway::error::Error;
+use ullage_gateway_core::data::get::{Lookup, ObjectName};
+use ullage_gateway_core::data::settings::bucket_ref;
+use ullage_gateway_core::data::store::{CopyPartRequest, CopyRequest};
+use ullage_gateway_core::error::Error;
 use ullage_model::checksum::Etag;
 use ullage_model::namespace::request::CopySource;
 use ullage_model::namespace::rows::{BucketRow, VersionRow};

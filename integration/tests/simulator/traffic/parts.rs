@@ -4,10 +4,10 @@ use super::{BUCKET, CLASS, Client, ROOT, TIMEOUT, conditions, etag_of, into_erro
 use crate::linearizability::{Condition, Value};
 use rand::Rng;
 use std::convert::Infallible;
-use ullage_gateway::data::put::finalize::PartFinish;
-use ullage_gateway::data::settings::bucket_ref;
-use ullage_gateway::data::store::{CompleteRequest, NewUpload};
-use ullage_gateway::error::Error;
+use ullage_gateway_core::data::put::finalize::PartFinish;
+use ullage_gateway_core::data::settings::bucket_ref;
+use ullage_gateway_core::data::store::{CompleteRequest, NewUpload};
+use ullage_gateway_core::error::Error;
 use ullage_model::checksum::Etag;
 use ullage_model::ids::UploadRef;
 use ullage_model::namespace::request::ListedPart;

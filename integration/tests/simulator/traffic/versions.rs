@@ -4,7 +4,7 @@
 use super::{Client, TIMEOUT, expect_value};
 use crate::linearizability::{Action, Value};
 use std::collections::BTreeMap;
-use ullage_gateway::error::Error;
+use ullage_gateway_core::error::Error;
 use ullage_model::ids::VersionName;
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};

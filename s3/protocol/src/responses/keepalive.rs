@@ -5,7 +5,7 @@
 //! declaration.
 
 use super::Reply;
-use super::object::ENCRYPTION;
+use super::object::{AES256, ENCRYPTION};
 use crate::xml::DECLARATION;
 use bytes::Bytes;
 
@@ -19,7 +19,7 @@ impl Reply {
     /// version ID).
     pub fn keepalive() -> Self {
         let mut reply = Self::xml(String::new());
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         reply
     }
 

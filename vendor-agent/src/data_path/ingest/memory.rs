@@ -28,19 +28,19 @@ pub(crate) struct Intake {
 
 /// Memory reserved for a chunk in flight. It is released on drop.
 #[derive(Debug)]
-pub(crate) struct MemoryReservation {
+pub(crate) struct MemoryPermit {
     bytes: u64,
     gauge: IntGauge,
     _permits: OwnedSemaphorePermit,
 }
 
-impl MemoryReservation {
+impl MemoryPermit {
     pub(super) fn bytes(&self) -> u64 {
         self.bytes
     }
 }
 
-impl Drop for MemoryReservation {
+impl Drop for MemoryPermit {
     fn drop(&mut self) {
         self.gauge.sub(self.bytes.cast_signed());
     }
@@ -71,7 +71,7 @@ impl Intake {
 
     /// Reserves `bytes` of memory, in order of arrival. A request larger than the whole budget gets the whole
     /// budget.
-    pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryReservation, ChunkRejection> {
+    pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, ChunkRejection> {
         let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
             .unwrap_or(u32::MAX)
             .min(self.total);
@@ -82,7 +82,7 @@ impl Intake {
             Err(TryAcquireError::NoPermits) => self.wait(permits).await?,
         };
         self.gauge.add(bytes.cast_signed());
-        Ok(MemoryReservation {
+        Ok(MemoryPermit {
             bytes,
             gauge: self.gauge.clone(),
             _permits: taken,

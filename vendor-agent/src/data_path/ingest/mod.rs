@@ -21,7 +21,7 @@ use crate::storage::signer::{CopyWriteOutcome, PendingReceipt};
 use bytes::Bytes;
 use futures::StreamExt as _;
 pub(crate) use memory::Intake;
-use memory::MemoryReservation;
+use memory::MemoryPermit;
 use reports::Reports;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -43,7 +43,7 @@ struct AdmittedChunk {
     pieces: u32,
     admission: Admission,
     /// Shared with the task that forwards the chunk.
-    memory: Arc<MemoryReservation>,
+    memory: Arc<MemoryPermit>,
 }
 
 /// An admitted chunk whose bytes have not been received yet.

@@ -135,7 +135,7 @@ impl Rebuilder {
         let decoded = self.storage.workers.blocking(move || decode(&order, &shards));
         let stopped = |_| RebuildFailure::NotStored(ChunkRejection::NotReady);
         let shard = decoded.await.map_err(stopped)??;
-        // The write path reserves memory for the shard itself, and must not wait for this reservation.
+        // The write path reserves memory for the shard itself, and must not wait for this permit.
         drop(memory);
         let stored = self.ingest.store_rebuilt(header, shard, digest).await;
         stored.map_err(RebuildFailure::NotStored)

@@ -22,7 +22,7 @@ const ENTRY_FRAMING_BYTES: usize = 4;
 const TICK_BYTES_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SegmentHeader {
+pub struct LogSegmentHeader {
     /// The node's state when the segment was read. It is ahead of the last entry if the segment reached its size limit.
     pub state: Header,
     /// The index that precedes the first entry.
@@ -41,17 +41,17 @@ pub struct SegmentHeader {
 
 /// Consecutive entries of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Segment {
-    pub header: SegmentHeader,
+pub struct LogSegment {
+    pub header: LogSegmentHeader,
     /// Encoded commands. Raft's own entries change no rows, and are empty.
     pub entries: Vec<Bytes>,
 }
 
-impl Segment {
+impl LogSegment {
     /// Builds the segment that starts after `header.after`. `read` returns some entries from the given index up to that of
     /// `header.state`, or none if they are purged. Returns `None` in that case.
     pub(crate) fn collect<E>(
-        mut header: SegmentHeader,
+        mut header: LogSegmentHeader,
         mut read: impl FnMut(u64) -> Result<Vec<Bytes>, E>,
     ) -> Result<Option<Self>, E> {
         let (mut entries, mut bytes, mut index) = (Vec::new(), 0, header.after);
@@ -151,13 +151,13 @@ impl Segment {
             .map_err(|error| corrupt(&error))?;
         let (header, entries): (&[u8], _) =
             postcard::from_bytes(&content).map_err(|error| corrupt(&error))?;
-        let mut header: SegmentHeader = serde_json::from_slice(header).map_err(|error| corrupt(&error))?;
+        let mut header: LogSegmentHeader = serde_json::from_slice(header).map_err(|error| corrupt(&error))?;
         header.state = header.state.check()?;
         Ok(Self { header, entries })
     }
 }
 
-impl SegmentHeader {
+impl LogSegmentHeader {
     /// Sets both times back to those of an earlier tick.
     fn rewind(&mut self, tick_ms: u64) {
         let elapsed_ms = self.cluster_time_ms.saturating_sub(tick_ms);
@@ -176,7 +176,7 @@ fn tick(entry: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Bytes, Command, ENTRIES_BYTES, Header, Segment, SegmentHeader, codec};
+    use super::{Bytes, Command, ENTRIES_BYTES, Header, LogSegment, LogSegmentHeader, codec};
     use ullage_model::cluster_time::ClusterTime;
 
     #[test]
@@ -184,7 +184,7 @@ mod tests {
         let tick = |ms| codec::encode(&Command::Tick { to: ClusterTime(ms) });
         let half = || Bytes::from(vec![0; ENTRIES_BYTES / 2]);
         let log = [half(), tick(1000), half(), half(), tick(2000), tick(9000)];
-        let header = SegmentHeader {
+        let header = LogSegmentHeader {
             state: Header {
                 log_index: 6,
                 ..Header::default()
@@ -192,13 +192,13 @@ mod tests {
             after: 0,
             time_ms: 59_000,
             cluster_time_ms: 9000,
-            ..SegmentHeader::default()
+            ..LogSegmentHeader::default()
         };
-        let mut segment = Segment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
+        let mut segment = LogSegment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
             .unwrap()
             .unwrap();
         assert_eq!((segment.last(), segment.header.time_ms), (3, 52_000));
-        assert!(Segment::decode(&segment.encode().unwrap()).unwrap() == segment);
+        assert!(LogSegment::decode(&segment.encode().unwrap()).unwrap() == segment);
         for (time_ms, last) in [(52_000, 3), (51_999, 1), (51_000, 1), (50_999, 0)] {
             segment.truncate_at(time_ms);
             assert_eq!(segment.last(), last, "at {time_ms}");

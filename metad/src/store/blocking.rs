@@ -9,7 +9,7 @@ use tokio::task::JoinHandle;
 ///
 /// # Errors
 /// Fails if `work` panicked or the runtime is shutting down.
-pub async fn offload<T: Send + 'static>(
+pub async fn run_blocking<T: Send + 'static>(
     blocks: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
@@ -22,7 +22,7 @@ pub async fn offload<T: Send + 'static>(
     result.try_recv().map_err(|error| stopped(&error))
 }
 
-/// Not generic, so that tokio's task machinery is compiled once instead of once per caller of [`offload`].
+/// Not generic, so that tokio's task machinery is compiled once instead of once per caller of [`run_blocking`].
 fn spawn_blocking(work: Box<dyn FnOnce() + Send>) -> JoinHandle<()> {
     tokio::task::spawn_blocking(work)
 }

@@ -10,12 +10,12 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 const FIRST_BYTES: usize = 1024;
 
 /// Yields the bytes that were read in advance, then reads from the connection.
-pub(super) struct PrimedStream<S> {
+pub(super) struct PeekedStream<S> {
     first: Bytes,
     stream: S,
 }
 
-impl<S: AsyncRead + Unpin> PrimedStream<S> {
+impl<S: AsyncRead + Unpin> PeekedStream<S> {
     /// Waits until the peer sends its first bytes.
     pub(super) async fn wait_for_first_bytes(mut stream: S) -> Result<Self, String> {
         let mut first = Vec::with_capacity(FIRST_BYTES);
@@ -30,7 +30,7 @@ impl<S: AsyncRead + Unpin> PrimedStream<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for PrimedStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for PeekedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -45,7 +45,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for PrimedStream<S> {
         Poll::Ready(Ok(()))
     }
 }
-impl<S: AsyncWrite + Unpin> AsyncWrite for PrimedStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PeekedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, from: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, from)
     }
