@@ -69,8 +69,8 @@ impl Environment {
 /// metadata service has responded.
 ///
 /// # Errors
-/// Fails if a setting, file or address cannot be used, if the cluster secret is wrong, or if the cluster's
-/// data was sealed under another KEK.
+/// Fails if a setting, file or address cannot be used, if the cluster secret is wrong, if the cluster's
+/// data was sealed under another KEK, or if a background task panics.
 pub fn run(
     config: GatewayConfig,
     environment: Environment,
@@ -130,7 +130,10 @@ pub fn run(
         tracing::info!(s3 = %config.listen, admin = %config.admin_listen, "the gateway is listening");
         let stop_serving = CancellationToken::new();
         let served = CancellationToken::new();
+        // The listeners also stop without a signal, when a background task panics.
+        let stop = stop.child_token();
         let serving = async {
+            let _stopped = stop.clone().drop_guard();
             let _ended = served.clone().drop_guard();
             crate::http::run(listeners, settings, parts, stop_serving.clone()).await
         };
@@ -139,7 +142,6 @@ pub fn run(
         // Keep the connections to the other services alive until all requests have finished.
         let background = connections.run_background(served.clone());
         let (served, store_result, ()) = tokio::join!(serving, store_task, background);
-        served.map_err(|error| Error::Config(error.to_string()))?;
         // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
             match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
@@ -154,7 +156,7 @@ pub fn run(
                 }
             }
         }
-        store_result
+        served.and(store_result)
     })
 }
 

@@ -66,8 +66,20 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             )
             .with_cause(Refusal::Vendors)
         }
-        Error::SessionLost
-        | Error::OutcomeUnknown(_)
+        Error::SessionLost => {
+            warn!(%error, "request failed");
+            S3Error::new(
+                ErrorCode::ServiceUnavailable,
+                "The gateway lost its session with the metadata service. Try again.",
+            )
+        }
+        // The read path has logged the cause.
+        Error::Unreadable { is_offline: true, .. } => S3Error::new(
+            ErrorCode::ServiceUnavailable,
+            "Too many of the servers that store this object are offline. Try again later.",
+        )
+        .with_cause(Refusal::Vendors),
+        Error::OutcomeUnknown(_)
         | Error::Unreadable { .. }
         | Error::ChunkUnreadable { .. }
         | Error::ReadAborted(_)
@@ -75,6 +87,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
         | Error::Kek(_)
         | Error::Crypt(_)
         | Error::Config(_)
+        | Error::Task(_)
         | Error::UnexpectedResponse(_) => {
             error!(%error, "request failed with an internal error");
             ErrorCode::InternalError.into()
@@ -135,6 +148,13 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
                 "The storage class or one of its vendors changed while the object was being stored. Try again.",
             )
         }
+        Rejection::LeaseClosed(lease) => {
+            warn!(%lease, "write failed: its lease ended before the object was finalized");
+            S3Error::new(
+                ErrorCode::ServiceUnavailable,
+                "The space for this object expired before the upload was complete. Nothing was stored. Try again.",
+            )
+        }
         // A copy by reference handles this rejection by falling back to reading the data.
         Rejection::TooManyExtents => S3Error::new(
             ErrorCode::InvalidRequest,
@@ -166,7 +186,6 @@ fn from_rejection(rejection: &Rejection) -> S3Error {
         | Rejection::Admin(_)
         | Rejection::VendorRevoked(_)
         | Rejection::VendorNameTaken(_)
-        | Rejection::LeaseClosed(_)
         | Rejection::LeaseExceeded { .. }
         | Rejection::NotInlined(_)
         | Rejection::Blob(..)
@@ -210,6 +229,14 @@ mod tests {
         );
         let full = Rejection::WindowFull;
         assert_eq!(s3_error(Error::Rejected(full)).code(), ErrorCode::SlowDown);
+    }
+
+    #[test]
+    fn ended_session_or_lease_is_a_temporary_error() {
+        let closed = Rejection::LeaseClosed(ullage_model::ids::LeaseId(1));
+        for error in [Error::SessionLost, Error::Rejected(closed)] {
+            assert_eq!(s3_error(error).code(), ErrorCode::ServiceUnavailable);
+        }
     }
 
     #[test]

@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::ca_probe::CaProbe;
@@ -33,6 +32,7 @@ use ullage_transport::identity::Identity;
 use ullage_transport::join_key::JoinKey;
 use ullage_transport::network::{Listener, Network};
 use ullage_transport::server::{ServerLimits, serve};
+use ullage_transport::supervisor::Supervisor;
 
 /// How long a stopping node waits for another node to take over as the leader.
 const LEADERSHIP_TRANSFER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,8 +112,8 @@ pub struct Node {
     admin: CancellationToken,
     serving: CancellationToken,
     ready: Arc<AtomicBool>,
-    tasks: Vec<JoinHandle<()>>,
-    admin_task: JoinHandle<()>,
+    tasks: Supervisor,
+    admin_task: Supervisor,
     wrong_secret: oneshot::Receiver<Error>,
 }
 
@@ -241,16 +241,24 @@ impl Node {
                 connections: crate::connections::limit(),
                 ..ServerLimits::default()
             };
-            let tasks = vec![
-                tokio::spawn(serve(listener, credentials, router, limits, serving.clone())),
-                tokio::spawn(keep_certified(keeper, record, failed, serving.clone())),
-                tokio::spawn(await_ready(
-                    Arc::clone(&metad),
-                    Arc::clone(&ready),
-                    serving.clone(),
-                )),
-            ];
-            let admin_task = tokio::spawn(health::serve(admin_listener, health, admin.clone()));
+            let tasks = metad.tasks.sibling();
+            tasks.spawn(
+                "server",
+                serve(listener, credentials, router, limits, serving.clone()),
+            );
+            tasks.spawn(
+                "certificate renewal",
+                keep_certified(keeper, record, failed, serving.clone()),
+            );
+            tasks.spawn(
+                "readiness",
+                await_ready(Arc::clone(&metad), Arc::clone(&ready), serving.clone()),
+            );
+            let admin_task = tasks.sibling();
+            admin_task.spawn(
+                "health endpoint",
+                health::serve(admin_listener, health, admin.clone()),
+            );
             Ok(Self {
                 metad,
                 admin,
@@ -290,15 +298,9 @@ impl Node {
             ready.store(false, Ordering::Release);
             metad.step_down(LEADERSHIP_TRANSFER_TIMEOUT).await;
             serving.cancel();
-            for task in tasks {
-                if let Err(error) = task.await {
-                    tracing::error!(%error, "a task of the metadata node failed");
-                }
-            }
+            tasks.join().await;
             admin.cancel();
-            if let Err(error) = admin_task.await {
-                tracing::error!(%error, "the health endpoint task failed");
-            }
+            admin_task.join().await;
             metad.shutdown().await;
         })
     }
@@ -308,10 +310,9 @@ impl Node {
         Box::pin(async move {
             self.serving.cancel();
             self.admin.cancel();
-            for task in self.tasks.into_iter().chain([self.admin_task]) {
-                task.abort();
-                // The cancellation error is expected.
-                drop(task.await);
+            for tasks in [&self.tasks, &self.admin_task] {
+                tasks.abort();
+                tasks.join().await;
             }
             self.metad.shutdown().await;
         })

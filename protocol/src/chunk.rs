@@ -6,9 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, Epoch, LeaseId, SessionId, VendorId};
-use ullage_model::limits::PIECES_MAX;
 use ullage_model::signature::{PublicKey, Signature};
-use ullage_model::units::frames;
 
 /// The action that an access token allows its session to perform on its vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,37 +125,6 @@ pub struct Receipt {
     pub pieces: Vec<PieceReceipt>,
 }
 
-/// Checks that `pieces` cover a chunk of `plaintext_bytes`, and that there are at least `min_pieces` of them,
-/// or one per frame if the chunk has fewer frames. Returns the number of pieces.
-///
-/// # Errors
-/// Returns a phrase that completes "the pieces …".
-pub fn check_pieces(
-    pieces: &[PieceReceipt],
-    plaintext_bytes: u64,
-    min_pieces: u32,
-) -> Result<u32, &'static str> {
-    let frames = frames(plaintext_bytes);
-    let count = u32::try_from(pieces.len()).unwrap_or(u32::MAX);
-    if count > PIECES_MAX {
-        return Err("are too many");
-    }
-    if u64::from(count) < u64::from(min_pieces).min(frames).max(1) {
-        return Err("are too few");
-    }
-    let mut next = 0;
-    for piece in pieces {
-        if u64::from(piece.first_frame) != next || piece.frames == 0 {
-            return Err("are not contiguous");
-        }
-        next += u64::from(piece.frames);
-    }
-    if next != frames {
-        return Err("do not cover the chunk");
-    }
-    Ok(count)
-}
-
 /// The data that a vendor signs: the receipts of one fsync group for one session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptList {
@@ -243,7 +210,7 @@ pub enum HopReport {
         refusal: ChunkRejection,
     },
     /// `vendor` is still receiving the chunk. It sends this about once a second if more bytes have arrived,
-    /// and only to callers of at least [`PROGRESS_LEVEL`]. The count is not signed and may be false.
+    /// and only to callers of at least `PROGRESS_LEVEL`. The count is not signed and may be false.
     Progress {
         /// The receiving hop.
         vendor: VendorId,
@@ -251,9 +218,6 @@ pub enum HopReport {
         received_bytes: u64,
     },
 }
-
-/// The first format level that can decode [`HopReport::Progress`].
-pub const PROGRESS_LEVEL: u32 = 7;
 
 impl HopReport {
     /// The vendor whose outcome this reports, or `None` for a progress report.

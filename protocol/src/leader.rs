@@ -29,15 +29,18 @@
 //! }
 //! ```
 
+use crate::backoff::Backoff;
 use crate::members::MembersReply;
 use crate::metad::MetadError;
 use crate::routes;
+use std::time::Duration;
 use ullage_model::rejection::Rejection;
 
-/// The initial backoff after all addresses have failed, in ms. It doubles with each failed round.
-pub const BACKOFF_MS: u64 = 50;
-/// The maximum backoff, in ms. An election takes about a second.
-pub const BACKOFF_MS_MAX: u64 = 800;
+/// The delay after all addresses have failed. An election takes about a second.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(50),
+    max: Duration::from_millis(800),
+};
 /// The timeout of one attempt of a retryable call, in ms, after which another address is tried.
 pub const ATTEMPT_MS: u64 = 3_000;
 /// Like [`ATTEMPT_MS`], for calls that the leader itself may delay while it recalls leases or adds members.
@@ -355,9 +358,7 @@ impl Attempts {
             return self.call_or_time_out(other.clone(), 0, elapsed_ms, reason);
         }
         self.tried.clear();
-        let backoff = BACKOFF_MS
-            .saturating_mul(1 << self.backoffs.min(16))
-            .min(BACKOFF_MS_MAX);
+        let backoff = u64::try_from(BACKOFF.delay(self.backoffs).as_millis()).unwrap_or(u64::MAX);
         self.backoffs += 1;
         let first = addresses.first().unwrap_or(address).to_owned();
         self.call_or_time_out(

@@ -172,6 +172,7 @@ impl Agent {
                 tokio::select! {
                     biased;
                     ended = self.heartbeats.run() => registered = ended,
+                    error = self.storage.devices.worker_failure() => registered = Err(error),
                     () = tasks.deleter.run() => {}
                     () = tasks.lease_closer.run() => {}
                     () = tasks.scrubber.run() => {}

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use ullage_model::ids::{ClusterId, DeviceId, VendorId};
 use ullage_transport::certificate_authority::TrustError;
+use ullage_transport::supervisor::TaskFailure;
 
 /// An error that prevents the agent from starting or continuing.
 #[derive(Debug, thiserror::Error)]
@@ -151,5 +152,11 @@ impl AgentError {
     ) -> impl FnOnce(std::io::Error) -> AgentError {
         let path = path.into();
         move |source| AgentError::File { action, path, source }
+    }
+}
+
+impl From<TaskFailure> for AgentError {
+    fn from(failure: TaskFailure) -> Self {
+        Self::Task(failure.to_string())
     }
 }

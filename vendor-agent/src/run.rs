@@ -25,7 +25,6 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 use ullage_protocol::registration::AgentInstance;
 use ullage_transport::client::{Client, ClientLimits};
@@ -35,6 +34,7 @@ use ullage_transport::health;
 use ullage_transport::network::{Datagrams, Listener, Network};
 use ullage_transport::reverse::{Dialer, DialerParts};
 use ullage_transport::server::{ServerLimits, serve};
+use ullage_transport::supervisor::Supervisor;
 
 /// How long in-flight chunks may take to finish during shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,8 +65,10 @@ pub struct Service {
     agent: Arc<Agent>,
     address: SocketAddr,
     admin_address: SocketAddr,
-    serving: JoinHandle<()>,
-    running: JoinSet<Result<(), AgentError>>,
+    serving: Supervisor,
+    running: Supervisor,
+    /// The errors with which tasks of `running` have ended.
+    errors: mpsc::UnboundedReceiver<AgentError>,
     /// Cancelled by the caller to request a graceful shutdown.
     shutdown: CancellationToken,
     /// Cancelled to stop the servers immediately.
@@ -105,9 +107,12 @@ impl Service {
             let listen = config.listen.clone();
             let stop = CancellationToken::new();
             let known = Arc::new(OnceLock::new());
-            let mut running = JoinSet::new();
+            let running = Supervisor::default();
             let health = http::admin::health(Arc::clone(&known), environment.registry.clone());
-            running.spawn(health::serve(listeners.admin, health, stop.clone()).map(Ok));
+            running.spawn(
+                "health endpoint",
+                health::serve(listeners.admin, health, stop.clone()),
+            );
             let opening = enrol_and_open(config, environment);
             let enrolled = tokio::select! {
                 biased;
@@ -119,7 +124,10 @@ impl Service {
             let _ = known.set(Arc::clone(&agent));
             let traffic = Arc::clone(&agent.data_path.traffic);
             let (storage, wall) = (Arc::clone(&agent.storage), Arc::clone(&enrolled.wall));
-            running.spawn(record_usage(traffic, storage, meter, wall, stop.clone()).map(Ok));
+            running.spawn(
+                "traffic meter",
+                record_usage(traffic, storage, meter, wall, stop.clone()),
+            );
             let cookies = Arc::new(Cookies::new(enrolled.cookie_key, enrolled.clock));
             let router = http::api(Arc::clone(&agent), Arc::clone(&cookies)).into_router();
             let limits = ServerLimits {
@@ -133,13 +141,20 @@ impl Service {
             let credentials = enrolled.credentials.clone();
             let services: Box<dyn Listener> = match listeners.inbound {
                 Some((services, probes)) => {
-                    running.spawn(run_until(stop.clone(), respond_forever(probes, cookies)));
+                    running.spawn(
+                        "path probes",
+                        run_until(stop.clone(), respond_forever(probes, cookies)),
+                    );
                     services
                 }
                 None => Box::new(Dialer::start(enrolled.dialer)),
             };
             let address = local_address(&listen, services.local_address())?;
-            let serving = tokio::spawn(serve(services, credentials, router, limits, stop.clone()));
+            let serving = running.sibling();
+            serving.spawn(
+                "chunk server",
+                serve(services, credentials, router, limits, stop.clone()),
+            );
             let known = rejoin_when_unknown(
                 Arc::downgrade(&agent.membership),
                 enrolled.enroller.clone(),
@@ -152,31 +167,54 @@ impl Service {
                 enrolled.wall,
                 stop.clone(),
             );
-            running.spawn(renewing.map(Ok));
-            running.spawn(run_until(stop.clone(), enrolled.ca_follower.run()));
-            running.spawn(run_until(stop.clone(), known));
+            running.spawn("certificate renewal", renewing);
+            running.spawn("CA rotation", run_until(stop.clone(), enrolled.ca_follower.run()));
+            running.spawn("readmission", run_until(stop.clone(), known));
             if let Some(new_devices) = enrolled.new_devices {
-                running.spawn(run_until(
+                running.spawn(
+                    "device settings",
+                    run_until(
+                        stop.clone(),
+                        apply_device_settings(Arc::clone(&agent), new_devices),
+                    ),
+                );
+            }
+            running.spawn(
+                "metadata addresses",
+                run_until(
                     stop.clone(),
-                    apply_device_settings(Arc::clone(&agent), new_devices),
-                ));
-            }
-            running.spawn(run_until(
-                stop.clone(),
-                persist_metad_addresses(Arc::clone(&agent.membership)),
-            ));
+                    persist_metad_addresses(Arc::clone(&agent.membership)),
+                ),
+            );
             if agent.storage.workers == Workers::Threads {
-                running.spawn(run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))));
+                running.spawn(
+                    "listing socket",
+                    run_until(stop.clone(), serve_listing_socket(Arc::clone(&agent))),
+                );
             }
-            running.spawn(watch_removal(Arc::clone(&agent), stop.clone()));
+            let (failed, errors) = mpsc::unbounded_channel();
+            let report = move |result: Result<(), AgentError>| {
+                if let Err(error) = result {
+                    // The receiver is gone only if the service has been dropped.
+                    let _ = failed.send(error);
+                }
+            };
+            running.spawn(
+                "removal watch",
+                watch_removal(Arc::clone(&agent), stop.clone()).map(report.clone()),
+            );
             let (stop_agent, ending) = watch::channel(false);
-            running.spawn(Arc::clone(&agent).run(ending));
+            running.spawn(
+                "heartbeats and maintenance",
+                Arc::clone(&agent).run(ending).map(report),
+            );
             Ok(Self {
                 agent,
                 address,
                 admin_address,
                 serving,
                 running,
+                errors,
                 shutdown,
                 stop,
                 stop_agent,
@@ -214,20 +252,19 @@ impl Service {
                     tokio::select! {
                         biased;
                         () = self.agent.heartbeats.request_shutdown_approval() => Ok(()),
-                        failed = first_error(&mut self.running) => failed,
+                        error = first_error(&self.running, &mut self.errors) => Err(error),
                     }
                 }
-                failed = first_error(&mut self.running) => failed,
+                error = first_error(&self.running, &mut self.errors) => Err(error),
             };
             self.agent.stop_accepting();
             self.stop.cancel();
-            if self.serving.await.is_err() {
-                tracing::error!("the chunk server panicked");
-            }
+            self.serving.join().await;
             self.agent.wait_idle(DRAIN_TIMEOUT).await;
             self.stop_agent.send_replace(true);
-            let ended = first_error(&mut self.running).await;
-            failed.and(ended)
+            self.running.join().await;
+            let panicked = self.running.failure().cloned().map(AgentError::from);
+            failed.and(self.errors.try_recv().ok().or(panicked).map_or(Ok(()), Err))
         })
     }
 }
@@ -423,24 +460,19 @@ async fn apply_device_settings(agent: Arc<Agent>, mut new_devices: mpsc::Receive
     }
 }
 
-async fn run_until(stop: CancellationToken, work: impl Future<Output = ()>) -> Result<(), AgentError> {
+async fn run_until(stop: CancellationToken, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         () = work => {}
         () = stop.cancelled() => {}
     }
-    Ok(())
 }
 
-/// Returns the first error of the tasks in `running`, or `Ok` once all of them have finished successfully.
-async fn first_error(running: &mut JoinSet<Result<(), AgentError>>) -> Result<(), AgentError> {
-    while let Some(result) = running.join_next().await {
-        match result {
-            Ok(result) => result?,
-            Err(error) => {
-                return Err(AgentError::Task(format!("an agent task panicked: {error}")));
-            }
-        }
+/// Waits until a task returns an error or panics.
+async fn first_error(tasks: &Supervisor, errors: &mut mpsc::UnboundedReceiver<AgentError>) -> AgentError {
+    tokio::select! {
+        biased;
+        Some(error) = errors.recv() => error,
+        failure = tasks.failed() => failure.into(),
     }
-    Ok(())
 }

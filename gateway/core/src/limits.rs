@@ -4,6 +4,7 @@ use std::time::Duration;
 use ullage_model::limits::{
     CHUNK_BYTES_MAX, FRAME_BYTES, INLINE_BYTES_MAX, LEASE_MS, READER_MS, SESSION_MS, SESSION_WINDOW,
 };
+use ullage_protocol::backoff::Backoff;
 
 /// The default memory budget for chunks being uploaded, in plaintext bytes.
 pub const UPLOAD_MEMORY_DEFAULT: u64 = 256 * 1024 * 1024;
@@ -102,13 +103,23 @@ pub const PROBES_PER_UDP_RETRY: u32 = 30;
 pub const PROBES_IN_FLIGHT: usize = 16;
 /// How often the addresses of the metadata nodes are refreshed.
 pub const MEMBERS_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
-/// The initial and maximum delay between retries of a call to the metadata service.
-pub const METAD_RETRY_DELAY: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
+/// The delay between retries of a call to the metadata service.
+pub const METAD_BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(10),
+    max: Duration::from_millis(500),
+};
 /// How many times a command is resubmitted under a new sequence number after the previous one was abandoned.
 pub const ABANDONED_RETRIES: u32 = 5;
 /// Limits on the sequence numbers issued since the session last reported its known outcomes to the metadata
-/// service. At the first limit the session renews early, and at the second, commands wait.
-pub const SEQUENCES_UNREPORTED: (u64, u64) = (SESSION_WINDOW / 4, SESSION_WINDOW - 1024);
+/// service. At `renew_at` the session renews early, and at `wait_at` commands wait.
+pub const SEQUENCES_UNREPORTED: SequenceLimits = SequenceLimits {
+    renew_at: SESSION_WINDOW / 4,
+    wait_at: SESSION_WINDOW - 1024,
+};
+pub struct SequenceLimits {
+    pub renew_at: u64,
+    pub wait_at: u64,
+}
 /// How often the session is renewed.
 pub const SESSION_RENEW_INTERVAL: Duration = Duration::from_millis(SESSION_MS / 3);
 /// A session may have expired if its last successful renewal is this old.
@@ -128,7 +139,16 @@ pub const KEY_USE_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often the session maintains its leases and cleans up leftovers.
 pub const SESSION_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial, maximum and minimum space that a lease of a class requests per vendor, in bytes.
-pub const LEASE_BYTES: (u64, u64, u64) = (64 * 1024 * 1024, 64 * 1024 * 1024 * 1024, 16 * 1024 * 1024);
+pub const LEASE_BYTES: LeaseSizes = LeaseSizes {
+    initial: 64 * 1024 * 1024,
+    max: 64 * 1024 * 1024 * 1024,
+    min: 16 * 1024 * 1024,
+};
+pub struct LeaseSizes {
+    pub initial: u64,
+    pub max: u64,
+    pub min: u64,
+}
 /// If a lease is used up faster than this, the next one is twice as large.
 pub const LEASE_GROWS_BELOW: Duration = Duration::from_secs(15);
 /// Access tokens and leases stop being used this long before they expire, in ms of cluster time.
@@ -153,16 +173,30 @@ pub const SPACE_WAIT_TIMEOUT: Duration = SUBMIT_TIMEOUT.saturating_add(RESOLVE_T
 /// The maximum length of each of the queues of leftover blobs and of damage reports that are waiting to be
 /// sent.
 pub const LEFTOVERS_MAX: usize = 65_536;
-/// Plaintext bytes fetched by one read request. The first size is for the start of a long read and for slow
-/// or unmeasured links, the second for fast links when memory allows.
-pub const SLICE_BYTES: (u64, u64) = (8 * FRAME_BYTES, 32 * FRAME_BYTES);
+/// Plaintext bytes fetched by one read request: `short` at the start of a long read and on slow or unmeasured
+/// links, and `long` on fast links when memory allows.
+pub const READ_BLOCK_BYTES: BlockSizes = BlockSizes {
+    short: 8 * FRAME_BYTES,
+    long: 32 * FRAME_BYTES,
+};
+pub struct BlockSizes {
+    pub short: u64,
+    pub long: u64,
+}
 /// How far one read may run ahead of its client, in chunks of its object.
 pub const READ_AHEAD_CHUNKS: u64 = 2;
 /// Upper limits on the read-ahead in plaintext bytes: the normal one, and the one for links whose
 /// bandwidth-delay product needs more.
-pub const READ_AHEAD_BYTES: (u64, u64) = (8 * SLICE_BYTES.1, READ_MEMORY / 4);
-/// The maximum number of slices of one read in flight.
-pub const SLICES_IN_FLIGHT: usize = 64;
+pub const READ_AHEAD_BYTES: ReadAheadLimits = ReadAheadLimits {
+    normal: 8 * READ_BLOCK_BYTES.long,
+    max: READ_MEMORY / 4,
+};
+pub struct ReadAheadLimits {
+    pub normal: u64,
+    pub max: u64,
+}
+/// The maximum number of blocks of one read in flight.
+pub const READ_BLOCKS_IN_FLIGHT: usize = 64;
 /// How long a read waits for memory while the reads that hold it wait for slow vendors. It is below the 60 s
 /// timeout of the AWS SDKs.
 pub const READ_ADMISSION_TIMEOUT: Duration = Duration::from_secs(45);
@@ -170,23 +204,42 @@ pub const READ_ADMISSION_TIMEOUT: Duration = Duration::from_secs(45);
 /// tried: the default for a path without measurements, the minimum and the maximum. A vendor lets a chunk
 /// wait up to 4 s for memory before it reports that it is overloaded, and the minimum leaves time for that
 /// response.
-pub const TRANSFER_STALL_TIMEOUT: (Duration, Duration, Duration) = (
-    Duration::from_secs(6),
-    Duration::from_secs(5),
-    Duration::from_secs(10),
-);
+pub const TRANSFER_STALL_TIMEOUT: StallTimeouts = StallTimeouts {
+    initial: Duration::from_secs(6),
+    min: Duration::from_secs(5),
+    max: Duration::from_secs(10),
+};
+pub struct StallTimeouts {
+    pub initial: Duration,
+    pub min: Duration,
+    pub max: Duration,
+}
 /// A read with no response after this long is hedged at another copy. This applies until the path has its own
 /// measurements.
 pub const HEDGE_DELAY_DEFAULT: Duration = Duration::from_millis(300);
 /// The minimum and maximum hedge delay that is derived from a path's measurements.
-pub const HEDGE_DELAY_RANGE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
+pub const HEDGE_DELAY_RANGE: DelayRange = DelayRange {
+    min: Duration::from_millis(50),
+    max: Duration::from_secs(1),
+};
+pub struct DelayRange {
+    pub min: Duration,
+    pub max: Duration,
+}
 /// The budget for hedges of reads that are merely slow: the number of reads that earn one hedge, and the
 /// maximum burst.
-pub const HEDGE_BUDGET: (u32, u32) = (20, 8);
+pub const HEDGE_BUDGET: HedgeLimits = HedgeLimits {
+    reads_per_hedge: 20,
+    burst: 8,
+};
+pub struct HedgeLimits {
+    pub reads_per_hedge: u32,
+    pub burst: u32,
+}
 /// How long a read request may wait for its next frame while the vendor serves other requests, in addition to
 /// the time that those need.
 pub const READ_STARVATION_TIMEOUT: Duration = Duration::from_secs(30);
-/// How many times the locations of one slice are looked up again.
+/// How many times the locations of one block are looked up again.
 pub const RELOCATIONS: u32 = 2;
 /// A read older than this registers again, before the metadata service stops waiting for it.
 pub const READ_REGISTRATION_TTL: Duration = Duration::from_millis(READER_MS - READER_MS / 20);
@@ -209,8 +262,8 @@ const _: () = assert!(
     "idle uploads must yield their memory before a waiting request times out"
 );
 const _: () = assert!(
-    READ_MEMORY / 4 >= SLICE_BYTES.1,
-    "a read slice must fit into the memory that is left when memory is scarce"
+    READ_MEMORY / 4 >= READ_BLOCK_BYTES.long,
+    "a read block must fit into the memory that is left when memory is scarce"
 );
 const _: () = assert!(
     READ_IDLE_TIMEOUT_UNDER_PRESSURE.as_millis() + PRESSURE_POLL_INTERVAL.as_millis()
@@ -219,12 +272,12 @@ const _: () = assert!(
 );
 const _: () = assert!(NEXT_LEASE_MARGIN_MS > TOKEN_EXPIRY_MARGIN_MS && LEASE_MS > NEXT_LEASE_MARGIN_MS);
 const _: () = assert!(
-    TOKEN_EXPIRY_MARGIN_MS > TRANSFER_STALL_TIMEOUT.2.as_secs() * 1000,
+    TOKEN_EXPIRY_MARGIN_MS > TRANSFER_STALL_TIMEOUT.max.as_secs() * 1000,
     "a chunk's header must reach the vendor before its access token expires"
 );
 const _: () = assert!(
-    TRANSFER_STALL_TIMEOUT.1.as_millis() <= TRANSFER_STALL_TIMEOUT.0.as_millis()
-        && TRANSFER_STALL_TIMEOUT.0.as_millis() <= TRANSFER_STALL_TIMEOUT.2.as_millis()
+    TRANSFER_STALL_TIMEOUT.min.as_millis() <= TRANSFER_STALL_TIMEOUT.initial.as_millis()
+        && TRANSFER_STALL_TIMEOUT.initial.as_millis() <= TRANSFER_STALL_TIMEOUT.max.as_millis()
 );
 const _: () = assert!(LEASE_RENEW_MARGIN_MS > TOKEN_EXPIRY_MARGIN_MS);
 const _: () = assert!(
@@ -232,5 +285,5 @@ const _: () = assert!(
     "a write must not time out before its request for a provisional FAT does"
 );
 const _: () = assert!(SLICE_AGE_MAX.as_millis() < LEASE_MS as u128 / 2);
-const _: () = assert!(SEQUENCES_UNREPORTED.0 < SEQUENCES_UNREPORTED.1);
+const _: () = assert!(SEQUENCES_UNREPORTED.renew_at < SEQUENCES_UNREPORTED.wait_at);
 const _: () = assert!(INLINE_BYTES_MAX <= CHUNK_BYTES_MAX);

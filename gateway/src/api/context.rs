@@ -8,7 +8,7 @@ use crate::config::GatewayConfig;
 use crate::proxies::Peer;
 use crate::workers::reports::Reports;
 use http::uri::Authority;
-use http::{HeaderMap, header};
+use http::{HeaderMap, StatusCode, header};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use std::fmt;
@@ -17,10 +17,12 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::SetOnce;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
+use ullage_transport::supervisor::TaskFailure;
 use zeroize::Zeroizing;
 
 /// The prefix of the name of the console's session cookie.
@@ -138,7 +140,7 @@ impl Readiness {
 /// Holds the data path once it exists. A gateway starts listening before the metadata service has responded
 /// to it.
 #[derive(Clone, Debug, Default)]
-pub struct StoreSlot(Arc<OnceLock<Arc<Store>>>);
+pub struct StoreSlot(Arc<SetOnce<Arc<Store>>>);
 
 impl StoreSlot {
     /// Stores the data path. Only the first call has an effect.
@@ -150,6 +152,11 @@ impl StoreSlot {
     #[must_use]
     pub fn get(&self) -> Option<&Arc<Store>> {
         self.0.get()
+    }
+
+    /// Waits until the data path exists and one of its background tasks has panicked.
+    pub(crate) async fn failed(&self) -> TaskFailure {
+        self.0.wait().await.tasks().failed().await
     }
 }
 
@@ -207,11 +214,24 @@ pub(crate) struct ApiContext {
     pub(crate) selects: SelectSlots,
     pub(crate) store: StoreSlot,
     pub(crate) ready: Readiness,
+    /// The panic that makes the gateway shut down.
+    pub(crate) task_failure: OnceLock<TaskFailure>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) random: Arc<dyn Randomness>,
 }
 
 impl ApiContext {
+    /// Returns the response to a liveness check. It needs no authentication, so it omits the panic's message.
+    pub(crate) fn liveness(&self) -> (StatusCode, &'static str) {
+        match self.task_failure.get() {
+            None => (StatusCode::OK, "live\n"),
+            Some(_) => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "a background task has panicked\n",
+            ),
+        }
+    }
+
     /// Returns the data path if the gateway is currently serving S3.
     pub(crate) fn serving(&self) -> Option<&Arc<Store>> {
         self.store.get().filter(|_| self.ready.get())

@@ -28,10 +28,9 @@ use futures::future::BoxFuture;
 use graceful_shutdown::ShutdownSignals;
 use listener::ListenerOptions;
 use prometheus::Registry;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway_core::cluster::local_fats::LocalFats;
 use ullage_gateway_core::environment::{Clock, Randomness};
@@ -39,6 +38,7 @@ use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use ullage_transport::public_tls::PublicTls;
+use ullage_transport::supervisor::Supervisor;
 
 /// The settings of the listeners.
 #[derive(Clone, Debug)]
@@ -108,22 +108,26 @@ pub struct ServerParts {
 /// specifies. The admin listener stays open until all S3 requests have finished.
 ///
 /// # Errors
-/// Fails if the metrics are already registered.
+/// Fails if the metrics are already registered, or if a background task panics, which also starts the shutdown.
 pub fn run(
     listeners: Listeners,
     settings: ServerSettings,
     parts: ServerParts,
     shutdown: CancellationToken,
-) -> BoxFuture<'static, prometheus::Result<()>> {
+) -> BoxFuture<'static, Result<(), Error>> {
     Box::pin(async move {
+        let bad_metrics = |error: prometheus::Error| Error::Config(error.to_string());
         let limits = ConnectionLimits::of_process();
-        let metrics = Arc::new(ServerMetrics::new(
-            &parts.registry,
-            &[("s3", limits.s3), ("admin", limits.admin)],
-            &operation_names(),
-        )?);
+        let metrics = Arc::new(
+            ServerMetrics::new(
+                &parts.registry,
+                &[("s3", limits.s3), ("admin", limits.admin)],
+                &operation_names(),
+            )
+            .map_err(bad_metrics)?,
+        );
         if let Some(tls) = &settings.tls {
-            certificate::register_expiry_metric(&parts.registry, tls)?;
+            certificate::register_expiry_metric(&parts.registry, tls).map_err(bad_metrics)?;
         }
         let (ready, signals) = (parts.ready.clone(), ShutdownSignals::default());
         let shared = Arc::new(ApiContext {
@@ -133,7 +137,9 @@ pub fn run(
             },
             endpoint: Endpoint::new(&settings.config.domain),
             websites: Endpoint::new(&settings.config.website_domain),
-            reports: Arc::new(Reports::new(&parts.registry, settings.access_log_interval)?),
+            reports: Arc::new(
+                Reports::new(&parts.registry, settings.access_log_interval).map_err(bad_metrics)?,
+            ),
             config: settings.config.clone(),
             root: settings.root,
             signing_keys: SigningKeys::new(),
@@ -143,6 +149,7 @@ pub fn run(
             selects: SelectSlots::default(),
             store: parts.store,
             ready: parts.ready,
+            task_failure: OnceLock::new(),
             clock: parts.clock,
             random: parts.random,
         });
@@ -153,13 +160,28 @@ pub fn run(
             random: Arc::clone(&shared.random),
         });
         // Background tasks. They are aborted, wherever they are, once the listeners have stopped.
-        let mut background = JoinSet::new();
-        background.spawn(outbox::run_workers(&workers, &parts.registry)?);
-        background.spawn(import::run_workers(Arc::clone(&workers)));
+        let background = Supervisor::default();
+        background.spawn(
+            "replication and notifications",
+            outbox::run_workers(&workers, &parts.registry).map_err(bad_metrics)?,
+        );
+        background.spawn("imports", import::run_workers(Arc::clone(&workers)));
         let requests_ended = CancellationToken::new();
-        let reporting = reports::run_workers(workers, Arc::clone(&shared.reports), requests_ended.clone());
+        let reporting = background.sibling();
+        reports::start_workers(
+            workers,
+            Arc::clone(&shared.reports),
+            requests_ended.clone(),
+            &reporting,
+        );
         let s3 = Arc::new(S3Api::new(Arc::clone(&shared), Arc::clone(&metrics)));
-        let admin = AdminApi::new(shared, parts.local_fats, parts.registry, Arc::clone(&metrics));
+        let admin = AdminApi::new(
+            Arc::clone(&shared),
+            parts.local_fats,
+            parts.registry,
+            Arc::clone(&metrics),
+            &background,
+        );
         let admin = Arc::new(Console::new(admin, Arc::clone(&s3), Arc::clone(&metrics)));
         let connections = (metrics.s3_connections.clone(), metrics.admin_connections.clone());
         let options = ListenerOptions {
@@ -186,9 +208,19 @@ pub fn run(
             };
             tokio::join!(
                 s3,
-                reporting,
+                reporting.join(),
                 listener::serve(listeners.admin, admin, connections.1, admin_options)
             );
+        };
+        let shutdown = shutdown.child_token();
+        let supervising = async {
+            let failure = tokio::select! {
+                biased;
+                failure = background.failed() => failure,
+                failure = shared.store.failed() => failure,
+            };
+            shared.task_failure.get_or_init(|| failure);
+            shutdown.cancel();
         };
         let side_tasks = async {
             let reloading = async {
@@ -199,14 +231,17 @@ pub fn run(
             };
             tokio::join!(
                 signals.run(settings.shutdown_timing, &ready, &shutdown),
-                reloading
+                reloading,
+                supervising
             );
         };
         tokio::select! {
             () = serving => {}
             () = side_tasks => {}
         }
-        background.shutdown().await;
-        Ok(())
+        background.abort();
+        background.join().await;
+        let failure = shared.task_failure.get().cloned();
+        failure.map_or(Ok(()), |failure| Err(Error::Task(failure)))
     })
 }

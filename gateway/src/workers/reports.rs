@@ -4,14 +4,12 @@ use super::access_log::{self, AccessLogs};
 use super::context::WorkerContext;
 use super::inventory;
 use super::report_metrics::ReportMetrics;
-use futures::future::BoxFuture;
 use prometheus::Registry;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
-use tracing::error;
+use ullage_transport::supervisor::Supervisor;
 
 /// The state that request handlers share with the background tasks.
 #[derive(Debug)]
@@ -38,27 +36,20 @@ impl Reports {
     }
 }
 
-/// Runs until `ended` signals that all requests have finished, and their log records are written. An
+/// The tasks run until `ended` signals that all requests have finished, and their log records are written. An
 /// inventory that is still in progress is left to other gateways.
-pub(crate) fn run_workers(
+pub(crate) fn start_workers(
     shared: Arc<WorkerContext>,
     reports: Arc<Reports>,
     ended: CancellationToken,
-) -> BoxFuture<'static, ()> {
-    Box::pin(async move {
-        let mut tasks = JoinSet::new();
-        tasks.spawn({
-            let (shared, reports, ended) = (Arc::clone(&shared), Arc::clone(&reports), ended.clone());
-            async move { access_log::run(&shared, &reports.logs, ended).await }
-        });
-        tasks.spawn(async move {
-            let inventories = inventory::run(&shared, &reports.inventory_due, &reports.metrics);
-            ended.run_until_cancelled(Box::pin(inventories)).await;
-        });
-        while let Some(ended) = tasks.join_next().await {
-            if let Err(error) = ended {
-                error!(%error, "the access log or inventory task has crashed; restart the gateway to resume it");
-            }
-        }
-    })
+    tasks: &Supervisor,
+) {
+    tasks.spawn("access logs", {
+        let (shared, reports, ended) = (Arc::clone(&shared), Arc::clone(&reports), ended.clone());
+        async move { access_log::run(&shared, &reports.logs, ended).await }
+    });
+    tasks.spawn("inventories", async move {
+        let inventories = inventory::run(&shared, &reports.inventory_due, &reports.metrics);
+        ended.run_until_cancelled(Box::pin(inventories)).await;
+    });
 }

@@ -253,9 +253,7 @@ impl Gateway {
             admin,
             ready,
             shutdown,
-            server_task: tokio::spawn(async move {
-                running.await.expect("metrics should be registered only once")
-            }),
+            server_task: tokio::spawn(async move { running.await.expect("the gateway should not fail") }),
         }
     }
 

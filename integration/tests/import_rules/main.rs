@@ -23,7 +23,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/select", &[]),
     ("s3/policy", &["model"]),
     ("s3/protocol", &["model", "protocol", "s3/policy"]),
-    ("s3/client", &["s3/protocol"]),
+    ("s3/client", &["protocol", "s3/protocol"]),
     ("metad", &["model", "protocol", "settings", "transport"]),
     ("vendor-agent", &["model", "protocol", "settings", "transport"]),
     ("gateway/core", &["model", "protocol", "transport", "s3/policy", "s3/protocol"]),
@@ -126,7 +126,7 @@ fn model_is_layered() {
             &["fat"],
             &["namespace"],
             &["admin", "session"],
-            &["command", "decide", "query", "invariants"],
+            &["command", "decide", "query", "typed", "invariants"],
         ],
     );
 }

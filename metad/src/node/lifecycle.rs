@@ -20,8 +20,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Mutex, Notify, Semaphore, watch};
 use ullage_model::command::Command;
+use ullage_model::fat::legacy::ClassRow1;
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ClassRow1, InlineRow};
+use ullage_model::fat::rows::InlineRow;
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
@@ -113,6 +114,7 @@ impl Metad {
         let reads = Reads::new(Arc::clone(&group), READ_TIMEOUT);
         Ok(Arc::new(Self {
             config,
+            tasks: group.tasks.sibling(),
             group,
             proposer,
             reads,
@@ -133,10 +135,10 @@ impl Metad {
             comparisons: Default::default(),
             task_states: TaskStates::default(),
             lacks_quorum: AtomicBool::new(false),
+            is_established: AtomicBool::new(false),
             is_witnessed: AtomicBool::new(false),
             wake: Notify::new(),
             stop: watch::Sender::new(false),
-            tasks: parking_lot::Mutex::default(),
         }))
     }
 
@@ -145,12 +147,7 @@ impl Metad {
     pub fn shutdown(self: Arc<Self>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.stop.send_replace(true);
-            let tasks = std::mem::take(&mut *self.tasks());
-            for task in tasks {
-                if let Err(error) = task.await {
-                    tracing::error!(%error, "a background task of the metadata service panicked or was cancelled");
-                }
-            }
+            self.tasks.join().await;
             let Some(Self {
                 group,
                 proposer,

@@ -12,6 +12,8 @@ mod task_states;
 pub(crate) use first_level::FirstLevel;
 pub use lifecycle::MetadParts;
 
+pub(crate) use rollback::WITNESS_TIMEOUT;
+
 use crate::access_tokens::AccessTokenSigner;
 use crate::clock::Clock;
 use crate::config::MetadConfig;
@@ -21,7 +23,7 @@ use crate::propose::Proposer;
 use crate::raft::Group;
 use crate::reads::Reads;
 use crate::space::Space;
-use crate::store::{OpenState, offload};
+use crate::store::{OpenState, run_blocking};
 use futures::future::BoxFuture;
 use rand::RngCore;
 use rand::rngs::StdRng;
@@ -31,7 +33,6 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use task_states::TaskStates;
 use tokio::sync::{Mutex, MutexGuard, Notify, OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::JoinHandle;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::ids::ClusterId;
@@ -40,6 +41,7 @@ use ullage_protocol::metad::MetadError;
 use ullage_transport::client::Client;
 use ullage_transport::cluster_cas::ClusterCas;
 use ullage_transport::credentials::WallClock;
+use ullage_transport::supervisor::Supervisor;
 
 /// The first Raft group. It holds the FAT, and the whole namespace as long as that is not split.
 pub(crate) const FIRST_GROUP: u64 = 0;
@@ -94,9 +96,11 @@ pub struct Metad {
     pub(crate) lacks_quorum: AtomicBool,
     /// Whether the history has been compared with what vendors have seen since this process started.
     is_witnessed: AtomicBool,
+    /// Caches the success of [`Metad::reject_if_just_founded`].
+    is_established: AtomicBool,
     wake: Notify,
     pub(crate) stop: watch::Sender<bool>,
-    tasks: parking_lot::Mutex<Vec<JoinHandle<()>>>,
+    pub(crate) tasks: Supervisor,
 }
 
 impl Metad {
@@ -180,10 +184,10 @@ impl Metad {
         &self.config.data
     }
 
-    /// The liveness check: the Raft group has not stopped, and the background tasks are running.
+    /// The liveness check: the Raft group has not stopped, and no background task has panicked.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        self.failure().is_none() && !self.tasks().iter().any(JoinHandle::is_finished)
+        self.failure().is_none() && self.tasks.failure().is_none()
     }
 
     /// Returns the reason why the node has stopped permanently, if it has.
@@ -202,10 +206,6 @@ impl Metad {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.is_live() && self.group.leader().is_some()
-    }
-
-    pub(crate) fn tasks(&self) -> parking_lot::MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.tasks.lock()
     }
 
     pub(crate) fn clock(&self) -> &dyn Clock {
@@ -245,11 +245,11 @@ impl Metad {
     }
 
     /// Runs `work`, which reads many rows, without blocking other tasks.
-    pub(crate) async fn offload<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        offload(self.blocks, work).await
+        run_blocking(self.blocks, work).await
     }
 
     /// Proposes any command, including the service's own, and waits until it is applied. Commands from

@@ -134,15 +134,15 @@ impl Metad {
             stalls::register(&metad, registry)?;
             health::register_metric(&metad, registry)?;
             let background_tasks = tasks::run(Arc::clone(&metad), metad.stop.subscribe());
-            metad.tasks().push(tokio::spawn(background_tasks));
+            metad.tasks.spawn("leader tasks", background_tasks);
             let health = health::run(Arc::clone(&metad), metad.stop.subscribe());
-            metad.tasks().push(tokio::spawn(health));
+            metad.tasks.spawn("health checks", health);
             metad
-                .tasks()
-                .push(tokio::spawn(Arc::clone(&metad).keep_roster_fresh()));
+                .tasks
+                .spawn("roster", Arc::clone(&metad).keep_roster_fresh());
             if metad.space.is_enabled() {
                 let watch = Arc::clone(&metad.space).watch(metad.stop.subscribe());
-                metad.tasks().push(tokio::spawn(watch));
+                metad.tasks.spawn("free space watch", watch);
             }
             Ok(metad)
         })

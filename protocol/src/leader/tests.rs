@@ -1,6 +1,6 @@
 use super::{
-    ADDRESSES_MAX, ATTEMPT_MS, Attempts, BACKOFF_MS, BACKOFF_MS_MAX, CallFailure, LONG_ATTEMPT_MS,
-    MetadAddresses, NextAttempt, RetryPolicy,
+    ADDRESSES_MAX, ATTEMPT_MS, Attempts, CallFailure, LONG_ATTEMPT_MS, MetadAddresses, NextAttempt,
+    RetryPolicy,
 };
 use crate::members::{Member, MembersReply};
 use crate::metad::MetadError;
@@ -71,8 +71,8 @@ fn tries_all_addresses_without_delay_and_backs_off_between_rounds() {
     assert_eq!(order[..6].concat(), "abcabc");
     assert_eq!(pauses.len(), 6);
     assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]), "{pauses:?}");
-    assert!((BACKOFF_MS / 2..=BACKOFF_MS).contains(&pauses[0]));
-    assert!(pauses[5] <= BACKOFF_MS_MAX);
+    assert!((25..=50).contains(&pauses[0]));
+    assert!(pauses[5] <= 800);
 }
 
 #[test]

@@ -28,12 +28,16 @@ use signing::Signer;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::watch;
+use ullage_protocol::backoff::Backoff;
 use ullage_s3_protocol::percent::{Slash, encode};
 use ullage_s3_protocol::time::UnixMs;
 use zeroize::Zeroizing;
 
-/// The delay before the first retry. It doubles with each further retry.
-const FIRST_RETRY_DELAY: Duration = Duration::from_millis(500);
+/// The number of attempts limits the delay.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(500),
+    max: Duration::MAX,
+};
 /// The default limit of Linux's socket send buffer. The client cannot see these bytes leave, so it allows time for them.
 const SEND_BUFFER_BYTES: u32 = 4 << 20;
 /// Each idle timeout must drain at least this many bytes of the send buffer.
@@ -102,7 +106,7 @@ impl Client {
     /// As [`Client::stream`], and also for an error document under status 200, which slow operations return.
     pub fn call<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Response, Error>> {
         Box::pin(async move {
-            let (mut attempt, mut delay) = (1, FIRST_RETRY_DELAY);
+            let (mut attempt, mut delay) = (1, BACKOFF.first);
             loop {
                 let result = match self.stream(request).await {
                     Ok(response) => response.buffer(self.config.response_bytes_max).await,
@@ -111,7 +115,7 @@ impl Client {
                 match result {
                     Err(error) if error.is_transient() && attempt < self.config.attempts => {
                         tokio::time::sleep(delay).await;
-                        (attempt, delay) = (attempt + 1, delay.saturating_mul(2));
+                        (attempt, delay) = (attempt + 1, BACKOFF.after(delay));
                     }
                     result => return result,
                 }

@@ -17,21 +17,24 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::io::{self, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::panic::resume_unwind;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
+use ullage_protocol::backoff::Backoff;
 use ullage_protocol::outbound::CONNECTIONS_PER_GATEWAY;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before a new attempt doubles from the first value to the second. Jitter reduces it by up to
-/// half.
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// The delay before a new attempt. Jitter reduces it by up to half.
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(100),
+    max: Duration::from_secs(2),
+};
 /// A connection that lasted this long was accepted by the gateway: no handshake may take as long.
 const STABLE_AFTER: Duration = Duration::from_secs(15);
 /// A connection is replaced at this age, well before the gateway stops using it. The replacement presents the
@@ -59,7 +62,7 @@ pub struct DialerParts {
 /// them.
 pub struct Dialer {
     connections: mpsc::Receiver<(BoxStream, SocketAddr)>,
-    _task: JoinSet<()>,
+    task: JoinSet<()>,
 }
 
 impl Dialer {
@@ -72,10 +75,7 @@ impl Dialer {
             parts,
             new_connections,
         })));
-        Self {
-            connections,
-            _task: task,
-        }
+        Self { connections, task }
     }
 }
 
@@ -89,6 +89,11 @@ impl Listener for Dialer {
     fn accept(&mut self) -> BoxFuture<'_, io::Result<(BoxStream, SocketAddr)>> {
         Box::pin(async move {
             let connection = self.connections.recv().await;
+            if connection.is_none()
+                && let Some(Err(error)) = self.task.join_next().await
+            {
+                propagate_panic(error);
+            }
             connection.ok_or_else(|| io::Error::other("the task that connects to gateways has ended"))
         })
     }
@@ -123,19 +128,29 @@ async fn follow_gateways(dialing: Arc<Dialing>) {
         }
         tokio::select! {
             biased;
-            Some(Ok(ended)) = tasks.join_next() => {
-                running.remove(&ended);
-            }
+            Some(ended) = tasks.join_next() => match ended {
+                Ok(ended) => {
+                    running.remove(&ended);
+                }
+                Err(error) => propagate_panic(error),
+            },
             Ok(()) = gateways.changed() => {}
             else => return,
         }
     }
 }
 
+/// Passes a panic up towards the server's task, which is supervised.
+fn propagate_panic(error: JoinError) {
+    if let Ok(panic) = error.try_into_panic() {
+        resume_unwind(panic);
+    }
+}
+
 impl Dialing {
     /// Returns when there is no connection and `address` is no longer listed.
     async fn keep_connected(&self, address: &str, channel: u8) {
-        let mut pause = PAUSE_MIN;
+        let mut pause = BACKOFF.first;
         while self.is_listed(address) {
             let started = Instant::now();
             let presented = self.parts.credentials.current();
@@ -146,11 +161,11 @@ impl Dialing {
                 () = self.parts.credentials.until_ca_added(&presented) => continue,
             };
             if outcome.is_ok() && started.elapsed() >= STABLE_AFTER {
-                pause = PAUSE_MIN;
+                pause = BACKOFF.first;
             }
-            let longer = (pause * 2).min(PAUSE_MAX);
+            let longer = BACKOFF.after(pause);
             // Logged once per outage and gateway, when the delay reaches its maximum.
-            if channel == 0 && pause < PAUSE_MAX && longer == PAUSE_MAX {
+            if channel == 0 && pause < BACKOFF.max && longer == BACKOFF.max {
                 let error = outcome.err().map(|error| error.to_string());
                 let error = error.as_deref().unwrap_or("the gateway closed the connection");
                 tracing::warn!(

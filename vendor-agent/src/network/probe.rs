@@ -7,9 +7,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_protocol::probe::{COOKIE_MS, PROBE_BYTES, Probe, ProbeCookie};
 use ullage_transport::network::{Datagrams, ReceivedDatagram};
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// The rate limit for replies. A vendor is probed by a few gateways, each a few times per second.
-const REPLIES_PER_SECOND: u32 = 2000;
+const REPLIES_PER_SECOND: u64 = 2000;
 /// The delay after a failed receive, so that a broken socket does not cause a busy loop.
 const ERROR_DELAY: Duration = Duration::from_millis(100);
 
@@ -63,38 +64,12 @@ impl Cookies {
     }
 }
 
-/// A token bucket that limits the rate of replies.
-struct TokenBucket {
-    tokens: f64,
-    at: Instant,
-}
-
-impl TokenBucket {
-    fn new(now: Instant) -> Self {
-        Self {
-            tokens: f64::from(REPLIES_PER_SECOND),
-            at: now,
-        }
-    }
-
-    fn take(&mut self, now: Instant) -> bool {
-        let rate = f64::from(REPLIES_PER_SECOND);
-        let refill = now.duration_since(self.at).as_secs_f64() * rate;
-        self.tokens = (self.tokens + refill).min(rate);
-        self.at = now;
-        let available = self.tokens >= 1.0;
-        if available {
-            self.tokens -= 1.0;
-        }
-        available
-    }
-}
-
 /// Responds to probes until the future is dropped.
 pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<Cookies>) {
     // One byte longer than a probe, so that oversized datagrams are detected.
     let mut buffer = [0; PROBE_BYTES + 1];
-    let mut bucket = TokenBucket::new(Instant::now());
+    let mut limiter = RateLimiter::full(REPLIES_PER_SECOND, Duration::from_secs(1));
+    let started = Instant::now();
     let mut healthy = true;
     loop {
         let ReceivedDatagram { bytes, from, ttl } = match datagrams.receive(&mut buffer).await {
@@ -113,7 +88,8 @@ pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<
         let Some(reply) = cookies.reply(&buffer[..bytes], ttl) else {
             continue;
         };
-        if bucket.take(Instant::now())
+        limiter.refill(started.elapsed());
+        if limiter.try_charge(1)
             && let Err(error) = datagrams.send(&reply, from).await
         {
             tracing::debug!(%error, %from, "cannot respond to a path probe");
@@ -172,15 +148,5 @@ mod tests {
         assert_eq!(cookies.reply(&reply, None), None);
         assert_eq!(cookies.reply(short, None), None);
         assert_eq!(cookies.reply(&[&probe(mine)[..], &[0]].concat(), None), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn rate_limits_replies() {
-        let mut bucket = TokenBucket::new(Instant::now());
-        let taken = (0..10_000).filter(|_| bucket.take(Instant::now())).count();
-        assert_eq!(taken, REPLIES_PER_SECOND as usize);
-        tokio::time::advance(Duration::from_millis(500)).await;
-        let taken = (0..10_000).filter(|_| bucket.take(Instant::now())).count();
-        assert_eq!(taken, REPLIES_PER_SECOND as usize / 2);
     }
 }

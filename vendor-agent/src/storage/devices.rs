@@ -23,6 +23,7 @@ use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::DeviceId;
 use ullage_model::units::format_bytes;
 use ullage_protocol::disks::DiskReport;
+use ullage_transport::supervisor::Supervisor;
 
 /// A device and its workers, from when it is added until it is removed or its settings change.
 struct Slot {
@@ -153,6 +154,7 @@ pub struct DeviceParts {
     pub metrics: Arc<Metrics>,
     /// The rate limit for compaction, in bytes per second.
     pub compact_rate: u64,
+    pub supervisor: Supervisor,
     pub workers: Workers,
 }
 
@@ -214,11 +216,8 @@ impl Devices {
         let (device_writer, writer_worker) = DeviceWriter::start(
             Arc::clone(&device),
             Arc::clone(&monitor),
-            Arc::clone(&parts.fat),
-            Arc::clone(&parts.epoch),
             Arc::clone(&self.links) as Arc<dyn WriterListener>,
-            Arc::clone(&parts.metrics),
-            parts.workers,
+            parts,
         )?;
         let watched = Arc::downgrade(&device_writer);
         let abort = move || {
@@ -236,7 +235,9 @@ impl Devices {
         ));
         let runner = Arc::clone(&compactor);
         let name = format!("compactor-{}", device.id().0);
-        let compactor_worker = Worker::start(parts.workers, name, async move { runner.run().await });
+        let compactor_worker = Worker::start(parts.workers, &parts.supervisor, name, async move {
+            runner.run().await
+        });
         let compactor_worker = compactor_worker.inspect_err(|_| device_writer.stop())?;
         Ok(Arc::new(OpenDevice {
             device,
@@ -569,5 +570,15 @@ impl Devices {
         let slots = self.slots();
         let opened = slots.iter().filter_map(|slot| slot.opened.as_ref());
         opened.flat_map(|opened| opened.stop()).collect()
+    }
+
+    /// Waits until a writer, a compactor or the signer panics. All waiting writes then fail, because a compactor
+    /// that waits for a dead writer would block the shutdown.
+    pub async fn worker_failure(&self) -> AgentError {
+        let failure = self.parts.supervisor.failed().await;
+        for opened in self.slots().iter().filter_map(|slot| slot.opened.as_ref()) {
+            opened.writer.abort();
+        }
+        failure.into()
     }
 }

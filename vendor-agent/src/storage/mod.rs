@@ -39,6 +39,7 @@ use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::ids::{CopyId, DeviceId, LeaseId};
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::device_faults::{DeviceFault, DeviceFaultReport};
+use ullage_transport::supervisor::Supervisor;
 use worker::Worker;
 use writer::WriteJob;
 
@@ -70,7 +71,9 @@ impl Storage {
         report: Arc<Notify>,
         metrics: Arc<Metrics>,
     ) -> Result<Self, AgentError> {
-        let (signer, signer_worker) = Signer::start(data_dir.key().clone(), Arc::clone(&metrics), workers)?;
+        let supervisor = Supervisor::default();
+        let (signer, signer_worker) =
+            Signer::start(data_dir.key().clone(), Arc::clone(&metrics), workers, &supervisor)?;
         if let Some((cluster, vendor)) = data_dir.identity()? {
             signer.set_identity(cluster, vendor);
         }
@@ -82,6 +85,7 @@ impl Storage {
             report: Arc::clone(&report),
             metrics: Arc::clone(&metrics),
             compact_rate,
+            supervisor,
             workers,
         };
         Ok(Self {

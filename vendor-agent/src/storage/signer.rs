@@ -15,6 +15,7 @@ use ullage_model::codec;
 use ullage_model::ids::{ClusterId, DeviceId, SessionId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
+use ullage_transport::supervisor::Supervisor;
 
 /// The maximum number of receipts in one signed list.
 const RECEIPTS_PER_LIST: usize = 256;
@@ -70,6 +71,7 @@ impl Signer {
         key: SigningKey,
         metrics: Arc<Metrics>,
         workers: Workers,
+        supervisor: &Supervisor,
     ) -> Result<(Arc<Self>, Worker), AgentError> {
         let signer = Arc::new(Self {
             key,
@@ -78,7 +80,9 @@ impl Signer {
             metrics,
         });
         let runner = Arc::clone(&signer);
-        let worker = Worker::start(workers, "signer".to_owned(), async move { runner.run().await })?;
+        let worker = Worker::start(workers, supervisor, "signer".to_owned(), async move {
+            runner.run().await
+        })?;
         Ok((signer, worker))
     }
 

@@ -6,6 +6,7 @@ use crate::workers::Workers;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use ullage_transport::supervisor::Supervisor;
 
 /// How often a device's thread is checked while it is being joined.
 const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -13,8 +14,8 @@ const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(2);
 /// A thread or task that runs until it is signalled to stop.
 pub(crate) enum Worker {
     /// Includes the monitor of the device that the thread works on, if any.
-    Thread(String, JoinHandle<()>, Option<Arc<Monitor>>),
-    Task(String, tokio::task::JoinHandle<()>),
+    Thread(JoinHandle<()>, Option<Arc<Monitor>>),
+    Task(tokio::task::JoinHandle<()>),
 }
 
 impl Worker {
@@ -24,11 +25,13 @@ impl Worker {
     /// Fails if the thread or its runtime cannot be created.
     pub(crate) fn start(
         workers: Workers,
+        supervisor: &Supervisor,
         name: String,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Self, AgentError> {
+        let work = supervisor.supervise(&name, Box::pin(work));
         if matches!(workers, Workers::Tasks { .. }) {
-            return Ok(Self::Task(name, tokio::spawn(work)));
+            return Ok(Self::Task(tokio::spawn(work)));
         }
         let failed = |name: &str| {
             let name = name.to_owned();
@@ -42,13 +45,13 @@ impl Worker {
             .name(name.clone())
             .spawn(move || runtime.block_on(work))
             .map_err(failed(&name))?;
-        Ok(Self::Thread(name, thread, None))
+        Ok(Self::Thread(thread, None))
     }
 
     /// Makes [`Worker::join`] abandon the thread if the device of `monitor` hangs.
     pub(crate) fn on_device(self, monitor: &Arc<Monitor>) -> Self {
         match self {
-            Self::Thread(name, thread, _) => Self::Thread(name, thread, Some(Arc::clone(monitor))),
+            Self::Thread(thread, _) => Self::Thread(thread, Some(Arc::clone(monitor))),
             task @ Self::Task(..) => task,
         }
     }
@@ -56,16 +59,15 @@ impl Worker {
     /// Blocks until a thread has exited. Returns immediately for a task, which finishes on its own.
     pub(crate) fn join(self) {
         match self {
-            Self::Thread(name, thread, monitor) => {
+            Self::Thread(thread, monitor) => {
                 while let Some(monitor) = monitor.as_ref().filter(|_| !thread.is_finished()) {
                     if monitor.is_hung() {
                         return;
                     }
                     std::thread::sleep(JOIN_POLL_INTERVAL);
                 }
-                if thread.join().is_err() {
-                    tracing::error!(name, "a worker thread panicked");
-                }
+                // The supervisor has already caught any panic.
+                drop(thread.join());
             }
             Self::Task(..) => {}
         }
@@ -74,10 +76,9 @@ impl Worker {
     /// Waits for a task to finish. A thread is returned to the caller instead, because joining it blocks.
     pub(crate) async fn join_if_task(self) -> Option<Self> {
         match self {
-            Self::Task(name, task) => {
-                if task.await.is_err_and(|error| error.is_panic()) {
-                    tracing::error!(name, "a worker task panicked");
-                }
+            Self::Task(task) => {
+                // The supervisor has already caught any panic.
+                drop(task.await);
                 None
             }
             thread => Some(thread),

@@ -7,6 +7,7 @@
 //! add to the index. If the device hangs, [`DeviceWriter::abort`] fails all jobs, including those that are
 //! being written, so that their callers can use another device.
 
+use super::devices::DeviceParts;
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::{DeviceErrorKind, Metrics};
 use crate::storage::device::monitor::{Monitor, unresponsive};
@@ -109,28 +110,27 @@ impl DeviceWriter {
     pub fn start(
         device: Arc<dyn Device>,
         monitor: Arc<Monitor>,
-        fat: Arc<LocalFat>,
-        epoch: Arc<AtomicU16>,
         listener: Arc<dyn WriterListener>,
-        metrics: Arc<Metrics>,
-        workers: Workers,
+        parts: &DeviceParts,
     ) -> Result<(Arc<Self>, Worker), AgentError> {
         let name = format!("writer-{}", device.id().0);
         let writer = Arc::new(Self {
             device,
             monitor,
-            fat,
-            epoch,
+            fat: Arc::clone(&parts.fat),
+            epoch: Arc::clone(&parts.epoch),
             queue: Mutex::default(),
             wake: Notify::new(),
-            workers,
+            workers: parts.workers,
             queued_bytes: AtomicU64::new(0),
             index_failure: Mutex::default(),
             listener,
-            metrics,
+            metrics: Arc::clone(&parts.metrics),
         });
         let runner = Arc::clone(&writer);
-        let worker = Worker::start(workers, name, async move { runner.run().await })?;
+        let worker = Worker::start(parts.workers, &parts.supervisor, name, async move {
+            runner.run().await
+        })?;
         Ok((writer, worker))
     }
 

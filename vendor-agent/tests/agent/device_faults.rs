@@ -7,7 +7,7 @@ use std::io::{IoSliceMut, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 use ullage_model::fat::rows::DeviceState;
@@ -289,6 +289,7 @@ struct BlockableDevice {
     released: Condvar,
     blocked_writes: AtomicUsize,
     delay_ms: AtomicU64,
+    panics_on_write: AtomicBool,
 }
 
 impl BlockableDevice {
@@ -299,6 +300,7 @@ impl BlockableDevice {
             released: Condvar::new(),
             blocked_writes: AtomicUsize::new(0),
             delay_ms: AtomicU64::new(0),
+            panics_on_write: AtomicBool::new(false),
         })
     }
 
@@ -322,6 +324,7 @@ impl Device for BlockableDevice {
     }
 
     fn put_batch(&self, records: &[Record], purpose: WritePurpose) -> Result<DurableBatch, DeviceError> {
+        assert!(!self.panics_on_write.load(Ordering::SeqCst), "deliberate panic");
         self.blocked_writes.fetch_add(1, Ordering::SeqCst);
         let medium = self.medium();
         self.blocked_writes.fetch_sub(1, Ordering::SeqCst);
@@ -372,6 +375,23 @@ impl Device for BlockableDevice {
     fn segment_bytes(&self) -> u64 {
         self.inner.segment_bytes()
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn panic_of_device_writer_fails_its_write_and_stops_agent() {
+    let dir = TempDir::new().unwrap();
+    let device = BlockableDevice::new(0);
+    let running = start_on(dir.path(), vec![device.clone()], &FakeMetad::new(1)).await;
+    device.panics_on_write.store(true, Ordering::SeqCst);
+    let bytes = generate_chunk(5000, 0);
+    let both = futures::future::join(put(&running.agent, copy(1, 0), &bytes, 5000, 1), running.task);
+    let (written, ended) = tokio::time::timeout(Duration::from_secs(60), both).await.unwrap();
+    assert!(written.is_err());
+    let error = ended.unwrap().unwrap_err().to_string();
+    assert!(
+        error.contains("\"writer-0\" panicked: deliberate panic"),
+        "{error}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

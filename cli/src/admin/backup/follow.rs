@@ -31,16 +31,23 @@ use ullage_admin_api::Request as _;
 use ullage_admin_api::backups::{
     BackupProgress, CompletedBackup, GetBackupLog, RecordBackup, RecordBackupProgress,
 };
-use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, Segment};
+use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, LogSegment};
+use ullage_protocol::backoff::Backoff;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
 /// Leaves time for a retry within the promised lag of 10 seconds.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The delay after a failed full backup doubles up to this, because each attempt may read all metadata.
-const FULL_RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
+/// The delay after a failed full backup grows, because each attempt may read all metadata.
+const FULL_BACKOFF: Backoff = Backoff {
+    first: RETRY_DELAY,
+    max: Duration::from_secs(300),
+};
 /// The same for deleting expired files, where each attempt lists the whole place.
-const PRUNE_RETRY_DELAY_MAX: Duration = Duration::from_secs(3600);
+const PRUNE_BACKOFF: Backoff = Backoff {
+    first: RETRY_DELAY,
+    max: Duration::from_secs(3600),
+};
 /// How long the loop that stores the log waits for a gateway or a place that makes no progress.
 const LOG_TIMEOUT: Duration = Duration::from_secs(20);
 /// A report of progress must not hold up the next segment for long.
@@ -192,7 +199,7 @@ impl Follower<'_> {
     }
 
     /// Returns `None` unless the cluster's log continues both the stored log and the newest full backup.
-    async fn read_next(&self, log: StoredLog) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+    async fn read_next(&self, log: StoredLog) -> anyhow::Result<Option<(LogSegment, Vec<u8>)>> {
         let stored = self.history.borrow().clone();
         let next = self.read_after(log.timeline, log.last).await?;
         // An idle cluster's log is not stored, so a full backup can be ahead of it.
@@ -384,13 +391,17 @@ impl Follower<'_> {
     }
 
     /// Returns `None` if the cluster has purged the entries, or is on another timeline.
-    async fn read_after(&self, timeline: Timeline, after: u64) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+    async fn read_after(
+        &self,
+        timeline: Timeline,
+        after: u64,
+    ) -> anyhow::Result<Option<(LogSegment, Vec<u8>)>> {
         let next = self.read_log(Some(after)).await?;
         Ok(next.filter(|(segment, _)| Timeline::of(&segment.header.state).is_ok_and(|it| it == timeline)))
     }
 
     /// Returns a segment, both decoded and encoded.
-    async fn read_log(&self, after: Option<u64>) -> anyhow::Result<Option<(Segment, Vec<u8>)>> {
+    async fn read_log(&self, after: Option<u64>) -> anyhow::Result<Option<(LogSegment, Vec<u8>)>> {
         let response = timeout(LOG_TIMEOUT, self.client.stream(GetBackupLog { after }.encode()?)).await;
         let mut download = Download::from_response(response.context("the gateway did not respond")??);
         let mut encoded = Vec::new();
@@ -404,7 +415,7 @@ impl Follower<'_> {
         if encoded.is_empty() {
             return Ok(None);
         }
-        let segment = Segment::decode(&encoded).context("the gateway sent an invalid log segment")?;
+        let segment = LogSegment::decode(&encoded).context("the gateway sent an invalid log segment")?;
         Ok(Some((segment, encoded)))
     }
 
@@ -431,7 +442,7 @@ impl Follower<'_> {
                     {
                         tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "the cluster could not record the failure");
                     }
-                    (delay * 2).min(FULL_RETRY_DELAY_MAX)
+                    FULL_BACKOFF.after(delay)
                 }
                 _ => RETRY_DELAY,
             };
@@ -503,7 +514,7 @@ impl Follower<'_> {
                 Ok(()) => RETRY_DELAY,
                 Err(error) => {
                     tracing::warn!(target: LOG_TARGET, error = format_error_chain(&error), "cannot delete expired backups; retrying");
-                    (delay * 2).min(PRUNE_RETRY_DELAY_MAX)
+                    PRUNE_BACKOFF.after(delay)
                 }
             };
         }

@@ -20,7 +20,7 @@ mod score;
 
 pub use ranking::{AvoidReason, PathView, Ranking};
 
-use crate::limits::{HEDGE_DELAY_DEFAULT, HEDGE_DELAY_RANGE, TRANSFER_STALL_TIMEOUT};
+use crate::limits::{HEDGE_DELAY_DEFAULT, HEDGE_DELAY_RANGE, StallTimeouts, TRANSFER_STALL_TIMEOUT};
 use averages::{Averages, Mean, to_f64};
 use parking_lot::Mutex;
 use score::PeerBaseline;
@@ -29,18 +29,28 @@ use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::{TrafficReport, TrafficState};
+use ullage_protocol::backoff::Backoff;
 
 pub const SCORE_MAX: u16 = 1000;
 /// The weight of the newest sample in a moving average.
 const EWMA_WEIGHT: f64 = 0.2;
-/// The initial and the maximum cooldown. After a failure, a vendor is used only as a last resort for this
-/// long. Each further failure doubles the time.
-const COOLDOWN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+/// After a failure, a vendor is used only as a last resort for this long.
+const COOLDOWN: Backoff = Backoff {
+    first: Duration::from_secs(1),
+    max: Duration::from_secs(30),
+};
 /// The minimum cooldown after a vendor was unresponsive.
 const UNRESPONSIVE_COOLDOWN_MIN: Duration = Duration::from_secs(8);
 /// A vendor that sent nothing at all while a hedge overtook it becomes the last choice for reads. That lasts
 /// for this multiple of the time spent waiting for it, up to the given duration.
-const READ_LAST: (u32, Duration) = (20, Duration::from_secs(10));
+const READ_LAST: Penalty = Penalty {
+    factor: 20,
+    max: Duration::from_secs(10),
+};
+struct Penalty {
+    factor: u32,
+    max: Duration,
+}
 /// The half-life of the failure rate, in seconds.
 const FAILURE_HALF_LIFE_S: f64 = 30.0;
 /// A vendor is an outlier if its latency exceeds the median by this factor and also by [`OUTLIER_MS`].
@@ -59,7 +69,14 @@ const BUSY_IS_OFFLINE_AFTER: Duration = Duration::from_secs(5);
 const MEASUREMENT_TTL: Duration = Duration::from_secs(60);
 /// If a vendor is slower through a chain than directly, by this factor and by this many milliseconds, it gets
 /// its chunks directly.
-const RELAYED_SLOWER: (f64, f64) = (4.0, 500.0);
+const RELAYED_SLOWER: Slowdown = Slowdown {
+    times: 4.0,
+    more_ms: 500.0,
+};
+struct Slowdown {
+    times: f64,
+    more_ms: f64,
+}
 /// The number of chained transfers needed for that comparison. The first ones are slow because they wait for
 /// connections.
 const RELAYED_SAMPLES: u32 = 8;
@@ -260,10 +277,10 @@ impl PathTable {
             let (Some(relayed), Some(direct)) = (path.relayed_ms.0, path.write.ms.0) else {
                 return;
             };
-            let (times, more_ms) = RELAYED_SLOWER;
+            let Slowdown { times, more_ms } = RELAYED_SLOWER;
             let is_slower = relayed > direct * times && relayed > direct + more_ms;
             if is_slower && path.relayed >= RELAYED_SAMPLES {
-                path.relay_trouble_until = now + COOLDOWN.1;
+                path.relay_trouble_until = now + COOLDOWN.max;
                 (path.relayed_ms, path.relayed) = (Mean::default(), 0);
             }
         });
@@ -285,7 +302,7 @@ impl PathTable {
     pub fn overtaken(&self, vendor: VendorId, now: Duration, waited: Duration, was_silent: bool) {
         self.with(vendor, |path| {
             if was_silent {
-                let until = now + waited.saturating_mul(READ_LAST.0).min(READ_LAST.1);
+                let until = now + waited.saturating_mul(READ_LAST.factor).min(READ_LAST.max);
                 path.read_last_until = path.read_last_until.max(until);
             }
             let ms = waited.as_secs_f64() * 1000.0;
@@ -313,11 +330,11 @@ impl PathTable {
                 Fault::Failed | Fault::Unresponsive | Fault::InvalidData => None,
             };
             if fault != Fault::Busy || path.consecutive_failures > 2 {
-                let cooldown = COOLDOWN.0 * 2_u32.saturating_pow(path.consecutive_failures.min(8) - 1);
+                let cooldown = COOLDOWN.delay(path.consecutive_failures - 1);
                 let cooldown = match fault {
-                    Fault::InvalidData => COOLDOWN.1,
-                    Fault::Unresponsive => cooldown.clamp(UNRESPONSIVE_COOLDOWN_MIN, COOLDOWN.1),
-                    Fault::Busy | Fault::Failed => cooldown.min(COOLDOWN.1),
+                    Fault::InvalidData => COOLDOWN.max,
+                    Fault::Unresponsive => cooldown.max(UNRESPONSIVE_COOLDOWN_MIN),
+                    Fault::Busy | Fault::Failed => cooldown,
                 };
                 path.cooldown_until = path.cooldown_until.max(now + cooldown);
             }
@@ -344,7 +361,7 @@ impl PathTable {
     /// `vendor` gets its chunks directly for a while.
     pub fn relay_failed(&self, vendor: VendorId, now: Duration) {
         self.with(vendor, |path| {
-            path.relay_trouble_until = path.relay_trouble_until.max(now + COOLDOWN.1)
+            path.relay_trouble_until = path.relay_trouble_until.max(now + COOLDOWN.max)
         });
     }
 
@@ -363,7 +380,7 @@ impl PathTable {
     /// the path's recent transfer times, within fixed limits.
     #[must_use]
     pub fn stall_timeout(&self, vendor: VendorId, direction: Direction) -> Duration {
-        let (initial, min, max) = TRANSFER_STALL_TIMEOUT;
+        let StallTimeouts { initial, min, max } = TRANSFER_STALL_TIMEOUT;
         let p95 = self.p95(vendor, direction, TIMEOUT_SAMPLES_MIN);
         p95.map_or(initial, |p95| p95.saturating_mul(4).clamp(min, max))
     }
@@ -373,7 +390,7 @@ impl PathTable {
     pub fn hedge_after(&self, vendor: VendorId) -> Duration {
         let p95 = self.p95(vendor, Direction::Read, P95_SAMPLES);
         p95.map_or(HEDGE_DELAY_DEFAULT, |p95| {
-            p95.clamp(HEDGE_DELAY_RANGE.0, HEDGE_DELAY_RANGE.1)
+            p95.clamp(HEDGE_DELAY_RANGE.min, HEDGE_DELAY_RANGE.max)
         })
     }
 

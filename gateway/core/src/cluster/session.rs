@@ -33,7 +33,7 @@ use crate::environment::{Clock, Randomness};
 use crate::error::Error;
 use crate::kek::Kek;
 use crate::limits::{
-    ABANDONED_RETRIES, LEFTOVERS_MAX, METAD_RETRY_DELAY, NO_SPACE_CACHE_TTL, OUTDATED_CHOICE_RETRIES,
+    ABANDONED_RETRIES, LEFTOVERS_MAX, METAD_BACKOFF, NO_SPACE_CACHE_TTL, OUTDATED_CHOICE_RETRIES,
     RESOLVE_TIMEOUT, SPACE_WAIT_TIMEOUT, SUBMIT_TIMEOUT,
 };
 use crate::metrics::Metrics;
@@ -45,18 +45,20 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
+use ullage_model::fat::class::{BUILT_IN, built_in};
 use ullage_model::fat::cluster::STANDARD;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ClassRow, InlineRow, VendorState};
 use ullage_model::fat::site::Site;
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{BlobId, ClusterId, Epoch, LeaseId, SessionId, VendorId};
+use ullage_model::levels::BUILT_IN_LEVEL;
 use ullage_model::namespace::rows::WrappedKey;
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficReport;
+use ullage_model::typed::Request;
 use ullage_model::units::max_disk_space;
 use ullage_protocol::frames::BlobKey;
 use ullage_protocol::metad::{
@@ -292,6 +294,16 @@ impl Session {
         self.readers.register(self.context.clock.monotonic())
     }
 
+    /// Like [`Self::query`], but returns the query's own response type.
+    pub async fn read<Q: Request<Query>>(&self, query: Q) -> Result<Q::Response, Error> {
+        Ok(Q::extract(self.query(query.into_message()).await?.response)?)
+    }
+
+    /// Like [`Self::submit`], but returns the command's own response type.
+    pub async fn execute<C: Request<SessionCommand>>(&self, command: C) -> Result<C::Response, Error> {
+        Ok(C::extract(self.submit(command.into_message()).await?)?)
+    }
+
     /// Queries the replicated state, retrying transient failures.
     ///
     /// # Errors
@@ -305,9 +317,8 @@ impl Session {
                     return Ok(reply);
                 }
                 // Queries have no side effects, so it is safe to retry one whose response was lost.
-                Err(
-                    error @ (MetadError::Unavailable(_) | MetadError::Overloaded | MetadError::Unknown(_)),
-                ) => {
+                Err(MetadError::Unknown(reason)) => backoff.wait(MetadError::Unavailable(reason)).await?,
+                Err(error @ (MetadError::Unavailable(_) | MetadError::Overloaded)) => {
                     backoff.wait(error).await?;
                 }
                 Err(error) => return Err(error.into()),
@@ -336,7 +347,7 @@ impl Session {
                 }
                 Reply::Refused(Rejection::WindowFull) => {
                     self.wake.notify_one();
-                    tokio::time::sleep(METAD_RETRY_DELAY.1).await;
+                    tokio::time::sleep(METAD_BACKOFF.max).await;
                 }
                 Reply::Refused(rejection) => return Err(self.rejection_to_error(rejection)),
                 reply => return Ok(reply),
@@ -605,7 +616,7 @@ impl<'a> RetryBackoff<'a> {
         Self {
             clock,
             deadline: clock.monotonic() + timeout,
-            delay: METAD_RETRY_DELAY.0,
+            delay: METAD_BACKOFF.first,
         }
     }
 
@@ -618,7 +629,7 @@ impl<'a> RetryBackoff<'a> {
             return Err(error.into());
         }
         tokio::time::sleep(self.delay).await;
-        self.delay = (self.delay * 2).min(METAD_RETRY_DELAY.1);
+        self.delay = METAD_BACKOFF.after(self.delay);
         Ok(())
     }
 }

@@ -22,9 +22,10 @@ use crate::cluster::leases::{LeaseAction, LeasePool};
 use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
-    METAD_ALLOCATE_TIMEOUT, METAD_RETRY_DELAY, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
+    METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
     SESSION_RENEW_INTERVAL, VIEW_REFRESH_INTERVAL_MIN,
 };
+use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -32,10 +33,10 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::LeaseState;
-use ullage_model::ids::{LeaseId, VendorId};
+use ullage_model::ids::{ClusterId, LeaseId, VendorId};
 use ullage_model::limits::{COPIES_PER_BATCH, LEASE_MS};
 use ullage_model::rejection::Rejection;
-use ullage_model::reply::Reply;
+use ullage_model::typed::session_command;
 use ullage_protocol::metad::{
     MetadError, RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, VendorSelection,
 };
@@ -64,7 +65,7 @@ impl SessionKeeper {
     /// metadata service does not respond.
     pub async fn open(context: Arc<GatewayContext>, gateway: String) -> Result<Arc<Self>, Error> {
         let wake = Arc::new(Notify::new());
-        let session = open_session(&context, &gateway, &wake).await?;
+        let session = open_session(&context, &gateway, &wake, None).await?;
         let keeper = Arc::new(Self {
             context,
             gateway,
@@ -112,7 +113,7 @@ impl SessionKeeper {
         if self.view_age() >= SESSION_MAY_EXPIRE_AFTER {
             // This process or the metadata service was stalled, so the session has probably expired without
             // notice.
-            self.renew_unless(|keeper| keeper.view_age() < SESSION_MAY_EXPIRE_AFTER)
+            self.renew_unless(&|keeper| keeper.view_age() < SESSION_MAY_EXPIRE_AFTER)
                 .await?;
             return Ok(self.session());
         }
@@ -129,40 +130,45 @@ impl SessionKeeper {
     /// # Errors
     /// If the metadata service does not respond, or the session has ended and no new one can be opened.
     pub async fn renew(&self) -> Result<(), Error> {
-        self.renew_unless(|_| false).await
+        self.renew_unless(&|_| false).await
     }
 
-    async fn renew_unless(&self, is_done: impl FnOnce(&Self) -> bool) -> Result<(), Error> {
-        let called_at = self.context.clock.monotonic();
-        let guard = self.renewing.lock().await;
-        if is_done(self) {
-            return Ok(());
-        }
-        let now = self.context.clock.monotonic();
-        self.check_failure_since(called_at)?;
-        let session = self.session();
-        let updating = session.vendors_in_use.updating.lock().await;
-        let acknowledged_below = session.sequences.acknowledged_below();
-        let request = RenewSessionRequest {
-            session: session.id,
-            acknowledged_below,
-            observed_index: session.readers.observed_index(now),
-            vendors: session.vendors_in_use.selection(now),
-        };
-        match self.context.metad.renew_session(request).await {
-            Ok(reply) => {
-                session.readers.observe(reply.index);
-                session.sequences.record_acknowledged(acknowledged_below);
-                self.apply_renewal(&session, reply, now);
-                Ok(())
+    fn renew_unless<'a>(
+        &'a self,
+        is_done: &'a (dyn Fn(&Self) -> bool + Sync),
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let called_at = self.context.clock.monotonic();
+            let guard = self.renewing.lock().await;
+            if is_done(self) {
+                return Ok(());
             }
-            Err(MetadError::Refused(Rejection::SessionGone)) => {
-                session.mark_ended();
-                drop((updating, guard));
-                self.reopen().await
+            let now = self.context.clock.monotonic();
+            self.check_failure_since(called_at)?;
+            let session = self.session();
+            let updating = session.vendors_in_use.updating.lock().await;
+            let acknowledged_below = session.sequences.acknowledged_below();
+            let request = RenewSessionRequest {
+                session: session.id,
+                acknowledged_below,
+                observed_index: session.readers.observed_index(now),
+                vendors: session.vendors_in_use.selection(now),
+            };
+            match self.context.metad.renew_session(request).await {
+                Ok(reply) => {
+                    session.readers.observe(reply.index);
+                    session.sequences.record_acknowledged(acknowledged_below);
+                    self.apply_renewal(&session, reply, now);
+                    Ok(())
+                }
+                Err(MetadError::Refused(Rejection::SessionGone)) => {
+                    session.mark_ended();
+                    drop((updating, guard));
+                    self.reopen().await
+                }
+                Err(error) => Err(self.record_failure(now, error.into())),
             }
-            Err(error) => Err(self.record_failure(now, error.into())),
-        }
+        })
     }
 
     /// Shares the failure of an attempt with the callers that were already waiting when it began. If each of
@@ -195,7 +201,7 @@ impl SessionKeeper {
     pub async fn refresh(&self) -> Result<(), Error> {
         let called_at = self.context.clock.monotonic();
         tokio::time::sleep(VIEW_REFRESH_INTERVAL_MIN.saturating_sub(self.view_age())).await;
-        self.renew_unless(|keeper| keeper.session().view().requested_at > called_at)
+        self.renew_unless(&|keeper| keeper.session().view().requested_at > called_at)
             .await
     }
 
@@ -217,7 +223,7 @@ impl SessionKeeper {
         if knows_all(self) {
             return Ok(false);
         }
-        self.renew_unless(knows_all).await?;
+        self.renew_unless(&knows_all).await?;
         // The cluster may have just become large.
         self.session().use_vendors(vendors).await?;
         Ok(true)
@@ -244,18 +250,26 @@ impl SessionKeeper {
             .map_err(Error::from)
     }
 
-    async fn reopen(&self) -> Result<(), Error> {
-        let called_at = self.context.clock.monotonic();
-        let _guard = self.renewing.lock().await;
-        if !self.session().has_ended() {
-            return Ok(());
-        }
-        let now = self.context.clock.monotonic();
-        self.check_failure_since(called_at)?;
-        let opened = open_session(&self.context, &self.gateway, &self.wake_renewal).await;
-        let session = opened.map_err(|error| self.record_failure(now, error))?;
-        *self.current.write() = session;
-        Ok(())
+    fn reopen(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let called_at = self.context.clock.monotonic();
+            let _guard = self.renewing.lock().await;
+            if !self.session().has_ended() {
+                return Ok(());
+            }
+            let now = self.context.clock.monotonic();
+            self.check_failure_since(called_at)?;
+            let opened = open_session(
+                &self.context,
+                &self.gateway,
+                &self.wake_renewal,
+                Some(self.session().cluster),
+            )
+            .await;
+            let session = opened.map_err(|error| self.record_failure(now, error))?;
+            *self.current.write() = session;
+            Ok(())
+        })
     }
 
     fn apply_renewal(&self, session: &Arc<Session>, reply: RenewSessionReply, requested_at: Duration) {
@@ -330,10 +344,10 @@ impl SessionKeeper {
             due = match self.renew_if_due().await {
                 Ok(()) => SESSION_RENEW_INTERVAL
                     .saturating_sub(self.view_age())
-                    .max(METAD_RETRY_DELAY.0),
+                    .max(METAD_BACKOFF.first),
                 Err(error) => {
                     tracing::warn!(%error, "cannot renew the session with the metadata service; will retry");
-                    METAD_RETRY_DELAY.1
+                    METAD_BACKOFF.max
                 }
             };
         }
@@ -469,13 +483,12 @@ async fn maintain_pool(session: &Arc<Session>, lease_pool: &Arc<LeasePool>) {
 }
 
 async fn renew_lease(session: &Session, lease_pool: &LeasePool, lease: LeaseId) -> Result<(), Error> {
-    let command = SessionCommand::RenewLease {
+    let command = session_command::RenewLease {
         lease,
         duration_ms: LEASE_MS,
     };
-    match session.submit(command).await {
-        Ok(Reply::Deadline(deadline)) => lease_pool.renewed(lease, deadline),
-        Ok(_) => return Err(Error::UnexpectedResponse("a lease renewal")),
+    match session.execute(command).await {
+        Ok(deadline) => lease_pool.renewed(lease, deadline),
         Err(Error::Rejected(Rejection::LeaseClosed(_))) => lease_pool.closed(lease),
         Err(error) => return Err(error),
     }
@@ -496,8 +509,18 @@ async fn open_session(
     context: &Arc<GatewayContext>,
     gateway: &str,
     wake: &Arc<Notify>,
+    cluster: Option<ClusterId>,
 ) -> Result<Arc<Session>, Error> {
     let (opened, kek) = kek_rotation::open_session(context, gateway).await?;
+    // Another cluster lacks the objects. It also reuses session IDs, which the original one would accept on its return.
+    if let Some(cluster) = cluster.filter(|cluster| *cluster != opened.cluster) {
+        context.metad.end_session(opened.session).await?;
+        return Err(Error::Unavailable(format!(
+            "this gateway belongs to cluster {cluster}, but the metadata nodes have founded cluster {}; check their data \
+             directories, or restore a backup. If the new cluster is intended, restart this gateway",
+            opened.cluster
+        )));
+    }
     let request = RenewSessionRequest {
         session: opened.session,
         acknowledged_below: 1,

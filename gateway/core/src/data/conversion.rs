@@ -24,9 +24,9 @@ use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::fat::salvage;
 use ullage_model::ids::SessionId;
 use ullage_model::limits::{CONVERSION_CLAIM_MS, LOCATE_PAGE_CHUNKS};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{conversion_command, query};
+use ullage_transport::rate_limiter::RateLimiter;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a page of which no chunk could be converted.
@@ -45,10 +45,7 @@ pub async fn run(engine: Arc<Engine>) {
         claim: None,
         failure: String::new(),
         has_failed_in_pass: false,
-        throttle: Throttle {
-            debt_bytes: 0,
-            updated: Instant::now(),
-        },
+        throttle: RateLimiter::default(),
     };
     loop {
         let delay = converter.step().await.unwrap_or_else(|error| {
@@ -70,7 +67,7 @@ struct Converter<'a> {
     /// The last failure. It is cleared by a pass without failures.
     failure: String,
     has_failed_in_pass: bool,
-    throttle: Throttle,
+    throttle: RateLimiter,
 }
 
 /// This gateway's last request for the claim.
@@ -93,12 +90,10 @@ impl Converter<'_> {
             return Ok(POLL_INTERVAL);
         }
         let (after, limit) = (self.after, LOCATE_PAGE_CHUNKS);
-        let QueryResponse::Conversions(page) =
-            session.query(Query::Conversions { after, limit }).await?.response
-        else {
-            return Err(Error::UnexpectedResponse("a conversion queue query"));
-        };
-        let throttled_for = self.throttle.delay(page.control.limit);
+        let page = session.read(query::Conversions { after, limit }).await?;
+        let now = self.engine.context.clock.monotonic();
+        self.throttle.set_rate(page.control.limit, Duration::ZERO, now);
+        let throttled_for = self.throttle.delay();
         if page.control.paused {
             return Ok(POLL_INTERVAL);
         }
@@ -112,7 +107,7 @@ impl Converter<'_> {
             }
             return Ok(POLL_INTERVAL);
         }
-        let has_converted = self.convert_page(&session, *page).await;
+        let has_converted = self.convert_page(&session, page).await;
         Ok(if has_converted {
             Duration::ZERO
         } else {
@@ -129,13 +124,10 @@ impl Converter<'_> {
         {
             return Ok(claim.is_granted);
         }
-        let command = ConversionCommand::Claim {
+        let command = conversion_command::Claim {
             failure: self.failure.clone(),
         };
-        let reply = session
-            .submit(SessionCommand::Conversion(Box::new(command)))
-            .await?;
-        let is_granted = reply == Reply::Progress { more: true };
+        let is_granted = session.execute(command).await?;
         self.claim = Some(Claim {
             session: session.id,
             at: Instant::now(),
@@ -176,7 +168,7 @@ impl Converter<'_> {
             match outcome {
                 Ok(()) => {
                     has_converted = true;
-                    self.throttle.debt_bytes += bytes;
+                    self.throttle.charge(bytes);
                     metrics.converted_bytes.inc_by(bytes);
                 }
                 Err(error) => {
@@ -240,26 +232,4 @@ async fn convert(
         .await?;
     stored.committed();
     Ok(())
-}
-
-/// Keeps the average rate within the operator's limit, by waiting after bytes were converted.
-struct Throttle {
-    debt_bytes: u64,
-    updated: Instant,
-}
-
-impl Throttle {
-    /// Returns how long to wait before the next chunk under `limit`, in bytes per second.
-    fn delay(&mut self, limit: Option<NonZeroU64>) -> Duration {
-        let elapsed = std::mem::replace(&mut self.updated, Instant::now()).elapsed();
-        let Some(limit) = limit else {
-            self.debt_bytes = 0;
-            return Duration::ZERO;
-        };
-        let earned = u128::from(limit.get()) * elapsed.as_micros() / 1_000_000;
-        self.debt_bytes = self
-            .debt_bytes
-            .saturating_sub(u64::try_from(earned).unwrap_or(u64::MAX));
-        Duration::from_millis(self.debt_bytes.saturating_mul(1000) / limit)
-    }
 }

@@ -8,16 +8,6 @@
 //! `Error::StaleSettings` means that those versions were outdated and the caches have been invalidated: the
 //! caller should look up the settings, authorize the request and retry, a limited number of times.
 
-// Must be defined before the modules that use it.
-macro_rules! expect_response {
-    ($response:expr, $pattern:pat => $value:expr, $what:literal) => {
-        match $response {
-            $pattern => Ok($value),
-            _ => Err(Error::UnexpectedResponse($what)),
-        }
-    };
-}
-
 mod access;
 mod admin;
 mod audits;
@@ -48,12 +38,13 @@ mod versions;
 
 pub use checkout::Offer;
 pub use copy::{CopiedObject, CopyRequest};
-pub use multipart::{CompleteRequest, CompletedUpload, NewUpload, PartSummary};
+pub use multipart::{CompleteRequest, NewUpload};
 pub use operators::UserObjects;
 pub use parts::CopyPartRequest;
 pub use reservations::ReserveSpaceRequest;
 pub use tagging::TagsRequest;
-pub use versions::{DeleteRequest, ObjectDeletion};
+pub use ullage_model::typed::PartSummary;
+pub use versions::DeleteRequest;
 
 use super::engine::Engine;
 use super::get::hedge::HedgeBudget;
@@ -80,10 +71,8 @@ use crate::limits::{DECODE_MEMORY, READ_MEMORY};
 use crate::memory::{Budget, BufferPool};
 use crate::metrics::Metrics;
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::BucketId;
 use ullage_model::namespace::lookup::{ByteRange, ListReply, ListRequest};
@@ -93,6 +82,8 @@ use ullage_model::namespace::rows::{
 };
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::reply::Reply;
+use ullage_model::typed::{Request, query, session_command};
+use ullage_transport::supervisor::Supervisor;
 
 /// The dependencies of a [`Store`].
 #[derive(Clone, Debug)]
@@ -115,19 +106,8 @@ pub struct StoreParts {
 #[derive(Clone, Debug)]
 pub struct Store {
     engine: Arc<Engine>,
-    background: Arc<Background>,
+    tasks: Arc<Supervisor>,
     import_changes: Arc<Notify>,
-}
-
-#[derive(Debug)]
-struct Background(Mutex<Vec<JoinHandle<()>>>);
-
-impl Drop for Background {
-    fn drop(&mut self) {
-        for task in self.0.lock().drain(..) {
-            task.abort();
-        }
-    }
 }
 
 impl Store {
@@ -163,21 +143,18 @@ impl Store {
                 keeper: Arc::clone(&keeper),
                 context,
             });
-            let tasks = vec![
-                tokio::spawn(kek_rotation::follow_rotation(
-                    engine.context.kek.clone(),
-                    Arc::clone(&keeper),
-                )),
-                tokio::spawn(keeper.run()),
-                tokio::spawn(Engine::watch_memory(Arc::clone(&engine))),
-                tokio::spawn(super::address_checks::run(Arc::clone(&engine))),
-                tokio::spawn(super::conversion::run(Arc::clone(&engine))),
-                tokio::spawn(path_probes::run(Arc::clone(&engine))),
-                tokio::spawn(reachability::run(Arc::clone(&engine))),
-            ];
+            let tasks = Arc::new(Supervisor::default());
+            let rotation = kek_rotation::follow_rotation(engine.context.kek.clone(), Arc::clone(&keeper));
+            tasks.spawn("KEK rotation", rotation);
+            tasks.spawn("session renewal", keeper.run());
+            tasks.spawn("memory watch", Engine::watch_memory(Arc::clone(&engine)));
+            tasks.spawn("address checks", super::address_checks::run(Arc::clone(&engine)));
+            tasks.spawn("chunk conversion", super::conversion::run(Arc::clone(&engine)));
+            tasks.spawn("path probes", path_probes::run(Arc::clone(&engine)));
+            tasks.spawn("reachability", reachability::run(Arc::clone(&engine)));
             Ok(Self {
                 engine,
-                background: Arc::new(Background(Mutex::new(tasks))),
+                tasks,
                 import_changes: Arc::default(),
             })
         })
@@ -187,12 +164,15 @@ impl Store {
     /// respond, this returns an error and the session expires later.
     pub fn shutdown(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let tasks = std::mem::take(&mut *self.background.0.lock());
-            for task in tasks {
-                task.abort();
-            }
+            self.tasks.abort();
             self.engine.keeper.close().await
         })
+    }
+
+    /// Returns the supervisor of the data path's background tasks.
+    #[must_use]
+    pub fn tasks(&self) -> &Supervisor {
+        &self.tasks
     }
 
     /// Returns the cache of buckets and users.
@@ -272,8 +252,7 @@ impl Store {
 
     /// Returns a page of a bucket's keys. If the page is empty, this can fail like [`Store::head`].
     pub async fn list(&self, bucket: &BucketRow, request: ListRequest) -> Result<ListReply, Error> {
-        let response = self.query(Query::List(request)).await?;
-        let page = expect_response!(response, QueryResponse::List(page) => page, "list objects")?;
+        let page = self.query(query::List(request)).await?;
         if page.objects.is_empty() && page.common_prefixes.is_empty() {
             self.engine.settings.confirm_bucket(bucket).await?;
         }
@@ -291,7 +270,7 @@ impl Store {
         region: &str,
         access: BucketAccess,
     ) -> Result<BucketId, Error> {
-        let command = SessionCommand::CreateBucket {
+        let command = session_command::CreateBucket {
             actor,
             name: name.to_owned(),
             region: region.to_owned(),
@@ -299,8 +278,7 @@ impl Store {
             now: self.engine.context.clock.wall(),
         };
         self.engine.settings.invalidate_bucket(name);
-        let reply = self.submit_as(command, actor).await?;
-        expect_response!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
+        self.submit_as(command, actor).await
     }
 
     /// Returns the current version of a bucket's settings document, bypassing the cache. If there is none,
@@ -310,13 +288,11 @@ impl Store {
         bucket: &BucketRow,
         kind: BucketDocumentKind,
     ) -> Result<Option<String>, Error> {
-        let query = Query::BucketDocument {
+        let query = query::BucketDocument {
             bucket: bucket.bucket,
             kind,
         };
-        let response = self.query(query).await?;
-        let found =
-            expect_response!(response, QueryResponse::BucketDocument(found) => found, "get bucket document")?;
+        let found = self.query(query).await?;
         if found.is_none() {
             self.engine.settings.confirm_bucket(bucket).await?;
         }
@@ -331,7 +307,7 @@ impl Store {
         kind: BucketDocumentKind,
         document: Option<String>,
     ) -> Result<(), Error> {
-        let command = SessionCommand::SetBucketDocument {
+        let command = session_command::SetBucketDocument {
             actor,
             bucket,
             kind,
@@ -339,7 +315,7 @@ impl Store {
         };
         let set = self.submit(command, Some((actor, bucket))).await;
         self.engine.settings.invalidate(actor.user, bucket.bucket);
-        expect_response!(set?, Reply::Done => (), "set bucket document")
+        set
     }
 
     /// Returns the buckets whose names start with `prefix` and sort after `after`, in name order, and whether
@@ -350,8 +326,7 @@ impl Store {
         after: Option<String>,
         limit: usize,
     ) -> Result<(Vec<BucketRow>, bool), Error> {
-        let response = self.query(Query::Buckets { prefix, after, limit }).await?;
-        expect_response!(response, QueryResponse::Buckets(rows, more) => (rows, more), "buckets")
+        self.query(query::Buckets { prefix, after, limit }).await
     }
 
     /// Returns the exact usage of a bucket.
@@ -362,8 +337,7 @@ impl Store {
 
     /// Returns the exact usage of each of at most `LIST_PAGE_KEYS_MAX` buckets.
     pub async fn usage_of(&self, buckets: Vec<BucketId>) -> Result<Vec<BucketUsageRow>, Error> {
-        let response = self.query(Query::Usage(buckets)).await?;
-        expect_response!(response, QueryResponse::Usage(usage) => usage, "usage")
+        self.query(query::Usage(buckets)).await
     }
 
     /// Returns the cached user of an access key. See [`SettingsCache::user`].
@@ -381,14 +355,12 @@ impl Store {
         let bytes = version.bytes.saturating_sub(offset);
         match get::source_of(version) {
             Some(source) if bytes > 0 => {
-                let response = self
-                    .query(Query::Locate {
-                        source,
-                        offset,
-                        bytes,
-                    })
-                    .await?;
-                expect_response!(response, QueryResponse::Located(spans) => spans, "locate data")
+                self.query(query::Locate {
+                    source,
+                    offset,
+                    bytes,
+                })
+                .await
             }
             _ => Ok(Vec::new()),
         }
@@ -400,48 +372,65 @@ impl Store {
         self.engine.keeper.renew().await
     }
 
-    async fn query(&self, query: Query) -> Result<QueryResponse, Error> {
-        let mut session = self.engine.keeper.live_session().await?;
-        if query.check_level(session.view().format_level).is_err() {
-            // The upgrade may have been finalized since this gateway last refreshed its view.
-            self.refresh().await?;
-            session = self.engine.keeper.live_session().await?;
-            let level = session.view().format_level;
-            query.check_level(level).map_err(Error::Rejected)?;
-        }
-        Ok(session.query(query).await?.response)
+    /// Queries the replicated state, if the cluster's format level supports the query.
+    pub async fn query<Q: Request<Query>>(&self, query: Q) -> Result<Q::Response, Error> {
+        Ok(Q::extract(self.query_untyped(query.into_message()).await?)?)
     }
 
-    async fn submit_as(&self, command: SessionCommand, actor: Actor) -> Result<Reply, Error> {
-        self.submit(
-            command,
-            Some((
-                actor,
-                BucketRef {
-                    bucket: BucketId(0),
-                    settings_version: 0,
-                },
-            )),
-        )
-        .await
+    fn query_untyped(&self, query: Query) -> BoxFuture<'_, Result<QueryResponse, Error>> {
+        Box::pin(async move {
+            let mut session = self.engine.keeper.live_session().await?;
+            if query.check_level(session.view().format_level).is_err() {
+                // The upgrade may have been finalized since this gateway last refreshed its view.
+                self.refresh().await?;
+                session = self.engine.keeper.live_session().await?;
+                let level = session.view().format_level;
+                query.check_level(level).map_err(Error::Rejected)?;
+            }
+            Ok(session.query(query).await?.response)
+        })
+    }
+
+    async fn submit_as<C: Request<SessionCommand>>(
+        &self,
+        command: C,
+        actor: Actor,
+    ) -> Result<C::Response, Error> {
+        let bucket = BucketRef {
+            bucket: BucketId(0),
+            settings_version: 0,
+        };
+        self.submit(command, Some((actor, bucket))).await
     }
 
     /// Submits a command that is not tied to a particular session. If it was not applied because the session
     /// had ended, it is resubmitted under the next session.
-    async fn submit(
+    async fn submit<C: Request<SessionCommand>>(
+        &self,
+        command: C,
+        settings: Option<(Actor, BucketRef)>,
+    ) -> Result<C::Response, Error> {
+        Ok(C::extract(
+            self.submit_untyped(command.into_message(), settings).await?,
+        )?)
+    }
+
+    fn submit_untyped(
         &self,
         command: SessionCommand,
         settings: Option<(Actor, BucketRef)>,
-    ) -> Result<Reply, Error> {
-        let keeper = &self.engine.keeper;
-        let mut result = keeper.live_session().await?.submit(command.clone()).await;
-        if result == Err(Error::SessionLost) {
-            result = keeper.live_session().await?.submit(command).await;
-        }
-        if let (Err(Error::StaleSettings), Some((actor, bucket))) = (&result, settings) {
-            self.engine.settings.invalidate(actor.user, bucket.bucket);
-        }
-        result
+    ) -> BoxFuture<'_, Result<Reply, Error>> {
+        Box::pin(async move {
+            let keeper = &self.engine.keeper;
+            let mut result = keeper.live_session().await?.submit(command.clone()).await;
+            if result == Err(Error::SessionLost) {
+                result = keeper.live_session().await?.submit(command).await;
+            }
+            if let (Err(Error::StaleSettings), Some((actor, bucket))) = (&result, settings) {
+                self.engine.settings.invalidate(actor.user, bucket.bucket);
+            }
+            result
+        })
     }
 
     /// If nothing was found, checks whether the bucket was deleted or recreated since it was cached.

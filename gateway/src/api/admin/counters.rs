@@ -7,9 +7,9 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio_util::task::AbortOnDropHandle;
 use ullage_admin_api::gateway::{RequestSample, RequestTotals};
 use ullage_gateway_core::environment::Clock;
+use ullage_transport::supervisor::Supervisor;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 /// One hour, and the samples before it that the first rate of that hour needs.
@@ -20,16 +20,15 @@ const SAMPLES_MAX: usize = 363;
 pub(super) struct Counters {
     gateway: u64,
     sampler: Arc<Sampler>,
-    _sampling: AbortOnDropHandle<()>,
 }
 
 impl Counters {
-    /// Starts a task that takes samples until the counters are dropped.
-    pub(super) fn new(shared: &ApiContext, metrics: Arc<ServerMetrics>) -> Self {
+    /// Starts the task that takes samples.
+    pub(super) fn new(shared: &ApiContext, metrics: Arc<ServerMetrics>, tasks: &Supervisor) -> Self {
         let sampler = Sampler::new(metrics, Arc::clone(&shared.clock));
+        tasks.spawn("request sampling", Arc::clone(&sampler).run());
         Self {
             gateway: shared.random.number(),
-            _sampling: AbortOnDropHandle::new(tokio::spawn(Arc::clone(&sampler).run())),
             sampler,
         }
     }

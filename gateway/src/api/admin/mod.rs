@@ -37,6 +37,7 @@ use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
+use ullage_transport::supervisor::Supervisor;
 
 pub use bucket_metrics::BUCKET_METRICS;
 pub(crate) use console::Console;
@@ -63,10 +64,11 @@ impl AdminApi {
         local_fats: Arc<dyn LocalFats>,
         registry: Registry,
         metrics: Arc<ServerMetrics>,
+        tasks: &Supervisor,
     ) -> Self {
         Self {
             received: metrics.admin_received.clone(),
-            counters: Arc::new(Counters::new(&shared, metrics)),
+            counters: Arc::new(Counters::new(&shared, metrics, tasks)),
             shared,
             local_fats,
             registry,
@@ -83,7 +85,10 @@ impl AdminApi {
             return None;
         }
         Some(match path {
-            health::LIVE => text(StatusCode::OK, TEXT, "live\n".to_owned()),
+            health::LIVE => {
+                let (status, body) = self.shared.liveness();
+                text(status, TEXT, body.to_owned())
+            }
             health::READY if self.shared.is_ready() => text(StatusCode::OK, TEXT, "ready\n".to_owned()),
             health::READY => text(StatusCode::SERVICE_UNAVAILABLE, TEXT, "not ready\n".to_owned()),
             health::METRICS => self.metrics(),

@@ -59,7 +59,7 @@ pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> 
         return None;
     }
     let (status, text) = if is_liveness {
-        (StatusCode::OK, "live\n")
+        shared.liveness()
     } else if shared.is_ready() {
         (StatusCode::OK, "ready\n")
     } else {

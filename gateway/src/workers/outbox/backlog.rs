@@ -13,23 +13,25 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::ids::BucketId;
+use ullage_protocol::backoff::Backoff;
 
 /// Limits the index to about 15 MB for keys with few entries. If this many keys fail at once, later keys
 /// wait.
 const KEYS_MAX: usize = 65_536;
 const NUMBERS_PER_KEY: usize = 64;
-/// The delay after the first failure. It doubles with each further failure.
-const BACKOFF_FIRST: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(250),
+    max: Duration::from_secs(30),
+};
 
 /// Consecutive failures, and when to try again.
 #[derive(Clone, Copy)]
-pub(super) struct Backoff {
+pub(super) struct RetryState {
     pub(super) failures: u32,
     pub(super) until: Instant,
 }
 
-impl Backoff {
+impl RetryState {
     pub(super) fn none() -> Self {
         Self {
             failures: 0,
@@ -41,8 +43,7 @@ impl Backoff {
     pub(super) fn fail(&mut self) {
         let now = Instant::now();
         if now >= self.until {
-            let pause = BACKOFF_FIRST.saturating_mul(2_u32.saturating_pow(self.failures));
-            self.until = now + pause.min(BACKOFF_MAX);
+            self.until = now + BACKOFF.delay(self.failures);
             self.failures = self.failures.saturating_add(1);
         }
     }
@@ -65,7 +66,7 @@ pub(super) struct Attempt {
     key: KeyId,
     pub(super) number: u64,
     /// The backoff of this entry, as opposed to that of the whole target.
-    pub(super) backoff: Backoff,
+    pub(super) backoff: RetryState,
 }
 
 #[derive(Default)]
@@ -149,7 +150,7 @@ impl Backlog {
     }
 
     fn make_ready(&mut self, key: KeyId, number: u64) {
-        let backoff = Backoff::none();
+        let backoff = RetryState::none();
         self.untried.insert(number, Attempt { key, number, backoff });
     }
 }

@@ -9,7 +9,7 @@
 //! outage is caused by the older entries themselves.
 
 use super::QUEUE_POLL_INTERVAL;
-use super::backlog::{Attempt, Backlog, Backoff};
+use super::backlog::{Attempt, Backlog, RetryState};
 use super::metrics::OutboxMetrics;
 use super::sender::Sender;
 use crate::workers::context::WorkerContext;
@@ -58,7 +58,7 @@ pub(super) async fn run(
         backlog: Backlog::default(),
         running: JoinSet::new(),
         running_retries: 0,
-        backoff: Backoff::none(),
+        backoff: RetryState::none(),
         outage_since: None,
         failing_since: None,
         error: None,
@@ -132,7 +132,7 @@ struct Worker {
     running: JoinSet<(Attempt, Result<Outcome, Failure>)>,
     running_retries: usize,
     /// The backoff of the whole target. Any failure extends it, and any finished entry resets it.
-    backoff: Backoff,
+    backoff: RetryState,
     /// The start of the current run of attempts that all ended in a failure of the whole target.
     outage_since: Option<Instant>,
     /// The start of the current run of attempts that all failed, for any reason.
@@ -271,7 +271,7 @@ impl Worker {
         match result {
             Ok(outcome) => {
                 self.backlog.finish(&attempt);
-                self.backoff = Backoff::none();
+                self.backoff = RetryState::none();
                 if self.running_retries == 0 && !self.backlog.has_retries() {
                     self.error = None;
                 }

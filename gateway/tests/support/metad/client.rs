@@ -55,6 +55,8 @@ pub struct MetadFaults {
     pub edit_member: Option<fn(&mut Member)>,
     /// The leader reports no health findings, like an earlier release.
     pub omit_health: bool,
+    /// Renewing a session panics in the caller's task.
+    pub panic_on_renewal: bool,
 }
 
 /// How a command is lost in transit.
@@ -76,6 +78,10 @@ impl MetadClient for Metad {
     }
 
     fn renew_session(&self, request: RenewSessionRequest) -> MetadFuture<'_, RenewSessionReply> {
+        assert!(
+            !self.faults.lock().panic_on_renewal,
+            "deliberate panic for the test"
+        );
         self.delayed(self.service.renew_session(request).boxed())
     }
 

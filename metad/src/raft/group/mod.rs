@@ -11,7 +11,7 @@ use super::respond::{PermitResponder, ProposalPermit};
 use super::status::{Leadership, Status};
 use super::types::{CommandBytes, TypeConfig};
 use crate::error::Error;
-use crate::store::{Identity, LogDatabase, OpenState, Stalls, offload};
+use crate::store::{Identity, LogDatabase, OpenState, Stalls, run_blocking};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{BoxStream, StreamExt};
@@ -24,9 +24,9 @@ use std::ops::Range;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 use ullage_model::fat::lineage::RollbackRow;
 use ullage_protocol::members::{MembersReply, MembersRequest};
+use ullage_transport::supervisor::Supervisor;
 
 /// How long a shutdown waits for openraft's tasks to drop their database handles.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ pub struct Group {
     machine: Arc<dyn Machine>,
     leadership: watch::Receiver<Leadership>,
     stop: watch::Sender<bool>,
-    tasks: Vec<JoinHandle<()>>,
+    pub(crate) tasks: Supervisor,
     log_trimmer: StoppableTask,
     closed: AllClosedReceiver,
     log: Weak<LogDatabase>,
@@ -50,7 +50,7 @@ pub struct Group {
 /// A task that finishes its current work and exits when `stop` is signalled or dropped.
 struct StoppableTask {
     stop: oneshot::Sender<()>,
-    task: JoinHandle<()>,
+    task: Supervisor,
 }
 
 /// Held by everything that keeps a database open. Nothing is ever sent on it.
@@ -346,13 +346,13 @@ impl Group {
             } = self;
             stop.send_replace(true);
             // Stop the tasks first: a call to Raft after its shutdown logs an error.
-            join(tasks).await;
+            tasks.join().await;
             if let Err(error) = core.raft.shutdown().await {
                 tracing::error!(%error, "the Raft task failed during shutdown");
             }
             let StoppableTask { stop, task } = log_trimmer;
             drop(stop);
-            join([task]).await;
+            task.join().await;
             if let Some(reason) = core.health.reason() {
                 // The task that quarantines the directory may have been stopped before it could do so.
                 core.quarantine(&reason).await;
@@ -370,19 +370,11 @@ impl Group {
                 tracing::error!("the databases are still in use after the Raft group has stopped");
             }
             // Closing flushes the memtables, which can take a while.
-            let close = offload(states.blocks(), move || drop((states, data))).await;
+            let close = run_blocking(states.blocks(), move || drop((states, data))).await;
             if let Err(error) = close {
                 tracing::error!(%error, "failed to close the databases");
             }
         })
-    }
-}
-
-async fn join(tasks: impl IntoIterator<Item = JoinHandle<()>>) {
-    for task in tasks {
-        if let Err(error) = task.await {
-            tracing::error!(%error, "a background task of the Raft group failed");
-        }
     }
 }
 

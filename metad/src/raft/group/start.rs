@@ -23,7 +23,7 @@ use crate::raft::state_machine::{APPLIED_ROW, RAFT_ROWS, StateMachine};
 use crate::raft::status::Leadership;
 use crate::raft::types::TypeConfig;
 use crate::raft::{auto_promotion, comparison, condition, formation, log_check, scrub, succession, tasks};
-use crate::store::{Budget, DataDirectory, LogDatabase, States, Steps, offload};
+use crate::store::{Budget, DataDirectory, LogDatabase, States, Steps, run_blocking};
 use futures::future::BoxFuture;
 use openraft::impls::BasicNode;
 use openraft::{Raft, ServerState};
@@ -32,7 +32,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
+use ullage_transport::supervisor::Supervisor;
 
 impl Group {
     /// Opens the group in `parts.data`, or creates it.
@@ -84,7 +84,7 @@ impl Group {
         };
         let (path, node, blocks) = (data.path().to_path_buf(), data.identity().node, data.blocks());
         let quarantine_reason = reason.clone();
-        offload(blocks, move || data.quarantine(&quarantine_reason)).await??;
+        run_blocking(blocks, move || data.quarantine(&quarantine_reason)).await??;
         Err(Error::Quarantined { path, node, reason })
     }
 
@@ -162,7 +162,8 @@ impl Group {
         });
         Divergence::attach(&core, &log_database);
         let stop = watch::Sender::new(false);
-        let (tasks, leadership) = start_tasks(&core, Weak::clone(&log_database), peers, &stop);
+        let tasks = log_trimmer.task.sibling();
+        let leadership = start_tasks(&tasks, &core, Weak::clone(&log_database), peers, &stop);
         Ok(Self {
             core,
             machine,
@@ -228,7 +229,7 @@ async fn open_stores(
         let (data, budget) = (Arc::clone(data), budget.clone());
         move || log_check::check(&data, &budget)
     };
-    offload(data.blocks(), check).await??;
+    run_blocking(data.blocks(), check).await??;
     let open_log = {
         let (data, budget, steps) = (Arc::clone(data), budget.clone(), steps.clone());
         move || data.open_log(&budget, steps)
@@ -238,7 +239,7 @@ async fn open_stores(
         move || data.open_states(&budget, steps, RAFT_ROWS)
     };
     let blocks = data.blocks();
-    let (log, states) = tokio::join!(offload(blocks, open_log), offload(blocks, open_states));
+    let (log, states) = tokio::join!(run_blocking(blocks, open_log), run_blocking(blocks, open_states));
     let (log, states) = (log??, states??);
     // This covers a log that was lost together with its high-water mark.
     if log.vote()?.is_none() && states.current().raft_row(APPLIED_ROW)?.is_some() {
@@ -269,63 +270,63 @@ fn spawn_log_trimmer(
         retention,
     };
     let (stop, stopping) = oneshot::channel();
-    StoppableTask {
-        stop,
-        task: tokio::spawn(trimmer.run(stopping)),
-    }
+    let task = Supervisor::default();
+    task.spawn("log trimming", trimmer.run(stopping));
+    StoppableTask { stop, task }
 }
 
 /// Starts the member's background tasks, which track the leadership, form or join a group and, on the leader,
 /// manage the membership.
 fn start_tasks(
+    supervisor: &Supervisor,
     core: &Arc<Core>,
     log: Weak<LogDatabase>,
     peers: Option<Peers>,
     stop: &watch::Sender<bool>,
-) -> (Vec<JoinHandle<()>>, watch::Receiver<Leadership>) {
+) -> watch::Receiver<Leadership> {
     let (leadership_sender, leadership) = watch::channel(core.leadership());
-    let spawn_until_stopped = |stop: watch::Receiver<bool>, work: BoxFuture<'static, ()>| {
-        tokio::spawn(async move {
-            let mut stop = stop;
+    let spawn = |name: &str, work: BoxFuture<'static, ()>| {
+        let mut stop = stop.subscribe();
+        supervisor.spawn(name, async move {
             tokio::select! {
                 () = work => (),
                 _ = stop.wait_for(|stop| *stop) => (),
             }
-        })
+        });
     };
-    let mut tasks = vec![
-        spawn_until_stopped(
-            stop.subscribe(),
-            Box::pin(tasks::watch_leader(Arc::clone(core), leadership_sender)),
-        ),
-        spawn_until_stopped(
-            stop.subscribe(),
-            Box::pin(tasks::quarantine_on_failure(Arc::clone(core))),
-        ),
-        spawn_until_stopped(stop.subscribe(), Box::pin(tasks::mark_format(Arc::clone(core)))),
-        spawn_until_stopped(
-            stop.subscribe(),
-            Box::pin(tasks::sync_high_water(Arc::clone(core))),
-        ),
-        spawn_until_stopped(stop.subscribe(), Box::pin(scrub::run(Arc::clone(core), log))),
-        spawn_until_stopped(stop.subscribe(), Box::pin(condition::run(Arc::clone(core)))),
-    ];
+    spawn(
+        "leader watch",
+        Box::pin(tasks::watch_leader(Arc::clone(core), leadership_sender)),
+    );
+    spawn(
+        "quarantine",
+        Box::pin(tasks::quarantine_on_failure(Arc::clone(core))),
+    );
+    spawn("format marker", Box::pin(tasks::mark_format(Arc::clone(core))));
+    spawn(
+        "high-water mark",
+        Box::pin(tasks::sync_high_water(Arc::clone(core))),
+    );
+    spawn("metadata scrub", Box::pin(scrub::run(Arc::clone(core), log)));
+    spawn("replica condition", Box::pin(condition::run(Arc::clone(core))));
     if let Some(peers) = peers {
-        let promotion = auto_promotion::run(Arc::clone(core), peers.first.clone());
-        tasks.push(spawn_until_stopped(stop.subscribe(), Box::pin(promotion)));
-        let succession = succession::run(Arc::clone(core), peers.first.clone());
-        tasks.push(spawn_until_stopped(stop.subscribe(), Box::pin(succession)));
-        tasks.extend([
-            spawn_until_stopped(
-                stop.subscribe(),
-                Box::pin(formation::run(Arc::clone(core), peers.first)),
-            ),
-            spawn_until_stopped(
-                stop.subscribe(),
-                Box::pin(tasks::finish_membership_changes(Arc::clone(core))),
-            ),
-            spawn_until_stopped(stop.subscribe(), Box::pin(comparison::run(Arc::clone(core)))),
-        ]);
+        spawn(
+            "voter promotion",
+            Box::pin(auto_promotion::run(Arc::clone(core), peers.first.clone())),
+        );
+        spawn(
+            "succession",
+            Box::pin(succession::run(Arc::clone(core), peers.first.clone())),
+        );
+        spawn(
+            "formation",
+            Box::pin(formation::run(Arc::clone(core), peers.first)),
+        );
+        spawn(
+            "membership changes",
+            Box::pin(tasks::finish_membership_changes(Arc::clone(core))),
+        );
+        spawn("replica comparison", Box::pin(comparison::run(Arc::clone(core))));
     }
-    (tasks, leadership)
+    leadership
 }

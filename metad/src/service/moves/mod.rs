@@ -9,7 +9,6 @@
 //! FAT does not.
 
 mod rebuilt;
-mod receipt;
 
 use crate::error::Error;
 use crate::leader::moves::{InFlight, Moves};
@@ -19,9 +18,10 @@ use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::rows::{CopyKind, CopyRow, CopyState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::VendorId;
-use ullage_model::namespace::request::NOTES_LEVEL;
+use ullage_model::levels::NOTES_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::chunk::{ChunkRejection, SignedReceipts};
+use ullage_protocol::receipt_verifier::{SentCopy, VerifiedBatch};
 use ullage_protocol::repair::SendResult;
 
 /// Why a moved copy was not committed.
@@ -173,7 +173,8 @@ impl Metad {
             return Ok(Err("the target vendor is not registered".to_owned()));
         };
         let header = copy.order.header();
-        let expected = receipt::ExpectedMoveReceipt {
+        let sent = SentCopy {
+            public_key: &target.public_key,
             cluster: self.cluster(),
             session: header.owner,
             vendor: copy.placed.vendor,
@@ -182,6 +183,7 @@ impl Metad {
             plaintext_bytes: header.plaintext_bytes,
             pieces: header.pieces,
         };
-        Ok(receipt::check(&target.public_key, receipts, &expected))
+        let pieces = VerifiedBatch::verify(sent.public_key, receipts).and_then(|batch| batch.compare(&sent));
+        Ok(pieces.map_err(|fault| fault.to_string()))
     }
 }

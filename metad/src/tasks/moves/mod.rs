@@ -25,7 +25,6 @@ mod limits;
 mod offloading;
 mod rebuild;
 mod send;
-mod throttle;
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
@@ -37,20 +36,21 @@ use send::{MoveRoute, SendOutcome};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use throttle::Throttle;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::chunks::{self, REPAIR_LEVEL};
+use ullage_model::fat::chunks;
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
 use ullage_model::fat::moves::{Need, Obstacle, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, VendorState};
 use ullage_model::fat::tolerance::may_have_shards;
 use ullage_model::ids::{LeaseId, SessionId, VendorId};
+use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::{CHUNKS_PER_SCAN_STEP, LEASE_MS, SESSION_MS};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::Read;
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// The number of chunks examined per step.
 const PAGE: usize = 256;
@@ -66,6 +66,8 @@ const LOOKAHEAD_PAGES: usize = 16;
 /// A scan that is blocked by the rate limit restarts after this long. It could otherwise last for days, and
 /// chunks that have become more urgent must not wait for its end.
 const THROTTLED_SCAN_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the unused allowance of a rate limit accumulates. This task may sleep as long between two rounds.
+const RATE_LIMIT_BURST: Duration = Duration::from_secs(2);
 /// How often the leader's session is renewed.
 const SESSION_RENEWAL_INTERVAL: Duration = Duration::from_millis(SESSION_MS / 6);
 
@@ -150,8 +152,10 @@ pub(super) struct MovePlanner {
     balance_paused_until: Duration,
     /// The operator's controls as of the last step.
     controls: MoveControlsRow,
-    repair_throttle: Throttle,
-    rebalance_throttle: Throttle,
+    /// Both limiters start empty, so that a leader change allows no extra burst. Failed moves are not refunded,
+    /// because they have used the network too.
+    repair_throttle: RateLimiter,
+    rebalance_throttle: RateLimiter,
 }
 
 /// The inputs for one planning step. In a large cluster, the vendors are a few seconds older than `rows`.
@@ -326,8 +330,10 @@ impl MovePlanner {
             inner.waiting.clear();
         }
         self.controls = controls;
-        self.repair_throttle.refill(controls.repair.limit, now);
-        self.rebalance_throttle.refill(controls.rebalance.limit, now);
+        self.repair_throttle
+            .set_rate(controls.repair.limit, RATE_LIMIT_BURST, now);
+        self.rebalance_throttle
+            .set_rate(controls.rebalance.limit, RATE_LIMIT_BURST, now);
     }
 
     /// Starts moves until a command is needed or enough are in flight. Plans each kind of move in order of

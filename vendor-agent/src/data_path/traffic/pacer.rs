@@ -8,7 +8,8 @@
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// A slice takes this fraction of a second on the link.
 const SLICES_PER_SECOND: u64 = 50;
@@ -21,13 +22,12 @@ const BURST: Duration = Duration::from_millis(50);
 pub(super) struct Pacer {
     /// Bytes per second; never zero.
     rate: u64,
+    created: Instant,
     state: Mutex<State>,
 }
 
-#[derive(Default)]
 struct State {
-    /// The end of the last reservation.
-    reserved_until: Option<Instant>,
+    limiter: RateLimiter,
     /// Transfers that wait for their slices: the ordinary ones, then the urgent ones.
     waiting: [usize; 2],
 }
@@ -49,25 +49,28 @@ impl Pacer {
     pub(super) fn new(rate: u64) -> Option<Self> {
         (rate > 0).then(|| Self {
             rate,
-            state: Mutex::default(),
+            created: Instant::now(),
+            state: Mutex::new(State {
+                limiter: RateLimiter::full(rate, BURST),
+                waiting: [0; 2],
+            }),
         })
     }
 
     /// Splits the next slice off `bytes`, and returns it when it may be transferred.
     pub(super) async fn next_slice(&self, bytes: &mut Bytes, is_urgent: bool) -> Bytes {
-        let now = Instant::now();
-        let (slice, begins) = self.reserve(bytes, is_urgent, now);
+        let (slice, delay) = self.reserve(bytes, is_urgent);
         let _waiting = WaitGuard {
             pacer: self,
             is_urgent,
         };
-        if begins > now {
-            sleep_until(begins).await;
+        if !delay.is_zero() {
+            sleep(delay).await;
         }
         slice
     }
 
-    fn reserve(&self, bytes: &mut Bytes, is_urgent: bool, now: Instant) -> (Bytes, Instant) {
+    fn reserve(&self, bytes: &mut Bytes, is_urgent: bool) -> (Bytes, Duration) {
         let mut state = self.state.lock();
         state.waiting[usize::from(is_urgent)] += 1;
         let [ordinary, urgent] = state.waiting;
@@ -81,11 +84,10 @@ impl Pacer {
             .unwrap_or(usize::MAX)
             .saturating_mul(weight);
         let slice = bytes.split_to(bytes.len().min(max_bytes));
-        let earliest = now.checked_sub(BURST).unwrap_or(now);
-        let begins = state.reserved_until.map_or(earliest, |until| until.max(earliest));
-        let nanoseconds = (slice.len() as u64).saturating_mul(1_000_000_000) / self.rate;
-        state.reserved_until = Some(begins + Duration::from_nanos(nanoseconds));
-        (slice, begins)
+        state.limiter.refill(self.created.elapsed());
+        let delay = state.limiter.delay();
+        state.limiter.charge(slice.len() as u64);
+        (slice, delay)
     }
 }
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, DeviceId};
+use ullage_transport::rate_limiter::RateLimiter;
 
 /// The number of copies that one step lists.
 const PAGE: usize = 256;
@@ -66,11 +67,14 @@ impl Scrubber {
             }
             step.end = StepEnd::Finished;
         }
+        // It is never refilled, so its delay counts from the start of the step.
+        let mut limiter = RateLimiter::full(rate, Duration::ZERO);
         for entry in page {
             let pieces = entry.pieces.iter().filter(|(_, piece)| piece.device == device);
             let bytes: u64 = pieces.map(|(_, piece)| u64::from(piece.bytes)).sum();
             if bytes > 0 && entry.tombstones.is_empty() {
-                let due = Duration::from_micros((step.bytes + bytes).saturating_mul(1_000_000) / rate);
+                limiter.charge(bytes);
+                let due = limiter.delay();
                 if step.copies > 0 && due.max(started.elapsed()) > STEP_TIME {
                     break;
                 }

@@ -100,6 +100,8 @@ pub struct MetadState {
     pub heartbeat_responses: u64,
     /// If set, heartbeats fail.
     pub unavailable: bool,
+    /// Heartbeats that report this copy as found fail.
+    pub fails_on_found: Option<CopyId>,
 }
 
 impl FakeMetad {
@@ -140,6 +142,7 @@ impl FakeMetad {
             audits: vec![],
             heartbeat_responses: 0,
             unavailable: false,
+            fails_on_found: None,
         };
         Arc::new(Self {
             vendor: VendorId(vendor),
@@ -247,7 +250,11 @@ impl MetadClient for FakeMetad {
 
     fn heartbeat(&self, heartbeat: Heartbeat) -> BoxFuture<'_, Result<HeartbeatReply, MetadError>> {
         let reply = self.with(|state| {
-            if state.unavailable {
+            if state.unavailable
+                || state
+                    .fails_on_found
+                    .is_some_and(|copy| heartbeat.found.contains(&copy))
+            {
                 return Err(MetadError::Unavailable("simulated outage".to_owned()));
             }
             for outcome in &heartbeat.outcomes {
@@ -398,7 +405,7 @@ pub struct RunningAgent {
     pub agent: Arc<Agent>,
     pub metad: Arc<FakeMetad>,
     stop: watch::Sender<bool>,
-    task: tokio::task::JoinHandle<Result<(), AgentError>>,
+    pub task: tokio::task::JoinHandle<Result<(), AgentError>>,
 }
 
 impl RunningAgent {

@@ -1,7 +1,7 @@
 //! Tests of how transfers, probes and failures affect the ranking of vendors.
 
 use super::{AvoidReason, Direction, Fault, PathTable, SCORE_MAX, TransferSample};
-use crate::limits::TRANSFER_STALL_TIMEOUT;
+use crate::limits::{StallTimeouts, TRANSFER_STALL_TIMEOUT};
 use std::time::Duration;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
@@ -169,7 +169,7 @@ fn avoids_slow_vendor_only_while_measurement_is_fresh() {
 #[test]
 fn stall_timeout_follows_measurements_within_limits() {
     let paths = PathTable::default();
-    let (initial, min, max) = TRANSFER_STALL_TIMEOUT;
+    let StallTimeouts { initial, min, max } = TRANSFER_STALL_TIMEOUT;
     assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), initial);
     transfers(&paths, 1, 5);
     assert_eq!(paths.stall_timeout(VendorId(1), Direction::Write), min);
@@ -198,7 +198,7 @@ fn sends_directly_when_chain_is_much_slower() {
         paths.succeeded_by_relay(VendorId(1), NOW, Duration::from_millis(900));
     }
     assert!(paths.has_relay_trouble(&[VendorId(1), VendorId(2)], NOW));
-    let later = NOW + super::COOLDOWN.1;
+    let later = NOW + super::COOLDOWN.max;
     assert!(
         !paths.has_relay_trouble(&[VendorId(1)], later),
         "chains are tried again after the cooldown"

@@ -31,11 +31,12 @@ use crate::data::put::layout::{self, EncodedChunk};
 use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
 use crate::data::put::transfer::{Event, Events, WriteTransfer};
-use crate::data::put::validate::{ReceiptFault, SentCopy, ValidatedChunk, ValidatedCopy, validate};
+use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
 use crate::data::put::zones;
 use crate::error::Error;
 use crate::limits::{CHUNK_RESTART_DELAY, CHUNK_RESTARTS, RESENDS_PER_CHUNK};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::SelectAll;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -43,26 +44,33 @@ use ullage_model::fat::rows::{ChunkNote, ChunkRow, Selection, StripeShape, Vendo
 use ullage_model::ids::{ChunkId, CopyId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, Hop, HopReport, SignedReceipts};
+use ullage_protocol::receipt_verifier::{ReceiptFault, SentCopy};
 
 /// Stores all copies of `chunk`, or at least its write quorum if vendors are offline or slow.
 ///
 /// # Errors
 /// Fails if the class has no space, or if vendors keep failing after all retries.
-pub async fn send(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {
-    let mut sent = send_as_planned(engine, plan, chunk).await;
-    if let Some(fallback) = sent
-        .as_ref()
-        .err()
-        .and_then(|error| plan.without_reservation(error))
-    {
-        sent = send_as_planned(engine, &fallback, chunk).await;
-    }
-    let metrics = &engine.context.metrics;
-    match sent {
-        Ok(_) => metrics.chunks_stored.inc(),
-        Err(_) => metrics.chunks_failed.inc(),
-    }
-    sent
+pub fn send<'a>(
+    engine: &'a Engine,
+    plan: &'a Plan,
+    chunk: &'a SealedChunk,
+) -> BoxFuture<'a, Result<ValidatedChunk, Error>> {
+    Box::pin(async move {
+        let mut sent = send_as_planned(engine, plan, chunk).await;
+        if let Some(fallback) = sent
+            .as_ref()
+            .err()
+            .and_then(|error| plan.without_reservation(error))
+        {
+            sent = send_as_planned(engine, &fallback, chunk).await;
+        }
+        let metrics = &engine.context.metrics;
+        match sent {
+            Ok(_) => metrics.chunks_stored.inc(),
+            Err(_) => metrics.chunks_failed.inc(),
+        }
+        sent
+    })
 }
 
 async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> Result<ValidatedChunk, Error> {

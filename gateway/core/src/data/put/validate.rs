@@ -3,53 +3,15 @@
 
 use crate::cluster::leases::Placement;
 use crate::limits::VERIFIED_BATCHES;
-use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};
-use ullage_model::codec;
 use ullage_model::fat::rows::{ChunkNote, ChunkRow, CopyKind, CopyRow, CopyState};
-use ullage_model::ids::{ClusterId, CopyId, Digest, SessionId, VendorId};
+use ullage_model::ids::VendorId;
 use ullage_model::signature::PublicKey;
-use ullage_protocol::chunk::{RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts, check_pieces};
-
-/// The reason why a receipt is invalid.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReceiptFault {
-    #[error("invalid receipt signature")]
-    Signature,
-    #[error("cannot decode the receipt list: {0}")]
-    Layout(String),
-    /// The list belongs to another cluster, vendor or session.
-    #[error("the receipt list belongs to a different {0}")]
-    WrongScope(&'static str),
-    #[error("{0} is missing from the receipt list")]
-    Missing(CopyId),
-    #[error("the receipt's digest does not match the data that was sent")]
-    Digest,
-    #[error("the receipt's length of {0} plaintext bytes does not match the data that was sent")]
-    Length(u64),
-    /// The pieces do not cover the chunk exactly, or there are too few or too many.
-    #[error("the receipt's pieces {0}")]
-    Pieces(&'static str),
-}
-
-/// The copy that was sent to one vendor. The vendor's receipt must match it.
-#[derive(Clone, Copy, Debug)]
-pub struct SentCopy<'a> {
-    pub cluster: ClusterId,
-    pub session: SessionId,
-    pub vendor: VendorId,
-    /// The vendor's key, which verifies the receipt's signature.
-    pub public_key: &'a PublicKey,
-    pub copy: CopyId,
-    /// BLAKE3 of the stored bytes.
-    pub digest: Digest,
-    pub plaintext_bytes: u64,
-    /// The minimum number of pieces that was requested.
-    pub pieces: u32,
-}
+use ullage_protocol::chunk::SignedReceipts;
+use ullage_protocol::receipt_verifier::{ReceiptFault, SentCopy, VerifiedBatch};
 
 /// A copy with a valid receipt.
 #[derive(Debug)]
@@ -153,41 +115,6 @@ pub fn validate(
     Ok(ValidReceipt { pieces })
 }
 
-/// A batch of receipts with a valid signature.
-#[derive(Debug)]
-pub struct VerifiedBatch {
-    cluster: ClusterId,
-    vendor: VendorId,
-    session: SessionId,
-    receipts: BTreeMap<CopyId, Receipt>,
-}
-
-impl VerifiedBatch {
-    /// Compares the copy's receipt with what was sent. Returns the number of pieces, or the first mismatch.
-    pub fn compare(&self, sent: &SentCopy<'_>) -> Result<u32, ReceiptFault> {
-        if self.cluster != sent.cluster {
-            return Err(ReceiptFault::WrongScope("cluster"));
-        }
-        if self.vendor != sent.vendor {
-            return Err(ReceiptFault::WrongScope("vendor"));
-        }
-        if self.session != sent.session {
-            return Err(ReceiptFault::WrongScope("session"));
-        }
-        let receipt = self
-            .receipts
-            .get(&sent.copy)
-            .ok_or(ReceiptFault::Missing(sent.copy))?;
-        if receipt.digest != sent.digest {
-            return Err(ReceiptFault::Digest);
-        }
-        if receipt.plaintext_bytes != sent.plaintext_bytes {
-            return Err(ReceiptFault::Length(receipt.plaintext_bytes));
-        }
-        check_pieces(&receipt.pieces, sent.plaintext_bytes, sent.pieces).map_err(ReceiptFault::Pieces)
-    }
-}
-
 type Outcome = Arc<OnceLock<Result<Arc<VerifiedBatch>, ReceiptFault>>>;
 
 /// A cache of recently verified batches, identified by their bytes. The first caller verifies a batch, and
@@ -217,7 +144,9 @@ impl VerifiedBatches {
         signed: &SignedReceipts,
     ) -> Result<Arc<VerifiedBatch>, ReceiptFault> {
         let outcome = self.cached_outcome(vendor, key, signed);
-        outcome.get_or_init(|| verify(key, signed).map(Arc::new)).clone()
+        outcome
+            .get_or_init(|| VerifiedBatch::verify(key, signed).map(Arc::new))
+            .clone()
     }
 
     fn cached_outcome(&self, vendor: VendorId, key: &PublicKey, signed: &SignedReceipts) -> Outcome {
@@ -247,35 +176,15 @@ fn same_batch(a: &SignedReceipts, b: &SignedReceipts) -> bool {
     same(&a.signature.0, &b.signature.0) && same(&a.body, &b.body)
 }
 
-fn verify(key: &PublicKey, signed: &SignedReceipts) -> Result<VerifiedBatch, ReceiptFault> {
-    let message = [RECEIPTS_CONTEXT, &signed.body].concat();
-    UnparsedPublicKey::new(&ED25519, key.0)
-        .verify(&message, &signed.signature.0)
-        .map_err(|_| ReceiptFault::Signature)?;
-    let list: ReceiptList =
-        codec::decode(&signed.body).map_err(|error| ReceiptFault::Layout(error.to_string()))?;
-    Ok(VerifiedBatch {
-        cluster: list.cluster,
-        vendor: list.vendor,
-        session: list.session,
-        receipts: list
-            .receipts
-            .into_iter()
-            .map(|receipt| (receipt.copy, receipt))
-            .collect(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{ReceiptFault, SentCopy, VerifiedBatches};
+    use super::{ReceiptFault, VerifiedBatches};
     use bytes::Bytes;
     use ed25519_dalek::{Signer, SigningKey};
     use ullage_model::codec;
-    use ullage_model::ids::{ChunkId, ClusterId, CopyId, DeviceId, Digest, LeaseId, SessionId, VendorId};
-    use ullage_model::limits::FRAME_BYTES;
+    use ullage_model::ids::{ClusterId, SessionId, VendorId};
     use ullage_model::signature::{PublicKey, Signature};
-    use ullage_protocol::chunk::{PieceReceipt, RECEIPTS_CONTEXT, Receipt, ReceiptList, SignedReceipts};
+    use ullage_protocol::chunk::{RECEIPTS_CONTEXT, ReceiptList, SignedReceipts};
 
     fn signed(key: &SigningKey, list: &ReceiptList) -> SignedReceipts {
         let body = codec::encode(list);
@@ -284,105 +193,6 @@ mod tests {
             body,
             signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
         }
-    }
-
-    fn piece(first_frame: u32, frames: u32) -> PieceReceipt {
-        PieceReceipt {
-            device: DeviceId(0),
-            first_frame,
-            frames,
-        }
-    }
-
-    fn check(change: impl FnOnce(&mut ReceiptList), expected: Result<u32, ReceiptFault>) {
-        let key = SigningKey::from_bytes(&[4; 32]);
-        let public_key = PublicKey(key.verifying_key().to_bytes());
-        let copy = CopyId {
-            chunk: ChunkId {
-                lease: LeaseId(3),
-                counter: 1,
-            },
-            lease: LeaseId(3),
-        };
-        let receipt = Receipt {
-            copy,
-            digest: Digest([1; 32]),
-            plaintext_bytes: 2 * FRAME_BYTES + 1,
-            pieces: vec![piece(0, 1), piece(1, 2)],
-        };
-        let mut list = ReceiptList {
-            cluster: ClusterId(1),
-            vendor: VendorId(2),
-            session: SessionId(3),
-            receipts: vec![receipt],
-        };
-        let sent = SentCopy {
-            cluster: list.cluster,
-            session: list.session,
-            vendor: list.vendor,
-            public_key: &public_key,
-            copy,
-            digest: Digest([1; 32]),
-            plaintext_bytes: 2 * FRAME_BYTES + 1,
-            pieces: 2,
-        };
-        change(&mut list);
-        let batches = VerifiedBatches::default();
-        let signed = signed(&key, &list);
-        for _ in 0..2 {
-            let batch = batches.get(sent.vendor, &public_key, &signed).unwrap();
-            assert_eq!(batch.compare(&sent), expected);
-        }
-    }
-
-    #[test]
-    fn accepts_receipt_that_matches_sent_copy() {
-        check(|_| {}, Ok(2));
-        check(
-            |list| list.receipts[0].pieces = vec![piece(0, 1), piece(1, 1), piece(2, 1)],
-            Ok(3),
-        );
-    }
-
-    #[test]
-    fn rejects_receipt_with_any_mismatch() {
-        check(
-            |list| list.cluster = ClusterId(9),
-            Err(ReceiptFault::WrongScope("cluster")),
-        );
-        check(
-            |list| list.vendor = VendorId(9),
-            Err(ReceiptFault::WrongScope("vendor")),
-        );
-        check(
-            |list| list.session = SessionId(9),
-            Err(ReceiptFault::WrongScope("session")),
-        );
-        check(
-            |list| list.receipts[0].digest = Digest([2; 32]),
-            Err(ReceiptFault::Digest),
-        );
-        check(
-            |list| list.receipts[0].plaintext_bytes = 7,
-            Err(ReceiptFault::Length(7)),
-        );
-        let pieces = |pieces| move |list: &mut ReceiptList| list.receipts[0].pieces = pieces;
-        check(
-            pieces(vec![piece(0, 3)]),
-            Err(ReceiptFault::Pieces("are too few")),
-        );
-        check(
-            pieces(vec![piece(0, 1), piece(2, 1)]),
-            Err(ReceiptFault::Pieces("are not contiguous")),
-        );
-        check(
-            pieces(vec![piece(0, 1), piece(1, 1)]),
-            Err(ReceiptFault::Pieces("do not cover the chunk")),
-        );
-        check(
-            pieces(vec![piece(0, 1); 17]),
-            Err(ReceiptFault::Pieces("are too many")),
-        );
     }
 
     #[test]

@@ -7,10 +7,10 @@
 use super::{ChunkSender, PendingCopy};
 use crate::cluster::paths::{Direction, Fault};
 use crate::data::put::transfer::WriteTransfer;
-use crate::data::put::validate::ReceiptFault;
 use std::time::Duration;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::ChunkRejection;
+use ullage_protocol::receipt_verifier::ReceiptFault;
 
 impl ChunkSender<'_> {
     /// Handles a hop's report that it, or the next hop, did not store its copy.
