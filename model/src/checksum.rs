@@ -1,5 +1,6 @@
 //! Entity tags and checksums of objects and parts, as S3 defines them.
 
+use crate::levels::MORE_CHECKSUMS_LEVEL;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -55,7 +56,9 @@ impl ChecksumAlgorithm {
     pub fn level(self) -> u32 {
         match self {
             Self::Crc32 | Self::Crc32c | Self::Crc64Nvme | Self::Sha1 | Self::Sha256 => 1,
-            Self::Md5 | Self::Sha512 | Self::XxHash64 | Self::XxHash3 | Self::XxHash128 => 3,
+            Self::Md5 | Self::Sha512 | Self::XxHash64 | Self::XxHash3 | Self::XxHash128 => {
+                MORE_CHECKSUMS_LEVEL
+            }
         }
     }
 }

@@ -10,20 +10,24 @@ mod session;
 
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::codec::versioned;
-use crate::fat::ADMIN_LEVEL;
 use crate::fat::adopt::OfferedCopy;
-use crate::fat::backup_progress::{BACKUP_PROGRESS_LEVEL, BackupProgressRow};
+use crate::fat::backup_progress::BackupProgressRow;
 use crate::fat::copies::AddCopy;
 use crate::fat::damage::DamagedCopy;
-use crate::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveKind};
+use crate::fat::legacy::{ClassRow1, ClassRow2, ClassRow3};
+use crate::fat::move_controls::{ControlChange, MoveKind};
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    AuditOutcome, ChunkLocation, ClassRow1, ClassRow2, ClassRow3, DeletionReceipt, DeviceReport, InlineRow,
-    MemberRow, Selection, VendorState,
+    AuditOutcome, ChunkLocation, DeletionReceipt, DeviceReport, InlineRow, MemberRow, Selection, VendorState,
 };
 use crate::fat::vendor::RegisterRequest;
 use crate::ids::{ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ReservationId, SessionId, VendorId};
-use crate::namespace::FEATURES_LEVEL;
+use crate::levels::{
+    ADMIN_LEVEL, AUDITS_LEVEL, BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, BOUNDS_LEVEL, CA_LEVEL, CHECKOUT_LEVEL,
+    DEPARTURE_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, HISTORY_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
+    LOST_AFTER_LEVEL, MEMBERS_LEVEL, MOVE_CONTROLS_LEVEL, NAMES_LEVEL, NOTES_LEVEL, REPAIR_LEVEL,
+    RESERVATION_LEVEL,
+};
 use crate::namespace::lifecycle::LifecycleStep;
 use crate::signature::PublicKey;
 use bytes::Bytes;
@@ -318,9 +322,9 @@ impl Command {
     pub fn level(&self) -> u32 {
         match self {
             Self::InSession { command, .. } => command.level(),
-            Self::SetMemberRow(_) => 2,
+            Self::SetMemberRow(_) => MEMBERS_LEVEL,
             Self::AddCopy(add) | Self::AddSelectedCopy(add, _) if add.copy.level() > 1 => add.copy.level(),
-            Self::AddRebuiltShard { .. } => crate::fat::rows::ERASURE_LEVEL,
+            Self::AddRebuiltShard { .. } => ERASURE_LEVEL,
             Self::SetClassRow(_)
             | Self::DrainVendor { .. }
             | Self::MaintainVendor { .. }
@@ -329,28 +333,27 @@ impl Command {
             | Self::ScanPlacement
             | Self::AddCopy(_)
             | Self::DropCopy { .. }
-            | Self::RemoveSurplusCopies(_) => 3,
-            Self::SetVendorRelease { .. }
-            | Self::NoteBackup { .. }
+            | Self::RemoveSurplusCopies(_) => REPAIR_LEVEL,
+            Self::SetVendorRelease { .. } => NAMES_LEVEL,
+            Self::NoteBackup { .. }
             | Self::RaiseEpoch { .. }
             | Self::EndQuarantine { .. }
-            | Self::AdoptCopies { .. } => 4,
-            Self::NoteAudit { .. }
-            | Self::SetClassBounds(_)
-            | Self::AddSelectedCopy(..)
-            | Self::CloseLedgerPeriods { .. }
-            | Self::AcknowledgeSigned { .. }
-            | Self::ForgetCheckouts
-            | Self::ExpireHistory
-            | Self::PlaceReserved { .. } => 5,
+            | Self::AdoptCopies { .. } => BACKUP_LEVEL,
+            Self::NoteAudit { .. } => AUDITS_LEVEL,
+            Self::SetClassBounds(_) => BOUNDS_LEVEL,
+            Self::AddSelectedCopy(..) => NOTES_LEVEL,
+            Self::CloseLedgerPeriods { .. } => LEDGER_LEVEL,
+            Self::AcknowledgeSigned { .. } | Self::ForgetCheckouts => CHECKOUT_LEVEL,
+            Self::ExpireHistory => HISTORY_LEVEL,
+            Self::PlaceReserved { .. } => RESERVATION_LEVEL,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
-            Self::ChangeLineage(_) => crate::fat::lineage::LINEAGE_LEVEL,
+            Self::ChangeLineage(_) => LINEAGE_LEVEL,
             Self::Lifecycle(_) => FEATURES_LEVEL,
-            Self::ChangeDeparture { .. } => crate::fat::departure::DEPARTURE_LEVEL,
+            Self::ChangeDeparture { .. } => DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
-            Self::ChangeCa(_) => crate::fat::cluster_ca::CA_LEVEL,
+            Self::ChangeCa(_) => CA_LEVEL,
             Self::ControlMoves { .. } => MOVE_CONTROLS_LEVEL,
-            Self::SetLostAfter { .. } => crate::fat::lost_after::LOST_AFTER_LEVEL,
+            Self::SetLostAfter { .. } => LOST_AFTER_LEVEL,
             _ => 1,
         }
     }

@@ -7,6 +7,7 @@ use crate::cluster_time::ClusterTime;
 use crate::command::{Command, SessionCommand};
 use crate::fat::rows::{ClassRow, MemberRow};
 use crate::ids::SessionId;
+use crate::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
 use crate::limits::ROWS_PER_COMMAND;
 use crate::namespace::lock::Removal;
 use crate::namespace::refcount::Namespace;
@@ -181,7 +182,7 @@ fn transition(step: &mut Step<'_>, command: &Command) -> Result<Reply, Transitio
             selection,
             other_sources,
         } => {
-            crate::rejection::check_level(step.level, fat::rows::ERASURE_LEVEL)?;
+            crate::rejection::check_level(step.level, ERASURE_LEVEL)?;
             fat::copies::add(step, add, Some(selection), other_sources)
         }
         Command::DropCopy { place, copy, vendor } => fat::copies::drop_copy(step, *place, *copy, *vendor),
@@ -239,7 +240,7 @@ fn session_transition(
 ) -> Result<Reply, TransitionError> {
     // Commands from earlier levels have their own rejection messages, which are replicated and must not
     // change.
-    if command.level() >= namespace::FEATURES_LEVEL {
+    if command.level() >= FEATURES_LEVEL {
         crate::rejection::check_level(step.level, command.level())?;
     }
     match command {

@@ -7,7 +7,8 @@
 //! 2. [`fat`]: vendors, their space, and where each chunk is stored.
 //! 3. [`namespace`]: buckets, objects, uploads and users.
 //! 4. [`admin`] and [`session`]: changes that span both.
-//! 5. [`command`] and [`decide`] for writes, [`query`] for reads, and [`invariants`].
+//! 5. [`command`] and [`decide`] for writes, [`query`] for reads, [`typed`] for their response types, and
+//!    [`invariants`].
 
 pub mod address;
 pub mod admin;
@@ -24,6 +25,7 @@ pub mod health_log;
 pub mod ids;
 pub mod invariants;
 pub mod inventory;
+pub mod levels;
 pub mod limits;
 pub mod namespace;
 pub mod origin;
@@ -39,4 +41,5 @@ pub mod step;
 pub mod store;
 pub mod text;
 pub mod traffic;
+pub mod typed;
 pub mod units;

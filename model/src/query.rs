@@ -1,31 +1,30 @@
 //! Every read of the replicated state that a gateway can request. [`evaluate`] runs a query against a
-//! consistent state.
+//! consistent state, and [`crate::typed`] pairs it with its response.
 
 mod response;
 
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
-use crate::fat::ADMIN_LEVEL;
-use crate::fat::move_controls::MOVE_CONTROLS_LEVEL;
-use crate::fat::reservation::RESERVATION_LEVEL;
+use crate::fat::legacy::WhatIf1;
 use crate::fat::rows::{CheckoutId, ChunkLocation, HistorySubject};
-use crate::fat::trust::TRUST_LEVEL;
-use crate::fat::what_if::{WhatIf, WhatIf1};
+use crate::fat::what_if::WhatIf;
 use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId, VendorId, VersionName};
+use crate::levels::{
+    ADMIN_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, IMPORT_LEVEL, LIMITS_LEVEL, MOVE_CONTROLS_LEVEL,
+    RESERVATION_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL,
+};
 use crate::namespace::encryption::EncryptionQuery;
 use crate::namespace::grants::GrantsQuery;
 use crate::namespace::identity::IdentityQuery;
-use crate::namespace::import::{IMPORT_LEVEL, ImportQuery};
+use crate::namespace::import::ImportQuery;
 use crate::namespace::lifecycle::LifecycleQuery;
 use crate::namespace::lookup::{
     ByteRange, ListRequest, LocateSource, PageSize, UploadsRequest, UserObjectsCursor, VersionsRequest,
 };
-use crate::namespace::objects::UNREADABLE_LEVEL;
 use crate::namespace::outbox::OutboxQuery;
 use crate::namespace::reports::ReportsQuery;
 use crate::namespace::rows::BucketDocumentKind;
 use crate::namespace::tenant_limits::LimitsQuery;
-use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::rejection::{Rejection, check_level};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -35,12 +34,11 @@ pub use response::{QueryResponse, evaluate};
 /// A linearizable read of the replicated state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Query {
-    /// A user by access key. Returns `QueryResponse::AccessKey`.
+    /// A user by access key.
     AccessKey(String),
-    /// A bucket by name, with the documents that requests to it are evaluated against. Returns
-    /// `QueryResponse::Bucket`.
+    /// A bucket by name, with the documents that requests to it are evaluated against.
     Bucket(String),
-    /// A page of buckets, in name order. Returns `QueryResponse::Buckets`.
+    /// A page of buckets, in name order.
     Buckets {
         /// Only names with this prefix.
         prefix: String,
@@ -49,7 +47,7 @@ pub enum Query {
         limit: usize,
     },
     /// The current or the specified version of a key, with the first page of locations for the bytes in
-    /// `range`. Returns `QueryResponse::Object`.
+    /// `range`.
     Object {
         bucket: BucketId,
         key: String,
@@ -58,43 +56,42 @@ pub enum Query {
         /// The plaintext bytes to locate, clamped to the object's size. `None` locates nothing, as for HEAD.
         range: Option<(ByteRange, PageSize)>,
     },
-    /// Further locations of a version's bytes. Returns `QueryResponse::Located`.
+    /// Further locations of a version's bytes.
     Locate {
         source: LocateSource,
         /// The first plaintext byte, relative to the object or to the blob's extent.
         offset: u64,
         bytes: u64,
     },
-    /// The keys in a bucket. Returns `QueryResponse::List`.
+    /// The keys in a bucket.
     List(ListRequest),
-    /// A multipart upload. Returns `QueryResponse::Upload`.
+    /// A multipart upload.
     Upload {
         bucket: BucketId,
         key: String,
         upload: UploadRef,
     },
-    /// A page of an upload's parts, in order. Returns `QueryResponse::Parts`.
+    /// A page of an upload's parts, in order.
     Parts {
         upload: UploadRef,
         /// Only part numbers after this one.
         after: u32,
         limit: usize,
     },
-    /// All users, without their secrets. Returns `QueryResponse::Users`.
+    /// All users, without their secrets.
     Users,
-    /// All access keys, with their users. Returns `QueryResponse::AccessKeys`.
+    /// All access keys, with their users.
     AccessKeys,
-    /// Open and closing leases with their rows. Returns `QueryResponse::Leases`.
+    /// Open and closing leases with their rows.
     Leases,
-    /// All vendors with their space by device class, in the layout of format level 1. Returns
-    /// `QueryResponse::Vendors`.
+    /// All vendors with their space by device class, in the layout of format level 1.
     Vendors,
     /// All classes. Returns `QueryResponse::Classes`.
     Classes,
-    /// The usage of at most `limits::LIST_PAGE_KEYS_MAX` buckets. Returns `QueryResponse::Usage`.
+    /// The usage of at most `limits::LIST_PAGE_KEYS_MAX` buckets.
     Usage(Vec<BucketId>),
     /// A page of the FAT of one user's objects: the versions that the user created, ordered by bucket and
-    /// key. Returns `QueryResponse::UserObjects`.
+    /// key.
     UserObjects {
         user: UserId,
         /// Where to continue.
@@ -102,23 +99,23 @@ pub enum Query {
         /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// A page of the copies that the FAT records for a vendor, in id order. Returns `QueryResponse::Copies`.
+    /// A page of the copies that the FAT records for a vendor, in id order.
     Copies {
         vendor: VendorId,
         /// Only copies after this one.
         after: Option<CopyId>,
         limit: usize,
     },
-    /// The open uploads of a bucket, ordered by key and then by age. Returns `QueryResponse::Uploads`.
+    /// The open uploads of a bucket, ordered by key and then by age.
     Uploads(UploadsRequest),
-    /// A configuration document of a bucket. Returns `QueryResponse::BucketDocument`.
+    /// A configuration document of a bucket.
     BucketDocument {
         bucket: BucketId,
         kind: BucketDocumentKind,
     },
-    /// The versions and delete markers in a bucket. Returns `QueryResponse::Versions`.
+    /// The versions and delete markers in a bucket.
     Versions(VersionsRequest),
-    /// A page of an object's parts, in order. Returns `QueryResponse::ObjectParts`.
+    /// A page of an object's parts, in order.
     ObjectParts {
         /// The manifest that the object's version refers to.
         manifest: ManifestId,
@@ -126,28 +123,24 @@ pub enum Query {
         after: u32,
         limit: usize,
     },
-    /// Whether a user exists for each of at most `limits::LIST_PAGE_KEYS_MAX` names. Returns
-    /// `QueryResponse::UsersNamed`.
+    /// Whether a user exists for each of at most `limits::LIST_PAGE_KEYS_MAX` names.
     UsersNamed(Vec<String>),
-    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks. Returns `QueryResponse::Moves`.
-    /// From format level 3 on.
+    /// The most recent moves of at most `limits::LOCATE_PAGE_CHUNKS` chunks. From format level 3 on.
     Moves(Vec<ChunkLocation>),
     /// Counts the copies on a vendor that are currently their chunk's only readable copy. Each query scans
-    /// one page of copies. Returns `QueryResponse::SoleCopies`. From format level 3 on.
+    /// one page of copies. From format level 3 on.
     SoleCopies {
         vendor: VendorId,
         /// Only copies after this one.
         after: Option<CopyId>,
     },
-    /// A checkout record, with a page of its receipts. Returns `QueryResponse::Checkout`. From format level 5
-    /// on.
+    /// A checkout record, with a page of its receipts. From format level 5 on.
     Checkout {
         id: CheckoutId,
         /// Where to continue in the receipts.
         after: Option<u64>,
     },
-    /// Reservations, including those that ended recently. Returns `QueryResponse::Reservations`. From format
-    /// level 5 on.
+    /// Reservations, including those that ended recently. From format level 5 on.
     Reservations {
         /// Only this user's reservations.
         owner: Option<UserId>,
@@ -155,7 +148,7 @@ pub enum Query {
         only: Option<ReservationId>,
     },
     /// A page of vendor ledgers: the closed periods that were opened in the range from `from` to `to`. The
-    /// last page also contains all open periods. Returns `QueryResponse::Settled`. From format level 5 on.
+    /// last page also contains all open periods. From format level 5 on.
     Settled {
         /// Inclusive.
         from: WallTime,
@@ -165,23 +158,20 @@ pub enum Query {
         after: Option<Bytes>,
         limit: usize,
     },
-    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks. Returns
-    /// `QueryResponse::Selections`. From format level 5 on.
+    /// How the vendors were selected for at most `limits::LOCATE_PAGE_CHUNKS` chunks. From format level 5 on.
     Selections(Vec<ChunkLocation>),
-    /// Like `Upload`, but with the complete row. Returns `QueryResponse::WholeUpload`. From format level 5
-    /// on.
+    /// Like `Upload`, but with the complete row. From format level 5 on.
     WholeUpload {
         bucket: BucketId,
         key: String,
         upload: UploadRef,
     },
-    /// Evaluates a what-if scenario without storing anything. Returns `QueryResponse::WhatIf`. From format
-    /// level 5 on.
+    /// Evaluates a what-if scenario without storing anything. From format level 5 on.
     WhatIf(Box<WhatIf1>),
-    /// The audit records of vendors. Returns `QueryResponse::Standings`. From format level 5 on.
+    /// The audit records of vendors. From format level 5 on.
     Standings,
-    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key.
-    /// Returns `QueryResponse::UserObjects`. From format level 5 on.
+    /// A page of the object versions that have a chunk with no readable copy, ordered by bucket and key. From
+    /// format level 5 on.
     LostObjects {
         /// Where to continue.
         after: Option<UserObjectsCursor>,
@@ -189,48 +179,45 @@ pub enum Query {
         limit: usize,
     },
     /// The placement history of at most `limits::HISTORY_SUBJECTS_PER_QUERY` chunks and vendors. Each history
-    /// starts at the event with the given log index, or at the latest event. Returns
-    /// `QueryResponse::PlacementHistory`. From format level 5 on.
+    /// starts at the event with the given log index, or at the latest event. From format level 5 on.
     PlacementHistory(Vec<(HistorySubject, Option<u64>)>),
-    /// All vendors with their space by device class. Returns `QueryResponse::Space`. From format level 5 on.
+    /// All vendors with their space by device class. From format level 5 on.
     Space,
-    /// About accounts and their users, groups, roles and policies. Returns `QueryResponse::Identity`. From
-    /// format level 6 on.
+    /// About accounts and their users, groups, roles and policies. From format level 6 on.
     Identity(IdentityQuery),
-    /// About owners and access control lists. Returns `QueryResponse::Grants`. From format level 6 on.
+    /// About owners and access control lists. From format level 6 on.
     Grants(GrantsQuery),
-    /// About keys and object encryption. Returns `QueryResponse::Encryption`. From format level 6 on.
+    /// About keys and object encryption. From format level 6 on.
     Encryption(EncryptionQuery),
-    /// About lifecycle rules. Returns `QueryResponse::Lifecycle`. From format level 6 on.
+    /// About lifecycle rules. From format level 6 on.
     Lifecycle(LifecycleQuery),
-    /// About notifications and replication. Returns `QueryResponse::Outbox`. From format level 6 on.
+    /// About notifications and replication. From format level 6 on.
     Outbox(OutboxQuery),
-    /// About access logs and inventories. Returns `QueryResponse::Reports`. From format level 6 on.
+    /// About access logs and inventories. From format level 6 on.
     Reports(ReportsQuery),
-    /// About tenants' limits. Returns `QueryResponse::Limits`. From format level 7 on.
+    /// About tenants' limits. From format level 7 on.
     Limits(LimitsQuery),
     /// Returns `QueryResponse::MoveControls`. From format level 7 on.
     MoveControls,
-    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline. Returns
-    /// `QueryResponse::UnreadableObjects`. From format level 7 on.
+    /// Like `LostObjects`, but also includes versions with a chunk whose copies are all offline. From format
+    /// level 7 on.
     UnreadableObjects {
         /// Where to continue.
         after: Option<UserObjectsCursor>,
         /// The maximum number of rows to scan.
         limit: usize,
     },
-    /// Vendors' unapproved price increases. Returns `QueryResponse::Prices`. From format level 7 on.
+    /// Vendors' unapproved price increases. From format level 7 on.
     Prices,
     /// About assigned owners, probation and limits per owner. From format level 7 on.
     Trust(TrustQuery),
-    /// The state of the conversion queue, and its next chunks. Returns `QueryResponse::Conversions`. From format
-    /// level 7 on.
+    /// The state of the conversion queue, and its next chunks. From format level 7 on.
     Conversions {
         after: Option<ChunkLocation>,
         /// At most `limits::LOCATE_PAGE_CHUNKS` are returned.
         limit: usize,
     },
-    /// About imports. Returns `QueryResponse::Import`. From format level 7 on.
+    /// About imports. From format level 7 on.
     Import(ImportQuery),
 }
 
@@ -262,7 +249,7 @@ impl Query {
             Self::MoveControls => MOVE_CONTROLS_LEVEL,
             Self::Import(_) => IMPORT_LEVEL,
             Self::Prices => ADMIN_LEVEL,
-            Self::Conversions { .. } => crate::fat::rows::ERASURE_LEVEL,
+            Self::Conversions { .. } => ERASURE_LEVEL,
             Self::Trust(_) => TRUST_LEVEL,
             Self::BucketDocument { kind, .. } if kind.level() > 1 => kind.level(),
             _ => 0,
@@ -332,10 +319,10 @@ versioned!(Query);
 /// Queries whose requests or responses need format level 7.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrustQuery {
-    /// The vendors that have an assigned owner or are on probation. Returns `QueryResponse::Trust`.
+    /// The vendors that have an assigned owner or are on probation.
     Vendors,
-    /// Like `Query::WhatIf`, with the limit per owner and erasure coding. Returns `QueryResponse::Prediction`.
+    /// Like `Query::WhatIf`, with the limit per owner and erasure coding.
     WhatIf(Box<WhatIf>),
-    /// Like `Query::Selections`, with the verdicts of level 7. Returns `QueryResponse::Selections`.
+    /// Like `Query::Selections`, with the verdicts of level 7.
     Selections(Vec<ChunkLocation>),
 }

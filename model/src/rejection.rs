@@ -14,6 +14,7 @@ mod reason;
 mod vendors;
 
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UserId, VendorId};
+use crate::levels::REASONS_LEVEL;
 use serde::{Deserialize, Serialize};
 
 pub use cluster::{ClassReason, ClusterReason, ClusterState};
@@ -29,9 +30,6 @@ pub use problems::{
 };
 pub use reason::Reason;
 pub use vendors::{BadCopyState, ChunkReason, LeaseReason, VendorReason};
-
-/// The format level from which `decide` returns and stores [`Rejection::Reason`] instead of text.
-pub const REASONS_LEVEL: u32 = 7;
 
 /// A replicated rejection.
 ///

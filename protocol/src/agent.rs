@@ -1,10 +1,6 @@
 //! The messages between a vendor agent and the metadata service: registration, heartbeats whose replies carry
 //! commands, and the evaluation of copies whose lease has closed.
 
-mod level4;
-mod level5;
-mod level7;
-
 use crate::audit::{AuditOrder, AuditResponse};
 use crate::device_faults::DeviceFaultReport;
 use crate::disks::DiskReport;
@@ -17,7 +13,7 @@ use crate::scrub::{ScrubAges, ScrubOrders, ScrubReport};
 use crate::witness::{WitnessOrders, WitnessReport};
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::codec::versioned;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::DeviceReport;
@@ -25,10 +21,6 @@ use ullage_model::health::Finding;
 use ullage_model::ids::{ChunkId, ClusterId, ClusterIncarnation, CopyId, Digest, Epoch, LeaseId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_model::traffic::TrafficReport;
-
-pub use level4::{Heartbeat4, HeartbeatReply4};
-pub use level5::{Heartbeat5, HeartbeatReply5};
-pub use level7::{Heartbeat7, HeartbeatReply7};
 
 /// The shortest interval between a vendor's routine comparisons of its copies with the FAT.
 pub const COMPARE_INTERVAL_MS: u64 = 3_600_000;
@@ -163,42 +155,6 @@ impl Heartbeat {
     }
 }
 
-/// [`Heartbeat`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heartbeat3 {
-    pub vendor: VendorId,
-    pub devices: Vec<DeviceReport>,
-    pub in_flight_bytes: u64,
-    pub outcomes: Vec<CommandOutcome>,
-    pub damaged: Vec<DamagedCopy>,
-    pub found: Vec<CopyId>,
-    pub directory: u64,
-    pub sent: Vec<SendResult>,
-    pub offload: Option<OffloadRequest>,
-    pub scrub: ScrubState,
-}
-
-/// [`Heartbeat`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Heartbeat1 {
-    pub vendor: VendorId,
-    pub devices: Vec<DeviceReport>,
-    pub in_flight_bytes: u64,
-    pub outcomes: Vec<CommandOutcome>,
-    pub damaged: Vec<DamagedCopy>,
-    pub found: Vec<CopyId>,
-    pub directory: u64,
-}
-
-extends!(Heartbeat1 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory
-} by Heartbeat3 { sent: Vec::new(), offload: None, scrub: ScrubState::default() });
-follows!(Heartbeat3 after Heartbeat1, level 3);
-extends!(Heartbeat3 {
-    vendor, devices, in_flight_bytes, outcomes, damaged, found, directory, sent, offload, scrub
-} by Heartbeat4 { release: String::new(), leaving: false, quarantined: QuarantineUsage::default(), incarnation: None });
-follows!(Heartbeat4 after Heartbeat3, level 4);
-
 /// The addresses of the other services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Directory {
@@ -287,71 +243,8 @@ pub struct HeartbeatReply {
     pub witness: WitnessOrders,
 }
 
-/// [`HeartbeatReply`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatReply3 {
-    pub epoch: Epoch,
-    pub term: u64,
-    pub cluster_time: ClusterTime,
-    pub issuers: Vec<PublicKey>,
-    pub revoked: Vec<VendorId>,
-    pub directory: Option<Directory>,
-    pub closed: ClosedLeases,
-    pub close: Vec<LeaseId>,
-    pub deletions: Vec<CopyId>,
-    pub interval_ms: u64,
-    pub leader: u64,
-    pub send: Vec<SendOrder>,
-}
-
-/// [`HeartbeatReply`] at format level 2.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatReply2 {
-    pub epoch: Epoch,
-    pub term: u64,
-    pub cluster_time: ClusterTime,
-    pub issuers: Vec<PublicKey>,
-    pub revoked: Vec<VendorId>,
-    pub directory: Option<Directory>,
-    pub closed: ClosedLeases,
-    pub close: Vec<LeaseId>,
-    pub deletions: Vec<CopyId>,
-    pub interval_ms: u64,
-    pub leader: u64,
-}
-
-/// [`HeartbeatReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HeartbeatReply1 {
-    pub epoch: Epoch,
-    pub term: u64,
-    pub cluster_time: ClusterTime,
-    pub issuers: Vec<PublicKey>,
-    pub revoked: Vec<VendorId>,
-    pub directory: Option<Directory>,
-    pub closed: ClosedLeases,
-    pub close: Vec<LeaseId>,
-    pub deletions: Vec<CopyId>,
-    pub interval_ms: u64,
-}
-
-extends!(HeartbeatReply1 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms
-} by HeartbeatReply2 { leader: 0 });
-follows!(HeartbeatReply2 after HeartbeatReply1, level 2);
-extends!(HeartbeatReply2 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader
-} by HeartbeatReply3 { send: Vec::new() });
-follows!(HeartbeatReply3 after HeartbeatReply2, level 3);
-extends!(HeartbeatReply3 {
-    epoch, term, cluster_time, issuers, revoked, directory, closed, close, deletions, interval_ms, leader, send
-} by HeartbeatReply4 { leave: None, quarantine_ends: Epoch(0), founded: 0 });
-follows!(HeartbeatReply4 after HeartbeatReply3, level 4);
-
 versioned!(
     RegisterReply,
     DeletedCopies as "ErasedList",
     Directory,
-    Heartbeat1 as "Heartbeat",
-    HeartbeatReply1 as "HeartbeatReply",
 );

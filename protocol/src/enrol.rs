@@ -5,7 +5,6 @@
 use crate::agent::RegisterReply;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
-use ullage_model::codec::{extends, follows};
 use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::Digest;
@@ -61,18 +60,6 @@ pub struct EnrolReply {
     /// The CAs that the cluster has retired.
     pub retired: Vec<Fingerprint>,
 }
-
-/// [`EnrolReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct EnrolReply1 {
-    pub registered: RegisterReply,
-    pub certificate: Bytes,
-    pub authority: Bytes,
-    pub metad: Vec<String>,
-}
-
-extends!(EnrolReply1 { registered, certificate, authority, metad } by EnrolReply { next: None, retired: Vec::new() });
-follows!(EnrolReply after EnrolReply1, level 7);
 
 /// An operator's request to invite a vendor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,11 +187,10 @@ impl std::fmt::Debug for InviteReply {
 ullage_model::codec::versioned!(
     JoinToken,
     EnrolRequest,
-    EnrolReply1 as "EnrolReply",
     InviteRequest,
     InviteReply,
     JoinRequest,
-    JoinReply
+    JoinReply,
 );
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The membership of the metadata service, as operators view and change it.
 
 use serde::{Deserialize, Serialize};
-use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::codec::versioned;
 use ullage_model::signature::PublicKey;
 
 /// An operator's membership request. The reply to each is the resulting membership.
@@ -54,48 +54,4 @@ pub struct MembersReply {
     pub format_level: Option<u32>,
 }
 
-/// [`Member`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Member1 {
-    pub node: u64,
-    pub address: String,
-    pub voter: bool,
-    pub leads: bool,
-    pub matched_index: Option<u64>,
-    pub silent_ms: Option<u64>,
-    pub issuer: Option<PublicKey>,
-}
-
-extends!(Member1 { node, address, voter, leads, matched_index, silent_ms, issuer } by Member {
-    format_level: None,
-    release: String::new(),
-});
-
-/// [`MembersReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MembersReply1 {
-    pub members: Vec<Member1>,
-    pub joint: bool,
-}
-
-impl From<MembersReply1> for MembersReply {
-    fn from(old: MembersReply1) -> Self {
-        Self {
-            members: old.members.into_iter().map(Member::from).collect(),
-            joint: old.joint,
-            format_level: None,
-        }
-    }
-}
-
-impl From<&MembersReply> for MembersReply1 {
-    fn from(new: &MembersReply) -> Self {
-        Self {
-            members: new.members.iter().map(Member1::from).collect(),
-            joint: new.joint,
-        }
-    }
-}
-
-versioned!(MembersRequest, MembersReply1 as "MembersReply");
-follows!(MembersReply after MembersReply1, level 2);
+versioned!(MembersRequest);

@@ -7,10 +7,10 @@ use crate::chunk::AccessToken;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::codec::versioned;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::damage::DamagedCopy;
-use ullage_model::fat::rows::{ClassRow, ClassRow1, ClassRow2, ClassRow3, InlineRow, LeaseRow, VendorRow};
+use ullage_model::fat::rows::{ClassRow, InlineRow, LeaseRow, VendorRow};
 use ullage_model::fat::site::TrustRules;
 use ullage_model::ids::{ClusterId, Epoch, KekId, LeaseId, ReservationId, SessionId, UserId, VendorId};
 use ullage_model::query::{Query, QueryResponse};
@@ -18,7 +18,7 @@ use ullage_model::reply::Reply;
 use ullage_model::signature::PublicKey;
 use ullage_model::traffic::TrafficReport;
 
-pub use reserve::{ReserveRequest, ReserveRequest1};
+pub use reserve::ReserveRequest;
 
 /// Opens a session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,19 +63,6 @@ pub enum VendorSelection {
     Lookup(Vec<VendorId>),
 }
 
-/// [`RenewSessionRequest`] before format level 7.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RenewSessionRequest1 {
-    pub session: SessionId,
-    pub acknowledged_below: u64,
-    pub observed_index: u64,
-}
-
-extends!(RenewSessionRequest1 {
-    session, acknowledged_below, observed_index
-} by RenewSessionRequest { vendors: VendorSelection::All });
-follows!(RenewSessionRequest after RenewSessionRequest1, level 7);
-
 /// The information that a gateway needs about a vendor.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VendorInfo {
@@ -109,134 +96,6 @@ pub struct RenewSessionReply {
     pub is_partial: bool,
     /// All revoked vendors, in a partial reply to [`VendorSelection::InUse`].
     pub revoked: Vec<VendorId>,
-}
-
-/// [`RenewSessionReply`] at format levels 5 and 6.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RenewSessionReply3 {
-    pub cluster_time: ClusterTime,
-    pub index: u64,
-    pub leases: Vec<LeaseRow>,
-    pub vendors: Vec<VendorInfo>,
-    pub classes: Vec<ClassRow3>,
-    pub inline: InlineRow,
-    pub format_level: u32,
-}
-
-impl From<RenewSessionReply3> for RenewSessionReply {
-    fn from(old: RenewSessionReply3) -> Self {
-        Self {
-            cluster_time: old.cluster_time,
-            index: old.index,
-            leases: old.leases,
-            vendors: old.vendors,
-            classes: old.classes.into_iter().map(ClassRow::from).collect(),
-            inline: old.inline,
-            format_level: old.format_level,
-            traffic: Vec::new(),
-            trust: TrustRules::default(),
-            unconverted: 0,
-            is_partial: false,
-            revoked: Vec::new(),
-        }
-    }
-}
-
-impl From<&RenewSessionReply> for RenewSessionReply3 {
-    fn from(new: &RenewSessionReply) -> Self {
-        Self {
-            cluster_time: new.cluster_time,
-            index: new.index,
-            leases: new.leases.clone(),
-            vendors: new.vendors.clone(),
-            classes: new.classes.iter().map(ClassRow3::from).collect(),
-            inline: new.inline.clone(),
-            format_level: new.format_level,
-        }
-    }
-}
-
-/// [`RenewSessionReply`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RenewSessionReply2 {
-    pub cluster_time: ClusterTime,
-    pub index: u64,
-    pub leases: Vec<LeaseRow>,
-    pub vendors: Vec<VendorInfo>,
-    pub classes: Vec<ClassRow2>,
-    pub inline: InlineRow,
-}
-
-impl From<RenewSessionReply2> for RenewSessionReply3 {
-    fn from(old: RenewSessionReply2) -> Self {
-        Self {
-            cluster_time: old.cluster_time,
-            index: old.index,
-            leases: old.leases,
-            vendors: old.vendors,
-            classes: old.classes.into_iter().map(ClassRow3::from).collect(),
-            inline: old.inline,
-            format_level: 0,
-        }
-    }
-}
-
-impl From<&RenewSessionReply3> for RenewSessionReply2 {
-    fn from(new: &RenewSessionReply3) -> Self {
-        Self {
-            cluster_time: new.cluster_time,
-            index: new.index,
-            leases: new.leases.clone(),
-            vendors: new.vendors.clone(),
-            classes: new.classes.iter().map(ClassRow2::from).collect(),
-            inline: new.inline.clone(),
-        }
-    }
-}
-
-/// [`RenewSessionReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RenewSessionReply1 {
-    pub cluster_time: ClusterTime,
-    pub index: u64,
-    pub leases: Vec<LeaseRow>,
-    pub vendors: Vec<VendorInfo>,
-    pub classes: Vec<ClassRow1>,
-    pub inline: InlineRow,
-}
-
-impl From<RenewSessionReply1> for RenewSessionReply2 {
-    fn from(old: RenewSessionReply1) -> Self {
-        Self {
-            cluster_time: old.cluster_time,
-            index: old.index,
-            leases: old.leases,
-            vendors: old.vendors,
-            classes: old.classes.into_iter().map(require_all_copies).collect(),
-            inline: old.inline,
-        }
-    }
-}
-
-/// A node that does not support the write quorum rejects writes with fewer than all copies.
-fn require_all_copies(class: ClassRow1) -> ClassRow2 {
-    ClassRow2 {
-        write_quorum: class.copies,
-        ..ClassRow2::from(class)
-    }
-}
-
-impl From<&RenewSessionReply2> for RenewSessionReply1 {
-    fn from(new: &RenewSessionReply2) -> Self {
-        Self {
-            cluster_time: new.cluster_time,
-            index: new.index,
-            leases: new.leases.clone(),
-            vendors: new.vendors.clone(),
-            classes: new.classes.iter().map(ClassRow1::from).collect(),
-            inline: new.inline.clone(),
-        }
-    }
 }
 
 /// Requests a lease on space.
@@ -445,8 +304,6 @@ pub enum MetadError {
 versioned!(
     OpenSessionRequest,
     OpenSessionReply,
-    RenewSessionRequest1 as "RenewSessionRequest",
-    RenewSessionReply1 as "RenewSessionReply",
     AllocateRequest,
     AllocateReservedRequest,
     ProvisionalFat,
@@ -461,9 +318,6 @@ versioned!(
     EmptyMessage as "Done",
     EndSessionRequest,
 );
-follows!(RenewSessionReply2 after RenewSessionReply1, level 3);
-follows!(RenewSessionReply3 after RenewSessionReply2, level 5);
-follows!(RenewSessionReply after RenewSessionReply3, level 7);
 
 /// The reply to a query.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

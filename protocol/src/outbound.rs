@@ -5,10 +5,6 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The format level from which a vendor may register as outbound-only. Older gateways cannot reach such a
-/// vendor.
-pub const OUTBOUND_ONLY_LEVEL: u32 = 7;
-
 /// The number of connections that such a vendor keeps to each gateway: one each for small calls, writes and
 /// reads, so that none of these waits behind the data of another.
 pub const CONNECTIONS_PER_GATEWAY: u8 = 3;

@@ -7,9 +7,6 @@ use serde::{Deserialize, Serialize};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 
-/// Gateways report from this format level on. Below it, a metadata node may lack the route.
-pub const REACHABILITY_LEVEL: u32 = 7;
-
 /// Whether gateways are expected to reach `vendor`: at its address or, if it is outbound-only, over its own
 /// connections.
 #[must_use]

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use ullage_model::codec::follows;
 use ullage_model::fat::vendor::RegisterRequest;
+use ullage_model::levels::LINEAGE_LEVEL;
 
 /// One of the agents that may have a vendor's key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,4 +37,4 @@ impl From<&Registration> for RegisterRequest {
     }
 }
 
-follows!(Registration after RegisterRequest, level 8);
+follows!(Registration after RegisterRequest, level LINEAGE_LEVEL);

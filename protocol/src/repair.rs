@@ -6,7 +6,7 @@ use crate::disks::SpaceReport;
 use crate::scrub::ScrubReport;
 use serde::{Deserialize, Serialize};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::codec::versioned;
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::lost_after::LostAfter;
 use ullage_model::fat::query::{UnderReplicatedChunk, UnderReplicatedCursor};
@@ -132,21 +132,6 @@ pub struct VendorRepairStatus {
     pub quarantined: QuarantineUsage,
 }
 
-/// [`VendorRepairStatus`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct VendorRepairStatus1 {
-    pub vendor: VendorId,
-    pub plan: VendorPlan,
-    pub bytes_per_second: u64,
-    pub in_flight: u64,
-    pub scrub: ScrubState,
-    pub pressure: Option<VendorPressure>,
-}
-
-extends!(VendorRepairStatus1 { vendor, plan, bytes_per_second, in_flight, scrub, pressure } by VendorRepairStatus {
-    release: String::new(), leaving: None, quarantined: QuarantineUsage::default()
-});
-
 /// The totals of the moves with one reason since this leader took over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MoveStatistics {
@@ -193,65 +178,4 @@ pub struct RepairStatusReply {
     pub quarantine_holders: Vec<VendorId>,
 }
 
-/// [`RepairStatusReply`] at format level 4.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RepairStatusReply2 {
-    pub chunks: Option<ChunkCounts>,
-    pub scanning: bool,
-    pub vendors: Vec<VendorRepairStatus>,
-    pub moves: Vec<MoveStatistics>,
-    pub waiting: Vec<(String, u64)>,
-    pub oldest_ms: Option<u64>,
-    pub backup: Option<WallTime>,
-}
-
-extends!(RepairStatusReply2 { chunks, scanning, vendors, moves, waiting, oldest_ms, backup } by RepairStatusReply {
-    health: None, space: SpaceReport::default(), scrubs: Vec::new(), traffic: Vec::new(),
-    lost_after: Vec::new(), quarantine_holders: Vec::new()
-});
-
-/// [`RepairStatusReply`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RepairStatusReply1 {
-    pub chunks: Option<ChunkCounts>,
-    pub scanning: bool,
-    pub vendors: Vec<VendorRepairStatus1>,
-    pub moves: Vec<MoveStatistics>,
-    pub waiting: Vec<(String, u64)>,
-    pub oldest_ms: Option<u64>,
-}
-
-impl From<RepairStatusReply1> for RepairStatusReply2 {
-    fn from(old: RepairStatusReply1) -> Self {
-        Self {
-            chunks: old.chunks,
-            scanning: old.scanning,
-            vendors: old.vendors.into_iter().map(VendorRepairStatus::from).collect(),
-            moves: old.moves,
-            waiting: old.waiting,
-            oldest_ms: old.oldest_ms,
-            backup: None,
-        }
-    }
-}
-
-impl From<&RepairStatusReply2> for RepairStatusReply1 {
-    fn from(new: &RepairStatusReply2) -> Self {
-        Self {
-            chunks: new.chunks,
-            scanning: new.scanning,
-            vendors: new.vendors.iter().map(VendorRepairStatus1::from).collect(),
-            moves: new.moves.clone(),
-            waiting: new.waiting.clone(),
-            oldest_ms: new.oldest_ms,
-        }
-    }
-}
-
-versioned!(
-    OfferRequest,
-    OfferReply,
-    RepairStatusReply1 as "UpkeepReply",
-);
-follows!(RepairStatusReply2 after RepairStatusReply1, level 4);
-follows!(RepairStatusReply after RepairStatusReply2, level 7);
+versioned!(OfferRequest, OfferReply,);

@@ -89,13 +89,15 @@ use ullage_model::codec::{Versioned, decode, encode};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::adopt::OfferedCopy;
 use ullage_model::fat::copies::AddCopy;
+use ullage_model::fat::legacy::{
+    ClassRow1, ClassRow2, InviteRow1, MemberRow1, SpaceRow1, StoredChunk2, StoredChunk3,
+};
 use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
-    BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClusterRow, CopyState,
-    CountersRow, DeletionOrderRow, GarbageEntry, Health, IncarnationRow, InlineRow, InviteRow1, LeaseRow,
-    LeaseState, LeaseVendorRow, Maintenance, MemberRow, MemberRow1, MoveReason, MoveRecord, PlacementScanRow,
-    QuarantineRow, SessionRow, SessionState, SpaceRow, SpaceRow1, StoredChunk, StoredChunk2, StoredChunk3,
-    UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
+    BackupRow, ChunkCounts, ChunkLocation, ClassRow, ClusterRow, CopyState, CountersRow, DeletionOrderRow,
+    GarbageEntry, Health, IncarnationRow, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, Maintenance,
+    MemberRow, MoveReason, MoveRecord, PlacementScanRow, QuarantineRow, SessionRow, SessionState, SpaceRow,
+    StoredChunk, UnhealthyRow, VendorPlan, VendorReleaseRow, VendorRow, VendorScan, VendorState,
 };
 use ullage_model::ids::{
     BlobId, ChunkId, ClusterId, CopyId, Digest, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId,

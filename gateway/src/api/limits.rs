@@ -29,7 +29,14 @@ pub const SELECT_RESERVE_PAGE_MEMORY: u64 = 64 * 1024 * 1024;
 pub const SELECT_RESERVE_SHARES: usize = 2;
 /// Maximum size in bytes of the XML for one listed object (with the longest key, percent-encoded), and for
 /// one listed bucket.
-pub const LISTED_BYTES: (u64, u64) = (4 * 1024, 256);
+pub const LISTED_BYTES: ListedSizes = ListedSizes {
+    object: 4 * 1024,
+    bucket: 256,
+};
+pub struct ListedSizes {
+    pub object: u64,
+    pub bucket: u64,
+}
 /// How long a slow operation may run before its response headers are sent, and the interval between
 /// whitespace after that, for the operations where S3 does this (`api/io/keepalive_body.rs`). Clients time out after a
 /// minute, and some after ten seconds.

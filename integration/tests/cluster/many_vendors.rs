@@ -8,22 +8,25 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use ed25519_dalek::{Signer as _, SigningKey};
 use futures::{StreamExt as _, TryStreamExt as _};
-use ullage_gateway::kek::Kek;
+use ullage_gateway_core::kek::Kek;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::{metrics, retry, seed, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::{metrics, seed, settle};
 use ullage_model::codec::Versioned;
 use ullage_model::fat::rows::{Characteristics, VendorState};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::VendorId;
 use ullage_model::limits::SMALL_CLUSTER_VENDORS;
 use ullage_model::signature::{PublicKey, Signature};
-use ullage_protocol::agent::{Heartbeat, Heartbeat5, Heartbeat7, HeartbeatReply};
+use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, INVITE_MS_DEFAULT, InviteReply, InviteRequest};
+use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7};
+use ullage_protocol::legacy::session::RenewSessionRequest1;
 use ullage_protocol::metad::{
     EmptyMessage, MetadError, OpenSessionReply, OpenSessionRequest, RenewSessionReply, RenewSessionRequest,
-    RenewSessionRequest1, VendorSelection,
+    VendorSelection,
 };
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::rebuild::RebuildReport;
@@ -148,8 +151,11 @@ async fn gateway_writes_reads_and_deletes_knowing_only_the_vendors_in_use() -> a
     }
     cluster.restart_all().await?;
     let content = Content::new(seed, "object", 300_000);
-    settle::until(settle::deadline(), async || {
-        retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    settle::during(Fault::Restart, settle::deadline(), async || {
+        cluster
+            .s3(0)
+            .put(BUCKET, "object", Body::Content(content))
+            .await?;
         let mut forwarded = 0.0;
         for agent in &cluster.agents {
             let page = agent.daemon.metrics().await?;
@@ -204,7 +210,10 @@ async fn lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor() -> a
     let mut cluster = Cluster::start(plan(vec![agent; 3], "")).await?;
     let (admin, content) = (cluster.admin(0), Content::new(seed, "object", 60_000));
     cluster.s3(0).create_bucket(BUCKET).await?;
-    retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    cluster
+        .s3(0)
+        .put(BUCKET, "object", Body::Content(content))
+        .await?;
     admin.wait_until_replicated(settle::deadline()).await?;
     let holder = admin.fullest_vendor()?;
     make_large(&mut cluster, "").await?;

@@ -19,9 +19,9 @@ use std::path::Path;
 use std::sync::Arc;
 use turmoil::Sim;
 use ullage_metad::node::Metad;
-use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::query;
 use ullage_model::invariants;
+use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::Read;
 
 pub struct ClusterScenario {

@@ -24,9 +24,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_model::fat::rows::ERASURE_LEVEL;
-use ullage_model::namespace::FEATURES_LEVEL;
-use ullage_model::rejection::REASONS_LEVEL;
+use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL, REASONS_LEVEL};
 
 /// The prefix of the keys that this test modifies. All other keys must stay unchanged.
 const TODAY: &str = "today/";

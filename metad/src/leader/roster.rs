@@ -12,10 +12,10 @@ use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{SessionState, VendorState};
 use ullage_model::ids::VendorId;
+use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_model::limits::{MOVER_INSTANCE, SMALL_CLUSTER_VENDORS};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficState;
-use ullage_protocol::reachability::REACHABILITY_LEVEL;
 
 /// The largest [`Roster::move_scale`].
 const MOVE_SCALE_MAX: usize = 16;

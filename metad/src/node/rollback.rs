@@ -11,11 +11,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use ullage_model::command::Command;
-use ullage_model::fat::lineage::{self, LINEAGE_LEVEL, LineageChange, RollbackRow};
+use ullage_model::fat::lineage::{self, LineageChange, RollbackRow};
 use ullage_model::fat::query;
+use ullage_model::levels::LINEAGE_LEVEL;
 use ullage_model::store::StoreError;
 use ullage_protocol::metad::MetadError;
 
+/// How long the leader waits for vendors. Those that are offline must not keep the store down.
+pub(crate) const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a call waits. It exceeds the time that the leader waits for vendors.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,6 +28,23 @@ impl Metad {
     pub(crate) async fn check_history(&self) -> Result<(), MetadError> {
         self.wait_for_witnesses().await?;
         self.reject_if_rolled_back()
+    }
+
+    /// Nodes that have all lost their data found a new cluster. It must not report objects as missing before the old
+    /// cluster's vendors have had time to report. This fails instead of waiting, so that it delays no other query in a batch.
+    pub(crate) fn reject_if_just_founded(&self) -> Result<(), MetadError> {
+        if self.client.is_none() || self.is_established.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let state = self.stale();
+        let age = Duration::from_millis(query::cluster_time(&**state).map_err(Error::from)?.0);
+        if age < WITNESS_TIMEOUT && query::is_unused(&**state).map_err(Error::from)? {
+            return Err(MetadError::Unavailable(
+                "the cluster has just been created, and is waiting for its first vendor".to_owned(),
+            ));
+        }
+        self.is_established.store(true, Ordering::Relaxed);
+        Ok(())
     }
 
     pub(crate) fn reject_if_rolled_back(&self) -> Result<(), MetadError> {

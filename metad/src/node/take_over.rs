@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
-use ullage_model::fat::ledger::{self, DAY_MS, LEDGER_LEVEL};
+use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::MemberRow;
+use ullage_model::levels::{LEDGER_LEVEL, MEMBERS_LEVEL};
 use ullage_model::reply::Reply;
 
 /// How long a call waits for a newly elected node to take over.
@@ -158,7 +159,7 @@ impl Metad {
         };
         let stored = query::member(&**state, node)?;
         let level = query::cluster(&**state)?.map_or(1, |row| row.format_level);
-        if level >= 2 {
+        if level >= MEMBERS_LEVEL {
             return Ok((stored.as_ref() != Some(&desired)).then_some(Command::SetMemberRow(desired)));
         }
         let is_up_to_date = stored.is_some_and(|stored| {

@@ -18,6 +18,7 @@ mod group;
 mod hand_over;
 mod health;
 mod hot;
+mod legacy;
 mod link;
 mod log_check;
 mod log_store;

@@ -17,7 +17,7 @@ use openraft::raft::{
 };
 use serde::{Deserialize, Serialize};
 use std::io;
-use ullage_model::codec::{extends, follows, versioned};
+use ullage_model::codec::versioned;
 use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::limits::COMMAND_BYTES_MAX;
 use ullage_transport::api::Route;
@@ -143,20 +143,6 @@ pub(super) struct IdentifyRequest {
     pub(super) group: u64,
 }
 
-/// [`PeerInfo`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct PeerInfo1 {
-    pub(super) node: u64,
-    pub(super) cluster: u128,
-    pub(super) group: u64,
-    pub(super) initialised: bool,
-    pub(super) leader: Option<(u64, String)>,
-    pub(super) members: Vec<(u64, String)>,
-}
-
-extends!(PeerInfo1 { node, cluster, group, initialised, leader, members } by PeerInfo { origin: 0, founded: 0 });
-follows!(PeerInfo after PeerInfo1, level 4);
-
 /// The origin of a node that has lost its metadata, and with it the cluster's id.
 pub(super) const LOST_ORIGIN: u128 = u128::MAX;
 
@@ -269,12 +255,12 @@ versioned!(
     Addressed<TransferLeaderRequest<TypeConfig>> as "a transfer of leadership",
     PeerResponse<TransferLeaderResponse<TypeConfig>> as "a transfer's answer",
     IdentifyRequest as "a question who listens",
-    PeerInfo1 as "who listens",
     Addressed<JoinAnnouncement> as "a request to join",
     Addressed<ReadIndexRequest> as "a request for a read index",
     PeerResponse<u64> as "a read index",
     Addressed<DigestsRequest> as "a request for digests",
-    PeerResponse<Vec<(u64, Digest)>> as "digests",
+    PeerResponse<Vec<(u64,
+    Digest)>> as "digests",
     Addressed<DigestMismatch> as "a judgement on a digest",
     Addressed<CommittedRequest> as "a request for the committed position",
     PeerResponse<Committed> as "a committed position",

@@ -31,6 +31,7 @@ use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::StoreError;
+use ullage_model::typed::{Request, command};
 use ullage_protocol::metad::{
     MetadError, OpenSessionReply, OpenSessionRequest, QueryManyReply, QueryManyRequest, QueryReply,
     RenewSessionReply, RenewSessionRequest, ReportDamagedRequest, ResolveRequest, StatusReply,
@@ -71,10 +72,7 @@ impl Metad {
                 "the KEK has the same id as the cluster's KEK, but the key is different".to_owned(),
             )));
         }
-        let session = match self.propose(&Command::OpenSession { gateway, instance }).await? {
-            Reply::Session(session) => session,
-            other => return Err(unexpected("session", other)),
-        };
+        let session = self.execute(command::OpenSession { gateway, instance }).await?;
         Ok(OpenSessionReply {
             cluster: self.cluster(),
             epoch: Epoch::of(session.0),
@@ -101,10 +99,7 @@ impl Metad {
         }
         drop(state);
         let value = value.clone();
-        match self.propose(&Command::CheckKek { kek, value }).await? {
-            Reply::KekValue(known) => Ok(known),
-            other => Err(unexpected("KEK check", other)),
-        }
+        self.execute(command::CheckKek { kek, value }).await
     }
 
     /// Renews a session and returns the cluster state that its gateway needs.
@@ -131,15 +126,12 @@ impl Metad {
         if now.since(row.renewed) >= RENEWAL_INTERVAL_MS
             || window_used >= ullage_model::limits::SESSION_WINDOW / 4
         {
-            let command = Command::RenewSession {
+            let command = command::RenewSession {
                 session,
                 acknowledged_below,
                 observed_index,
             };
-            match self.propose(&command).await? {
-                Reply::Done => {}
-                other => return Err(unexpected("renewal", other)),
-            }
+            self.execute(command).await?;
         }
         leadership.soft.observed(session, observed_index);
         self.renewal_reply(leadership, session, vendors).await
@@ -190,7 +182,7 @@ impl Metad {
             })
         };
         let reply = if is_large {
-            self.offload(read).await?
+            self.run_blocking(read).await?
         } else {
             read()
         };
@@ -331,13 +323,9 @@ impl Metad {
     /// Ends a session at its gateway's request.
     pub async fn end_session(&self, session: SessionId) -> Result<(), MetadError> {
         self.leading().await?;
-        match self.propose(&Command::EndSession { session }).await? {
-            Reply::Done => {
-                self.wake();
-                Ok(())
-            }
-            other => Err(unexpected("request to end a session", other)),
-        }
+        self.execute(command::EndSession { session }).await?;
+        self.wake();
+        Ok(())
     }
 
     /// Runs a linearizable query.
@@ -350,6 +338,9 @@ impl Metad {
         }
         let index = self.group.applied_index();
         let state = self.reads.linearizable().await?;
+        if reads_objects(&query) {
+            self.reject_if_just_founded()?;
+        }
         let long = query.reads_many_rows();
         let result = move || ullage_model::query::evaluate(&state.snapshot(), &query).map_err(unavailable);
         let result = if long {
@@ -360,7 +351,7 @@ impl Metad {
                 drop(permit);
                 result
             };
-            self.offload(result).await??
+            self.run_blocking(result).await??
         } else {
             result()?
         };
@@ -390,6 +381,7 @@ impl Metad {
             false => {
                 if reads_objects(query) {
                     history.clone()?;
+                    self.reject_if_just_founded()?;
                 }
                 ullage_model::query::evaluate(&rows, query).map_err(unavailable)
             }
@@ -415,9 +407,14 @@ impl Metad {
         let corrupt = corrupt.map(|damaged| damaged.copy);
         leadership.soft.scrubs.damage_found(vendor, corrupt);
         tracing::warn!(%session, %vendor, copies = copies.len(), "gateway reported damaged copies");
-        match self.propose(&Command::ReportDamaged { vendor, copies }).await? {
-            Reply::Done => Ok(()),
-            other => Err(unexpected("report of damaged copies", other)),
+        self.execute(command::ReportDamaged { vendor, copies }).await
+    }
+
+    /// Proposes a command and returns its own response type. A rejection becomes an error.
+    pub(super) async fn execute<C: Request<Command>>(&self, command: C) -> Result<C::Response, MetadError> {
+        match self.propose(&command.into_message()).await? {
+            Reply::Refused(rejection) => Err(MetadError::Refused(rejection)),
+            reply => C::extract(reply).map_err(unavailable),
         }
     }
 
@@ -513,11 +510,4 @@ fn may_create_garbage(reply: &Reply) -> bool {
 
 fn invalid(message: &str) -> MetadError {
     MetadError::Refused(Rejection::Invalid(message.to_owned()))
-}
-
-fn unexpected(what: &str, reply: Reply) -> MetadError {
-    match reply {
-        Reply::Refused(rejection) => MetadError::Refused(rejection),
-        other => MetadError::Unavailable(format!("unexpected reply to the {what}: {other:?}")),
-    }
 }

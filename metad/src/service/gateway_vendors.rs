@@ -2,10 +2,11 @@
 //! uses, and looks up others on demand.
 
 use crate::leader::leadership::Leadership;
+use ullage_model::fat::query;
 use ullage_model::fat::rows::{ClassRow, VendorRow, VendorState};
 use ullage_model::fat::site::TrustRules;
-use ullage_model::fat::{ADMIN_LEVEL, query};
 use ullage_model::ids::{SessionId, VendorId};
+use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::limits::SESSION_MS;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;

@@ -13,6 +13,7 @@ use ullage_model::fat::rows::MemberRow;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::signature::{PublicKey, Signature};
+use ullage_model::typed::command;
 use ullage_protocol::enrol::{EnrolReply, EnrolRequest, InviteReply, InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{EmptyMessage, MetadError};
@@ -30,19 +31,11 @@ impl Metad {
         self.leading().await?;
         let issuing = self.issuing().ok_or_else(enrolment_unsupported)?;
         let secret = self.secret();
-        let command = Command::Invite {
+        let command = command::Invite {
             secret: JoinToken::digest_of(&secret),
             ttl_ms: request.ttl_ms,
         };
-        match self.propose(&command).await? {
-            Reply::Done => {}
-            Reply::Refused(rejection) => return Err(MetadError::Refused(rejection)),
-            other => {
-                return Err(unavailable(format!(
-                    "unexpected reply to an invitation: {other:?}"
-                )));
-            }
-        }
+        self.execute(command).await?;
         tracing::info!(ttl_ms = request.ttl_ms, "vendor invitation created");
         let token = JoinToken {
             authority: self.ca_row(issuing)?.current.0,

@@ -5,11 +5,12 @@ use super::unavailable;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use ullage_model::command::Command;
-use ullage_model::fat::departure::{self, DEPARTURE_LEVEL, DepartureChange};
+use ullage_model::fat::departure::{self, DepartureChange};
 use ullage_model::fat::ledger::EarningsPage;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::fat::{move_controls, query};
 use ullage_model::ids::VendorId;
+use ullage_model::levels::{DEPARTURE_LEVEL, REACHABILITY_LEVEL};
 use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
 use ullage_model::store::{Read, StoreError};
@@ -18,7 +19,6 @@ use ullage_protocol::address_check::{
 };
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::owner::{DepartureObstacle, DepartureRequest, EarningsRequest, OwnSpace, OwnStatus};
-use ullage_protocol::reachability::REACHABILITY_LEVEL;
 
 /// Enough for a DNS name and a port.
 const ADDRESS_BYTES_MAX: usize = 260;
@@ -145,8 +145,9 @@ impl Metad {
         request: EarningsRequest,
     ) -> Result<EarningsPage, MetadError> {
         let state = self.reads.linearizable().await?;
-        let page = self
-            .offload(move || ullage_model::fat::ledger::earnings(&state.snapshot(), vendor, request.from));
+        let page = self.run_blocking(move || {
+            ullage_model::fat::ledger::earnings(&state.snapshot(), vendor, request.from)
+        });
         page.await?.map_err(unavailable)
     }
 

@@ -12,9 +12,9 @@ use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
+use ullage_model::levels::OUTBOUND_ONLY_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
-use ullage_protocol::outbound::OUTBOUND_ONLY_LEVEL;
 use ullage_protocol::reachability::ReachabilityReport;
 
 /// How long a new leader waits for the first reports before it lets a stale or dead vendor return without a

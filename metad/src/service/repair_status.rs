@@ -6,11 +6,11 @@ use crate::node::Metad;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::fat::chunks::REPAIR_LEVEL;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::query;
-use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan, VendorState};
+use ullage_model::fat::rows::{ChunkCounts, Health, VendorPlan};
 use ullage_model::ids::VendorId;
+use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::metad::MetadError;
@@ -35,7 +35,7 @@ impl Metad {
             let _permit = permit;
             metad.read_repair_status(&leadership)
         };
-        self.offload(read).await?
+        self.run_blocking(read).await?
     }
 
     fn read_repair_status(&self, leadership: &Leadership) -> Result<RepairStatusReply, MetadError> {
@@ -72,12 +72,9 @@ impl Metad {
         let read = || -> Result<RepairStatusReply, StoreError> {
             let level = query::cluster(&rows)?.map_or(0, |row| row.format_level);
             let (mut vendors, mut quarantine_holders) = (Vec::new(), Vec::new());
-            let mut offline_copies = 0_u64;
+            let offline_copies = crate::health::devices::offline_copies(leadership, &rows)?;
+            let at_risk = leadership.health.unreadable.lock().at_risk(offline_copies);
             for row in query::vendor_rows(&rows)? {
-                if row.state == VendorState::Healthy {
-                    offline_copies =
-                        offline_copies.saturating_add(leadership.soft.faults(row.vendor).offline_copies);
-                }
                 if leadership.may_hold_quarantined(&rows, &row)? {
                     quarantine_holders.push(row.vendor);
                 }
@@ -92,7 +89,7 @@ impl Metad {
                 None => self.evaluate_health(leadership, &rows)?,
             };
             Ok(RepairStatusReply {
-                chunks: (level >= REPAIR_LEVEL).then(|| without_copies(counts, offline_copies)),
+                chunks: (level >= REPAIR_LEVEL).then(|| without_copies(counts, offline_copies, at_risk.last)),
                 scanning: query::placement_scan(&rows)?.is_some(),
                 vendors: vendors.into_iter().map(vendor_status).collect(),
                 moves: leadership.moves.done(),
@@ -119,14 +116,18 @@ impl Metad {
 }
 
 /// Counts one more chunk as under-replicated for each of the `offline` copies. This is an upper bound, because
-/// the FAT does not record the device of a copy, and two of them may belong to one chunk.
-fn without_copies(counts: ChunkCounts, offline: u64) -> ChunkCounts {
+/// the FAT does not record the device of a copy, and two of them may belong to one chunk. Up to `last` of
+/// these chunks have no spare copy left.
+fn without_copies(counts: ChunkCounts, offline: u64, last: u64) -> ChunkCounts {
     let full = offline.min(counts.full);
     let misplaced = (offline - full).min(counts.misplaced);
+    let degraded = counts.degraded + full + misplaced;
+    let last = last.min(degraded);
     ChunkCounts {
         full: counts.full - full,
         misplaced: counts.misplaced - misplaced,
-        degraded: counts.degraded + full + misplaced,
+        degraded: degraded - last,
+        last: counts.last + last,
         ..counts
     }
 }

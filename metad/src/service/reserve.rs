@@ -19,15 +19,13 @@ use ullage_model::fat::rows::ClassRow;
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::{capacity, query};
 use ullage_model::ids::{LeaseId, ReservationId, UserId, VendorId};
+use ullage_model::levels::SHORT_LEVEL;
 use ullage_model::rejection::{Rejection, ReservationProblem};
 use ullage_model::session;
 use ullage_model::step::TransitionError;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units;
 use ullage_protocol::metad::{AllocateRequest, MetadError, ReserveRequest, SubmitReply};
-
-/// The first format level at which gateways understand [`ReservationProblem::Short`].
-const SHORT_LEVEL: u32 = 7;
 
 impl Metad {
     /// Reserves space for a user. A sequence that was already decided returns the same reservation.

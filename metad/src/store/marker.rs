@@ -5,9 +5,8 @@ use crate::error::Error;
 use std::fs;
 use std::path::Path;
 use ullage_model::codec::FORMAT_LEVEL;
+use ullage_model::levels::FIRST_FORMAT_LEVEL;
 
-/// A directory's format level until the cluster's level is known to be higher.
-const FIRST_FORMAT_LEVEL: u32 = 1;
 pub(super) const MARKER: &str = "ullage-metad";
 /// Begins the marker's last line. Releases before format level 8 ignore that line and do not write it.
 const CHECKSUM: &str = "checksum ";

@@ -15,7 +15,16 @@ const STATE_WRITE_BUFFER_BYTES: usize = 32 * 1024 * 1024;
 const LEVELS: usize = 7;
 /// Numbers of L0 files at which a column of user keys is compacted, at which writes are slowed, and at which
 /// they are stopped. For this and the next two values, see docs/internals/decisions/performance.md.
-const L0_FILE_TRIGGERS: (i32, i32, i32) = (8, 32, 48);
+const L0_FILE_TRIGGERS: FileTriggers = FileTriggers {
+    compacted: 8,
+    slowed: 32,
+    stopped: 48,
+};
+struct FileTriggers {
+    compacted: i32,
+    slowed: i32,
+    stopped: i32,
+}
 /// The size ratio between consecutive levels of such a column.
 const LEVEL_GROWTH: f64 = 5.0;
 /// Maximum size of the base level, into which L0 files are compacted. It is about their total size.
@@ -51,9 +60,16 @@ const TABLE_FILE_BYTES: u64 = 64 * 1024 * 1024;
 /// rewritten at this size, unless the list of live files needs more.
 const MANIFEST_BYTES: usize = 1024 * 1024;
 /// The minimum and maximum number of SST files that the state keeps open.
-const OPEN_FILES: (i32, i32) = (512, 65_536);
+const OPEN_FILES: Bounds = Bounds {
+    min: 512,
+    max: 65_536,
+};
+struct Bounds {
+    min: i32,
+    max: i32,
+}
 /// The minimum and maximum number of concurrent flushes and compactions.
-const BACKGROUND_JOBS: (i32, i32) = (3, 16);
+const BACKGROUND_JOBS: Bounds = Bounds { min: 3, max: 16 };
 /// The column family that holds Raft's own rows in the state database.
 pub(super) const RAFT_COLUMN: &str = "raft";
 /// The column family that holds the vote, commit and purge markers in the log database.
@@ -130,7 +146,7 @@ fn database(budget: &Budget) -> Options {
     options.create_missing_column_families(true);
     options.set_write_buffer_manager(&budget.write_buffers);
     options.set_max_background_jobs(2);
-    options.set_max_open_files(OPEN_FILES.0);
+    options.set_max_open_files(OPEN_FILES.min);
     options.set_max_manifest_file_size(MANIFEST_BYTES);
     // Otherwise the reader that last used an obsolete file deletes it, and that reader may be applying the log.
     options.set_avoid_unnecessary_blocking_io(true);
@@ -242,7 +258,7 @@ pub(super) fn state(budget: &Budget) -> Options {
     options
 }
 
-fn clamped(value: u64, (min, max): (i32, i32)) -> i32 {
+fn clamped(value: u64, Bounds { min, max }: Bounds) -> i32 {
     i32::try_from(value).unwrap_or(max).clamp(min, max)
 }
 
@@ -255,7 +271,11 @@ pub(super) fn is_scanned(column: Column) -> bool {
 /// User keys arrive in random order, so compacting L0 rewrites the whole level below it. With RocksDB's
 /// defaults and 10^7 rows, each row is rewritten 9 to 25 times.
 fn compact_rarely(options: &mut Options) {
-    let (compacted, slowed, stopped) = L0_FILE_TRIGGERS;
+    let FileTriggers {
+        compacted,
+        slowed,
+        stopped,
+    } = L0_FILE_TRIGGERS;
     options.set_level_zero_file_num_compaction_trigger(compacted);
     options.set_level_zero_slowdown_writes_trigger(slowed);
     options.set_level_zero_stop_writes_trigger(stopped);

@@ -5,13 +5,15 @@ use crate::admin::AdminCommand;
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind};
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
-use crate::fat::ADMIN_LEVEL;
-use crate::fat::checkout::CHECKOUT_LEVEL;
 use crate::fat::conversion::ConversionCommand;
-use crate::fat::ledger::{LEDGER_LEVEL, Transfers};
-use crate::fat::reservation::{NewReservation, RESERVATION_LEVEL};
-use crate::fat::rows::{ChunkNote, ERASURE_LEVEL};
+use crate::fat::ledger::Transfers;
+use crate::fat::reservation::NewReservation;
+use crate::fat::rows::ChunkNote;
 use crate::ids::{BlobId, BucketId, LeaseId, ReservationId, UploadRef, UserId, VendorId, VersionName};
+use crate::levels::{
+    ADMIN_LEVEL, CHECKOUT_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, LEDGER_LEVEL, LIMITS_LEVEL, NOTES_LEVEL,
+    RESERVATION_LEVEL,
+};
 use crate::namespace::edit::EditCommand;
 use crate::namespace::encryption::EncryptionCommand;
 use crate::namespace::grants::GrantsCommand;
@@ -23,14 +25,12 @@ use crate::namespace::outbox::OutboxCommand;
 use crate::namespace::reports::ReportsCommand;
 use crate::namespace::request::{
     Actor, BucketRef, CheckOut, CompleteSlice, CompleteUpload, CopyObject, CopyPart, CopySource,
-    DeleteObject, FinalizeObject, FinalizePart, NOTES_LEVEL, ObservedVersion, SetObjectTags, SliceCommand,
-    has_shards,
+    DeleteObject, FinalizeObject, FinalizePart, ObservedVersion, SetObjectTags, SliceCommand, has_shards,
 };
 use crate::namespace::rows::{
     BucketAccess, BucketDocumentKind, CannedAcl, Metadata, Quota, UserPolicy, Versioning, WrappedKey,
 };
 use crate::namespace::tenant_limits::LimitsCommand;
-use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use serde::{Deserialize, Serialize};
 
 /// A gateway's command, applied at most once for each sequence number.

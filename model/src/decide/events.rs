@@ -1,9 +1,9 @@
 //! Derives the object event of a session command from the command and its reply, and passes it to the outbox.
 
 use crate::command::SessionCommand;
+use crate::levels::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::namespace::lock::{LockChange, LockCommand};
 use crate::namespace::outbox::{self, Change, Event};
-use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 

@@ -18,11 +18,11 @@
 //! `data_path/leases.rs` and `maintenance/lease_closing.rs` in the vendor agent.
 
 use crate::cluster_time::ClusterTime;
-use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::rows::{ClassRow, LeaseRow, LeaseState, LeaseVendorRow, SpaceRow, VendorRow};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{cluster, keys, placement, query, session, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::{LEASE_MS_MAX, LEASES_PER_SESSION, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{LeaseReason, PlacementReason, Rejection, Violation};

@@ -17,13 +17,12 @@ use crate::fat::damage::DamagedCopy;
 use crate::fat::rows::{AuditOutcome, ChunkLocation, CopyState, OutstandingChallenge, StandingRow};
 use crate::fat::{chunks, damage, keys, ledger, plan, query, trust, vendor};
 use crate::ids::{CopyId, VendorId};
+use crate::levels::AUDITS_LEVEL;
 use crate::rejection::ClusterReason;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 
-/// The format level from which copies are audited.
-pub const AUDITS_LEVEL: u32 = 5;
 /// A vendor with this many points is distrusted. Three failed proofs with at most thirty passed audits in
 /// between reach it.
 pub const DISTRUST_POINTS: u32 = 120;

@@ -8,8 +8,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The format level from which the progress is recorded.
-pub const BACKUP_PROGRESS_LEVEL: u32 = 7;
 const KEY: &[u8] = b"backup-progress";
 
 /// The latest report of `ullage admin backup --follow`.

@@ -17,6 +17,7 @@ use crate::fat::rows::{
     DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
 use crate::ids::{BlobId, CopyId, ManifestId, VendorId};
+use crate::levels::CHECKOUT_LEVEL;
 use crate::limits::{CHECKOUT_KEPT_MS, CHECKOUT_RECEIPT_COPIES_MAX, CHECKOUT_ROWS_PER_STEP};
 use crate::rejection;
 use crate::reply::Reply;
@@ -25,9 +26,6 @@ use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
-
-/// The format level from which objects can be checked out.
-pub const CHECKOUT_LEVEL: u32 = 5;
 
 pub(crate) fn check_level(step: &Step<'_>) -> Result<(), TransitionError> {
     Ok(rejection::check_level(step.level, CHECKOUT_LEVEL)?)

@@ -21,14 +21,12 @@ use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
 use crate::fat::{conversion, history, keys, placement, query, stripes};
 use crate::ids::VendorId;
+use crate::levels::REPAIR_LEVEL;
 use crate::planted::{Defect, is_planted};
 use crate::step::{ReadRows, Step};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use std::cmp::Reverse;
-
-/// The format level from which chunks are counted by health, repaired and rebalanced.
-pub const REPAIR_LEVEL: u32 = 3;
 
 pub fn get(rows: &dyn Read, place: ChunkLocation) -> Result<Option<StoredChunk>, StoreError> {
     rows.row(Column::Chunks, &keys::chunk(place.blob, place.index))

@@ -1,14 +1,15 @@
 //! Storage classes, which are named placement rules. [`super::placement`] defines what a rule requires of
 //! vendors.
 //!
-//! Amazon's class names are built in from [`BUILT_IN_LEVEL`] on. Until the operator defines such a class it
+//! Amazon's class names are built in from `BUILT_IN_LEVEL` on. Until the operator defines such a class it
 //! has no row, and [`query::class`] returns the rule of `STANDARD` under its name. Objects, chunks and leases
 //! store that name like any other, so they follow every change of `STANDARD`, and later the class's own
 //! definition.
 
-use crate::fat::chunks::REPAIR_LEVEL;
-use crate::fat::rows::{ClassRow, ClassRow3, ERASURE_LEVEL};
+use crate::fat::legacy::ClassRow3;
+use crate::fat::rows::ClassRow;
 use crate::fat::{cluster, keys, placement_scan, query};
+use crate::levels::{BOUNDS_LEVEL, ERASURE_LEVEL, REPAIR_LEVEL};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
 };
@@ -17,9 +18,6 @@ use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use crate::units::PARTS;
-
-/// The format level from which the classes in [`BUILT_IN`] exist without a definition.
-pub const BUILT_IN_LEVEL: u32 = 7;
 
 /// The storage classes of Amazon's general purpose buckets, other than `STANDARD`. Replicas must agree on
 /// this list, so a further name needs a format level.
@@ -95,9 +93,6 @@ pub fn current(rows: &dyn Read, (name, version): &(String, u64)) -> Result<Class
     }
     Ok(row)
 }
-
-/// The format level from which classes have constraints other than price and device class.
-pub const BOUNDS_LEVEL: u32 = 5;
 
 /// Rejects the command below [`BOUNDS_LEVEL`].
 pub(crate) fn check_bounds_level(step: &Step<'_>) -> Result<(), Rejection> {

@@ -13,11 +13,11 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::allocate::open_lease;
-use crate::fat::chunks::REPAIR_LEVEL;
 use crate::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorState};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{keys, query, reservation, session};
 use crate::ids::{LeaseId, SessionId, VendorId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::{ROWS_PER_TICK, VENDORS_PER_LEASE};
 use crate::rejection::{LeaseReason, Rejection};
 use crate::reply::Reply;

@@ -1,9 +1,11 @@
 //! Cluster-wide rows: identity, cluster time, KEK check values, inline settings and id counters.
 
 use crate::cluster_time::ClusterTime;
-use crate::fat::rows::{ClassRow, ClassRow1, ClusterRow, CountersRow, InlineRow};
+use crate::fat::legacy::ClassRow1;
+use crate::fat::rows::{ClassRow, ClusterRow, CountersRow, InlineRow};
 use crate::fat::{class, keys, query};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch, KekId};
+use crate::levels::FIRST_FORMAT_LEVEL;
 use crate::limits::{CLASSES_MAX, INLINE_BYTES_MAX, KEK_VALUE_BYTES_MAX, NAME_BYTES_MAX};
 use crate::rejection::{ClusterReason, ClusterState, Field, FieldReason, Rejection};
 use crate::reply::Reply;
@@ -11,9 +13,6 @@ use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 
-/// The format level at which every cluster starts, whichever release creates it, because a different release
-/// may apply the same log. The node that creates the cluster raises the level immediately.
-pub(crate) const FIRST_FORMAT_LEVEL: u32 = 1;
 /// The class that exists in every cluster.
 pub const STANDARD: &str = "STANDARD";
 

@@ -7,6 +7,7 @@
 use crate::codec::versioned;
 use crate::fat::query;
 use crate::ids::Digest;
+use crate::levels::CA_LEVEL;
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{LogPosition, ReadRows, Step, TransitionError};
@@ -16,8 +17,6 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// The format level from which the CA is recorded and can be rotated.
-pub const CA_LEVEL: u32 = 7;
 /// How many retired CAs are remembered.
 const RETIRED_MAX: usize = 64;
 /// The row's key in `Column::System`.

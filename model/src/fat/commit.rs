@@ -2,7 +2,7 @@
 //! and the namespace meet on the write path. Every PUT runs this code, so it reads each row only once and
 //! never scans.
 
-use crate::fat::chunks::{self, REPAIR_LEVEL};
+use crate::fat::chunks;
 use crate::fat::rows::{
     ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyRow, CopyState, LeaseVendorRow, Selection, StoredChunk,
     VendorRow,
@@ -10,6 +10,7 @@ use crate::fat::rows::{
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{allocate, class, keys, placement, query, vendor};
 use crate::ids::{LeaseId, SessionId, VendorId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::CHUNKS_PER_SLICE;
 use crate::rejection::{ChunkReason, Rejection, Violation};
 use crate::step::{ReadRows, Step, TransitionError};

@@ -16,11 +16,12 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
-    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, SalvageSource,
-    Selection, SessionState, StoredChunk,
+    ChunkLocation, ChunkNote, ChunkRow, ClassRow, CopyKind, CopyState, SalvageSource, Selection,
+    SessionState, StoredChunk,
 };
 use crate::fat::{chunks, class, history, keys, move_controls, placement, placement_scan, query, salvage};
 use crate::ids::{ChunkId, SessionId, VendorId};
+use crate::levels::ERASURE_LEVEL;
 use crate::limits::{
     CHUNK_BYTES_MAX, CONVERSION_CLAIM_MS, COPIES_PER_CHUNK_MAX, LOCATE_PAGE_CHUNKS, NAME_BYTES_MAX,
 };

@@ -10,7 +10,7 @@
 //! is deleted by its vendor when the lease closes. A needed copy is dropped without a replacement only if it
 //! is damaged or its vendor is under a forced drain.
 
-use crate::fat::chunks::{self, REPAIR_LEVEL};
+use crate::fat::chunks;
 use crate::fat::commit::ChunkCommit;
 use crate::fat::rows::{
     ChunkLocation, ChunkRow, CopyRow, CopyState, MoveReason, MoveRecord, Selection, StoredChunk, VendorState,
@@ -18,6 +18,7 @@ use crate::fat::rows::{
 use crate::fat::space::SpaceBatch;
 use crate::fat::{ledger, query, vendor};
 use crate::ids::{CopyId, SessionId, VendorId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::{CHUNKS_PER_SCAN_STEP, COPIES_MAX, MOVER_INSTANCE, MOVES_KEPT};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{ChunkReason, ClusterReason, PlacementReason, Rejection};

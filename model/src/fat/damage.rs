@@ -5,6 +5,7 @@
 use crate::fat::rows::{ChunkLocation, CopyState};
 use crate::fat::{audit, chunks, keys, query, vendor};
 use crate::ids::{CopyId, VendorId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::COPIES_PER_BATCH;
 use crate::rejection::ChunkReason;
 use crate::reply::Reply;
@@ -52,7 +53,7 @@ pub fn report_found(
     let row = vendor::require(step, vendor)?;
     let good = query::vendor_plan(step, vendor)?.copy_state(&row);
     // Below this level there are no vendor plans, so a revoked vendor's copies count as good like any others.
-    let good = if step.level < chunks::REPAIR_LEVEL {
+    let good = if step.level < REPAIR_LEVEL {
         CopyState::Good
     } else {
         good

@@ -9,6 +9,7 @@ use crate::codec::versioned;
 use crate::fat::rows::{LeaseState, VendorRow, VendorState};
 use crate::fat::{keys, plan, query, vendor};
 use crate::ids::VendorId;
+use crate::levels::DEPARTURE_LEVEL;
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows as _, Step, TransitionError};
@@ -16,8 +17,6 @@ use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The format level from which owners can request a departure.
-pub const DEPARTURE_LEVEL: u32 = 7;
 /// `Column::Vendors`: this prefix, then the vendor's id.
 const DEPARTURES: &[u8] = b"X";
 

@@ -16,7 +16,8 @@ use crate::cluster_time::WallTime;
 use crate::fat::rows::{BackupRow, ClusterRow, CountersRow, IncarnationRow, QuarantineRow};
 use crate::fat::{cluster, keys, lineage, query, session};
 use crate::ids::{COUNTER_BITS, ClusterId, Epoch};
-use crate::rejection::{ClusterReason, ClusterState};
+use crate::levels::{BACKUP_LEVEL, RESTORED_INDEX_LEVEL};
+use crate::rejection::{ClusterReason, ClusterState, Rejection};
 use crate::reply::Reply;
 use crate::step::{LogPosition, Step, TransitionError};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};
@@ -36,8 +37,8 @@ pub struct NewEpoch {
     pub changes: Vec<Change>,
 }
 
-/// The format level from which a restored cluster can add targets and queue events and replicas.
-const RESTORED_INDEX_LEVEL: u32 = 7;
+/// The text with which earlier releases reject those commands. They store no outcome for it in the session.
+pub(crate) const UNDECIDABLE: &str = "the command cannot be decided";
 
 /// An incarnation may allocate 2 to this power ids per second on average before they can collide with those
 /// of a later incarnation.
@@ -114,12 +115,12 @@ pub fn begin(rows: &dyn Read, index: u64, now: WallTime) -> Result<NewEpoch, Sto
 /// the command, so every replica must do the same until the format level shows that none of those releases is
 /// left.
 pub(crate) fn id_of_command(step: &Step<'_>) -> Result<u64, TransitionError> {
-    let counter = if step.level >= RESTORED_INDEX_LEVEL {
-        step.at.index % (1 << COUNTER_BITS)
-    } else {
-        step.at.index
-    };
-    Ok(cluster::epoch(step)?.id(counter))
+    let epoch = cluster::epoch(step)?;
+    let counter = step.at.index % (1 << COUNTER_BITS);
+    if counter != step.at.index && step.level < RESTORED_INDEX_LEVEL {
+        return Err(Rejection::Invalid(UNDECIDABLE.to_owned()).into());
+    }
+    Ok(epoch.id(counter))
 }
 
 /// Raises the epoch above one that a vendor has seen in an earlier incarnation of the cluster. All sessions
@@ -144,9 +145,6 @@ pub fn raise(step: &mut Step<'_>, above: Epoch) -> Result<Reply, TransitionError
     }
     Ok(Reply::Done)
 }
-
-/// The format level from which operators may end the quarantine and backups are recorded.
-pub const BACKUP_LEVEL: u32 = 4;
 
 /// Allows vendors to delete the copies that are currently quarantined.
 ///

@@ -16,6 +16,7 @@ use crate::fat::rows::{
 };
 use crate::fat::{chunks, keys, ledger, query};
 use crate::ids::VendorId;
+use crate::levels::HISTORY_LEVEL;
 use crate::limits::{
     HISTORY_EVENTS_MAX, HISTORY_EVENTS_PER_STEP, HISTORY_PAGE_EVENTS, HISTORY_RETENTION_MS,
     HISTORY_SUBJECTS_PER_QUERY,
@@ -27,9 +28,6 @@ use crate::store::{Column, KeyRange, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
-
-/// The format level from which placement history is recorded.
-pub const HISTORY_LEVEL: u32 = 5;
 
 /// One page of the history of a chunk or a vendor, newest event first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -20,6 +20,7 @@ use crate::fat::rows::{
 };
 use crate::fat::{keys, query};
 use crate::ids::VendorId;
+use crate::levels::LEDGER_LEVEL;
 use crate::limits::{ROWS_PER_COMMAND, ROWS_PER_LEDGER_CLOSE, SETTLEMENT_RETENTION_DAYS};
 use crate::rejection::{self, Rejection};
 use crate::reply::Reply;
@@ -33,8 +34,6 @@ pub use summaries::{availability, closed_periods, open_periods};
 pub(crate) use tallies::record_move;
 pub use tallies::{Transfers, record_audit, record_transfers};
 
-/// The format level from which vendor ledgers are kept.
-pub const LEDGER_LEVEL: u32 = 5;
 /// Days are UTC days, without leap seconds.
 pub const DAY_MS: u64 = 24 * 3_600_000;
 /// Prices are per GiB per month, and a month has 30 days.

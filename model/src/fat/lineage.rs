@@ -6,6 +6,8 @@
 //! until a restore or recovery starts a new incarnation, which also starts an empty lineage.
 
 use crate::codec::versioned;
+use crate::ids::ClusterId;
+use crate::levels::LINEAGE_LEVEL;
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -13,8 +15,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The format level from which the lineage is recorded.
-pub const LINEAGE_LEVEL: u32 = 8;
 /// Positions from before this many leaderships can no longer be checked.
 const LEADERSHIPS_MAX: usize = 256;
 /// The prefix of both rows in `Column::System`.
@@ -45,6 +45,8 @@ pub struct RollbackRow {
     pub witness: String,
     /// The log index that the lost history had reached at least.
     pub index: u64,
+    /// The cluster of the lost history, if all metadata nodes started empty and founded this one in its place.
+    pub replaced_cluster: Option<ClusterId>,
 }
 
 versioned!(LineageRow, RollbackRow);

@@ -10,6 +10,7 @@ use crate::codec::versioned;
 use crate::fat::rows::{VendorPlan, VendorRow, VendorState};
 use crate::fat::vendor;
 use crate::ids::VendorId;
+use crate::levels::LOST_AFTER_LEVEL;
 use crate::rejection::{VendorReason, check_level};
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -17,8 +18,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// The format level from which the setting is stored.
-pub const LOST_AFTER_LEVEL: u32 = 7;
 /// The maximum setting: 30 days.
 pub const LOST_AFTER_MS_MAX: u64 = 30 * 24 * 3_600_000;
 

@@ -6,6 +6,7 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::FORMAT_LEVEL;
 use crate::fat::rows::{ClusterRow, MemberRow};
 use crate::fat::{cluster, keys, placement_scan, plan, prices, query};
+use crate::levels::FIRST_FORMAT_LEVEL;
 use crate::limits::{ACCESS_TOKEN_TTL_MS, MEMBERS_MAX};
 use crate::rejection::{ClusterReason, ClusterState, Field};
 use crate::reply::Reply;
@@ -105,7 +106,7 @@ pub(crate) fn supported_level(rows: &dyn Read) -> Result<u32, StoreError> {
             row.format_level
         ))),
         Some(row) => Ok(row.format_level),
-        None => Ok(cluster::FIRST_FORMAT_LEVEL),
+        None => Ok(FIRST_FORMAT_LEVEL),
     }
 }
 

@@ -63,6 +63,7 @@ pub mod history;
 pub mod invite;
 pub mod keys;
 pub mod ledger;
+pub mod legacy;
 pub mod lineage;
 pub mod lost_after;
 pub mod member;
@@ -88,6 +89,3 @@ pub mod tolerance;
 pub mod trust;
 pub mod vendor;
 pub mod what_if;
-
-/// The format level of the operator's commands ([`crate::admin`]) and of their rows.
-pub const ADMIN_LEVEL: u32 = 7;

@@ -8,6 +8,7 @@
 use crate::codec::versioned;
 use crate::fat::keys;
 use crate::fat::rows::MoveReason;
+use crate::levels::MOVE_CONTROLS_LEVEL;
 use crate::rejection::check_level;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};
@@ -15,9 +16,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU64;
-
-/// The format level from which the controls are stored.
-pub const MOVE_CONTROLS_LEVEL: u32 = 7;
 
 /// The moves that one control covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

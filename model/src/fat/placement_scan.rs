@@ -7,13 +7,14 @@
 //!
 //! Chunks stored before format level 3 do not record their class. The scan infers one from their copies.
 
-use crate::fat::chunks::{self, REPAIR_LEVEL};
+use crate::fat::chunks;
 use crate::fat::cluster::STANDARD;
 use crate::fat::copies::check_level;
 use crate::fat::rows::{ChunkLocation, ChunkRow, ClassRow, CopyState, PlacementScanRow, StoredChunk};
 use crate::fat::space::SpaceBatch;
 use crate::fat::{keys, placement, query};
 use crate::ids::{BlobId, SessionId};
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::CHUNKS_PER_SCAN_STEP;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};

@@ -11,7 +11,7 @@
 //! orders and confirms its closing leases on its behalf.
 
 use crate::fat::capacity::full_chunk_rule;
-use crate::fat::chunks::{self, REPAIR_LEVEL};
+use crate::fat::chunks;
 use crate::fat::copies::check_level;
 use crate::fat::garbage::Referrers;
 use crate::fat::query::{self, DeletionPermit};
@@ -20,6 +20,7 @@ use crate::fat::space::SpaceBatch;
 use crate::fat::trust::Limits;
 use crate::fat::{audit, close, garbage, history, keys, placement, vendor};
 use crate::ids::VendorId;
+use crate::levels::REPAIR_LEVEL;
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
 use crate::planted::{Defect, is_planted};
 use crate::rejection::{VendorReason, Violation};

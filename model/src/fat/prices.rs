@@ -10,10 +10,10 @@
 
 use crate::cluster_time::ClusterTime;
 use crate::codec::versioned;
-use crate::fat::cluster::FIRST_FORMAT_LEVEL;
 use crate::fat::rows::VendorState;
-use crate::fat::{ADMIN_LEVEL, keys, ledger, plan, query, vendor};
+use crate::fat::{keys, ledger, plan, query, vendor};
 use crate::ids::VendorId;
+use crate::levels::{ADMIN_LEVEL, FIRST_FORMAT_LEVEL};
 use crate::limits::VENDORS_MAX;
 use crate::rejection::AdminProblem;
 use crate::step::{ReadRows, Step, TransitionError};

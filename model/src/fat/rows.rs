@@ -15,7 +15,7 @@ mod stripe;
 mod trust;
 
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::codec::{extends, follows, versioned};
+use crate::codec::versioned;
 use crate::ids::{BlobId, ClusterId, Epoch, LeaseId, ManifestId, SessionId, UploadId, VendorId};
 use crate::signature::PublicKey;
 use serde::{Deserialize, Serialize};
@@ -26,9 +26,7 @@ pub use checkout::{
     DeletionReceipt, DeletionReceiptRow, SharedBytesRow,
 };
 pub use chunk::{ChunkRow, Contents, CopyKind, CopyRow};
-pub use class::{
-    ClassRow1, ClassRow2, ClassRow3, PlacementConstraints, PlacementConstraints1, default_write_quorum,
-};
+pub use class::{PlacementConstraints, default_write_quorum};
 pub use device::{Characteristics, DeviceReport, DeviceState, OUTBOUND_ONLY_ADDRESS};
 pub use ledger::{
     AuditOutcome, Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
@@ -36,11 +34,11 @@ pub use ledger::{
 pub use placement_history::{EventRow, HistorySubject, PlacementChange, PlacementHistoryRow};
 pub use repair::{
     ChunkCounts, Health, Maintenance, MoveReason, MoveRecord, PlacementScanRow, SalvageSource, StoredChunk,
-    StoredChunk2, StoredChunk3, UnhealthyRow, VendorPlan, VendorScan,
+    UnhealthyRow, VendorPlan, VendorScan,
 };
 pub use reservation::{LeaseOriginRow, ReservationRow, VendorReservation};
 pub use selection::{ChunkNote, EvaluatedVendor, Selection, Verdict};
-pub use stripe::{ERASURE_LEVEL, ErasureCode, Stripe, StripeShape};
+pub use stripe::{ErasureCode, Stripe, StripeShape};
 pub use trust::{Probation, Terms, TrustRow};
 
 /// The cluster's identity, epoch and format level.
@@ -92,19 +90,6 @@ pub struct MemberRow {
     pub release: String,
 }
 
-/// [`MemberRow`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberRow1 {
-    pub node: u64,
-    pub address: String,
-    pub issuer: PublicKey,
-    pub format_level: u32,
-    pub left: Option<ClusterTime>,
-}
-
-extends!(MemberRow1 { node, address, issuer, format_level, left } by MemberRow { release: String::new() });
-follows!(MemberRow after MemberRow1, level 2);
-
 /// An operator's invitation for one vendor. The row's key contains the BLAKE3 digest of the join token's
 /// secret.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,15 +99,6 @@ pub struct InviteRow {
     /// The owner and the probation of the vendor that uses it.
     pub terms: Terms,
 }
-
-/// [`InviteRow`] at format levels 1 to 6.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct InviteRow1 {
-    pub expires: ClusterTime,
-}
-
-extends!(InviteRow1 { expires } by InviteRow { terms: Terms::default() });
-follows!(InviteRow after InviteRow1, level 7);
 
 /// The counters from which ids are allocated. Each holds the next value; see [`Epoch::id`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -209,22 +185,6 @@ pub struct SpaceRow {
     pub counted_to: ClusterTime,
 }
 
-/// [`SpaceRow`] at format level 1.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SpaceRow1 {
-    pub capacity: u64,
-    pub leased: u64,
-    pub used: u64,
-    pub deleting: u64,
-}
-
-extends!(SpaceRow1 { capacity, leased, used, deleting } by SpaceRow {
-    reserved: 0,
-    byte_ms: 0,
-    counted_to: ClusterTime(0),
-});
-follows!(SpaceRow after SpaceRow1, level 5);
-
 impl SpaceRow {
     /// Returns the bytes that can still be locked.
     #[must_use]
@@ -296,10 +256,6 @@ pub struct ClassRow {
 pub const fn majority(copies: u32) -> u32 {
     copies / 2 + 1
 }
-
-follows!(ClassRow2 after ClassRow1, level 3);
-follows!(ClassRow3 after ClassRow2, level 5);
-follows!(ClassRow after ClassRow3, level 7);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SessionState {
@@ -440,8 +396,6 @@ pub enum GarbageEntry {
 
 versioned!(
     ClusterRow,
-    MemberRow1 as "MemberRow",
-    InviteRow1 as "InviteRow",
     BackupRow,
     IncarnationRow as "FoundedRow",
     QuarantineRow,
@@ -449,12 +403,9 @@ versioned!(
     InlineRow,
     VendorRow,
     VendorReleaseRow,
-    SpaceRow1 as "RoomRow",
-    ClassRow1 as "ClassRow",
     SessionRow,
     LeaseRow,
     LeaseVendorRow,
-    ChunkRow,
     ChunkLocation as "CopyPlace",
     DeletionOrderRow as "EraseOrderRow",
     GarbageEntry as "ReleaseItem",
@@ -463,6 +414,3 @@ versioned!(
     UnhealthyRow,
     VendorPlan,
 );
-follows!(StoredChunk2 after ChunkRow, level 3);
-follows!(StoredChunk3 after StoredChunk2, level 5);
-follows!(StoredChunk after StoredChunk3, level 7);

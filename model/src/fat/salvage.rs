@@ -11,8 +11,9 @@
 
 use crate::fat::adopt::OfferedCopy;
 use crate::fat::chunks;
-use crate::fat::rows::{ChunkRow, ERASURE_LEVEL, Health, SalvageSource, StoredChunk, StripeShape};
+use crate::fat::rows::{ChunkRow, Health, SalvageSource, StoredChunk, StripeShape};
 use crate::ids::{ChunkId, Digest, LeaseId, VendorId};
+use crate::levels::ERASURE_LEVEL;
 use crate::limits::{COPIES_MAX, SALVAGE_SOURCES_MAX, SALVAGE_SOURCES_PER_VENDOR};
 use crate::step::Step;
 use crate::store::StoreError;

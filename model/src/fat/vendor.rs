@@ -4,8 +4,9 @@ use crate::codec::versioned;
 use crate::fat::rows::{
     Characteristics, DeviceReport, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState,
 };
-use crate::fat::{ADMIN_LEVEL, cluster, keys, ledger, plan, prices, query};
+use crate::fat::{cluster, keys, ledger, plan, prices, query};
 use crate::ids::VendorId;
+use crate::levels::{ADMIN_LEVEL, NAMES_LEVEL};
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
 use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_level};
 use crate::reply::Reply;
@@ -15,10 +16,6 @@ use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// From this format level on, the names of revoked vendors can be reused, and vendors' software releases are
-/// stored.
-const NAMES_LEVEL: u32 = 4;
 
 /// The first request that an agent sends. It is idempotent for each public key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

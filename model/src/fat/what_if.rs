@@ -15,10 +15,11 @@ use crate::fat::capacity::{plaintext_of, space_for};
 use crate::fat::choice::VendorLoad;
 use crate::fat::cluster::STANDARD;
 use crate::fat::ledger::{MONTH_MS, amount};
+use crate::fat::legacy::WhatIf1;
 use crate::fat::moves::{self, Need, Vendors};
 use crate::fat::reservation::spread;
 use crate::fat::rows::{
-    ChunkLocation, ClassRow, ClassRow3, CopyKind, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
+    ChunkLocation, ClassRow, CopyKind, CopyRow, CopyState, StoredChunk, VendorState, Verdict,
 };
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
@@ -44,14 +45,6 @@ pub struct WhatIf {
     /// The plaintext bytes that would be stored in the class; may be 0.
     pub bytes: u64,
     /// The vendors that would be drained.
-    pub without: Vec<VendorId>,
-}
-
-/// [`WhatIf`] at format levels 5 and 6.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WhatIf1 {
-    pub class: ClassRow3,
-    pub bytes: u64,
     pub without: Vec<VendorId>,
 }
 

@@ -3,6 +3,7 @@
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{AccountId, BucketId, UserId};
+use crate::levels::FEATURES_LEVEL;
 use crate::limits::{BUCKET_NAME_BYTES_MAX, BUCKETS_PER_USER, NAME_BYTES_MAX};
 use crate::namespace::request::{Actor, BucketRef};
 use crate::namespace::rows::{BucketAccess, BucketRow, BucketUsageRow, Quota, QuotaUtilization, Versioning};
@@ -205,7 +206,7 @@ pub(crate) fn count_by_creator(rows: &dyn Read, user: UserId) -> Result<u64, Sto
 /// An account creates its own users and roles, so together they get the limits of a single user. In the first
 /// account each user has separate limits.
 pub(crate) fn limited_account(level: u32, user: UserId) -> Option<AccountId> {
-    Some(AccountId::of(user)).filter(|account| level >= super::FEATURES_LEVEL && *account != AccountId::FIRST)
+    Some(AccountId::of(user)).filter(|account| level >= FEATURES_LEVEL && *account != AccountId::FIRST)
 }
 
 /// Returns the number of buckets in an account. Every creator of an existing bucket has a counter row whose

@@ -12,6 +12,7 @@ use crate::cluster_time::ClusterTime;
 use crate::fat;
 use crate::fat::cluster;
 use crate::ids::{ManifestId, VersionId};
+use crate::levels::LARGE_OBJECTS_LEVEL;
 use crate::limits::{
     EXTENTS_PER_PAGE, EXTENTS_PER_VERSION, OBJECT_BYTES_MAX, OBJECT_BYTES_MAX_1, PART_BYTES_MIN,
     PARTS_PER_UPLOAD,
@@ -200,7 +201,7 @@ pub(super) fn add_pages(
     mut page_start: u64,
     extents: &[Extent],
 ) -> Result<(), TransitionError> {
-    let max_bytes = if step.level < 3 {
+    let max_bytes = if step.level < LARGE_OBJECTS_LEVEL {
         OBJECT_BYTES_MAX_1
     } else {
         OBJECT_BYTES_MAX

@@ -3,6 +3,7 @@
 
 use crate::checksum::Etag;
 use crate::ids::ManifestId;
+use crate::levels::FEATURES_LEVEL;
 use crate::limits::{EXTENTS_PER_PART, PART_BYTES_MAX};
 use crate::namespace::request::CopyPart;
 use crate::namespace::rows::{BlobStorage, Content, Extent, PartRow, VersionRow};
@@ -33,7 +34,7 @@ pub fn copy(step: &mut Step<'_>, command: &CopyPart) -> Result<Reply, Transition
     let source = copy::source(step, bucket, &command.source_key, &command.version)?;
     if source.class != upload.class {
         // A lifecycle rule may have changed the class since the gateway read the source.
-        if step.level >= super::FEATURES_LEVEL {
+        if step.level >= FEATURES_LEVEL {
             return Err(Rejection::SourceChanged.into());
         }
         return Err(UploadReason::CopiedPartClass {

@@ -2,6 +2,7 @@
 //! for gateways, and deletes them with the bucket.
 
 use crate::ids::BucketId;
+use crate::levels::FEATURES_LEVEL;
 use crate::namespace::{grants, import, lifecycle, lock, outbox, reports};
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
@@ -30,7 +31,7 @@ pub(crate) fn of_bucket(rows: &dyn Read, bucket: BucketId) -> Result<BucketFeatu
 
 /// Deletes these settings for a bucket that is being deleted.
 pub(crate) fn forget_bucket(step: &mut Step<'_>, bucket: BucketId) -> Result<(), TransitionError> {
-    if step.level < super::FEATURES_LEVEL {
+    if step.level < FEATURES_LEVEL {
         return Ok(());
     }
     import::forget_bucket(step, bucket)?;

@@ -4,9 +4,10 @@
 use crate::ids::UploadId;
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::namespace::keys;
+use crate::namespace::legacy::UploadRow3;
 use crate::namespace::list::{common_prefix, seek_past};
 use crate::namespace::lookup::{UploadsReply, UploadsRequest};
-use crate::namespace::rows::{UploadRow, UploadRow3};
+use crate::namespace::rows::UploadRow;
 use crate::step::ReadRows;
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};
 use bytes::Bytes;

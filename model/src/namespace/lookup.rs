@@ -4,8 +4,9 @@ use crate::checksum::{Checksum, Etag};
 use crate::cluster_time::WallTime;
 use crate::fat::rows::ChunkRow;
 use crate::ids::{BucketId, ManifestId, UploadId, VersionId, VersionName};
+use crate::namespace::legacy::UploadRow3;
 use crate::namespace::rows::{
-    BucketDocumentKind, BucketRow, DeleteMarkerRow, Extent, LiveRow, ObjectPart, UploadRow3, VersionRow,
+    BucketDocumentKind, BucketRow, DeleteMarkerRow, Extent, LiveRow, ObjectPart, VersionRow,
 };
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

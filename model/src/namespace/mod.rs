@@ -46,6 +46,7 @@ pub mod grants;
 pub mod identity;
 pub mod import;
 pub mod keys;
+pub mod legacy;
 pub mod lifecycle;
 pub mod list;
 pub mod list_uploads;
@@ -70,13 +71,6 @@ pub mod upload;
 pub mod usage;
 pub mod user;
 pub mod version;
-
-/// The format level that introduced accounts, object lock, lifecycle rules and the other [`features`] of
-/// buckets and objects.
-pub const FEATURES_LEVEL: u32 = 6;
-/// The format level that introduced [`tenant_limits`], last-use tracking of access keys, and events for
-/// deletes of missing keys.
-pub const LIMITS_LEVEL: u32 = 7;
 
 #[cfg(test)]
 mod tests;

@@ -48,9 +48,6 @@ pub fn lost(
     })
 }
 
-/// The format level from which [`unreadable`] can be queried.
-pub const UNREADABLE_LEVEL: u32 = 7;
-
 /// A version of an object that cannot be read in full.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnreadableObject {

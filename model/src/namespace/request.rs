@@ -2,8 +2,9 @@
 
 use crate::checksum::{Checksum, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow, ERASURE_LEVEL};
+use crate::fat::rows::{CheckoutId, ChunkNote, ChunkRow};
 use crate::ids::{BlobId, BucketId, ManifestId, UploadRef, UserId, VersionId, VersionName};
+use crate::levels::{DELETE_CONDITIONS_LEVEL, ERASURE_LEVEL, NOTES_LEVEL};
 use crate::namespace::rows::{Metadata, ROOT_USER, WrappedKey};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -69,7 +70,7 @@ impl Conditions {
     #[must_use]
     pub fn level(&self) -> u32 {
         match [&self.if_match, &self.if_none_match] {
-            [Some(EtagMatch::Like(_)), _] | [_, Some(EtagMatch::Like(_))] => 3,
+            [Some(EtagMatch::Like(_)), _] | [_, Some(EtagMatch::Like(_))] => DELETE_CONDITIONS_LEVEL,
             _ => 1,
         }
     }
@@ -136,9 +137,6 @@ impl Body {
 pub(crate) fn has_shards(chunks: &[ChunkRow]) -> bool {
     chunks.iter().any(|chunk| chunk.level() >= ERASURE_LEVEL)
 }
-
-/// The format level from which gateways send notes along with the chunk rows.
-pub const NOTES_LEVEL: u32 = 5;
 
 /// See [`crate::command::SessionCommand::Slice`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,8 +5,9 @@
 
 use crate::cluster_time::WallTime;
 use crate::fat::reservation::{self, NewReservation};
-use crate::fat::{ADMIN_LEVEL, cluster, query};
+use crate::fat::{cluster, query};
 use crate::ids::{AccountId, ReservationId, UserId, VendorId};
+use crate::levels::ADMIN_LEVEL;
 use crate::namespace::bucket::limited_account;
 use crate::namespace::rows::{ANONYMOUS_USER, ROOT_USER};
 use crate::namespace::{identity, tenant_limits};

@@ -10,7 +10,7 @@ mod replication;
 
 use crate::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Etag};
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::codec::{extends, follows, versioned};
+use crate::codec::versioned;
 use crate::ids::{
     AccountId, BlobId, BucketId, KekId, ManifestId, ReservationId, SessionId, UploadId, UserId, VersionId,
     VersionName,
@@ -370,29 +370,6 @@ pub struct UploadRow {
     pub reservation: Option<ReservationId>,
 }
 
-/// [`UploadRow`] before format level 5.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UploadRow3 {
-    pub upload: UploadId,
-    pub random: u64,
-    pub bucket: BucketId,
-    pub key: String,
-    pub creator: UserId,
-    pub initiated: WallTime,
-    pub class: String,
-    pub metadata: Metadata,
-    pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
-    pub generation: u64,
-    pub part_bytes: u64,
-    pub extents_beyond: u32,
-    pub state: UploadState,
-}
-
-extends!(UploadRow3 {
-    upload, random, bucket, key, creator, initiated, class, metadata, checksum,
-    generation, part_bytes, extents_beyond, state,
-} by UploadRow { reservation: None });
-
 /// One part of an upload. Its key contains the upload id and the part number.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRow {
@@ -454,12 +431,10 @@ versioned!(
     ManifestRow = 2,
     ManifestPage,
     ManifestParts,
-    UploadRow3 = 3 as "UploadRow",
     PartRow = 2,
     UserRow,
     AccessKeyRow,
 );
-follows!(UploadRow after UploadRow3, level 5);
 
 /// What a reservation limit applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use crate::fat::cluster;
 use crate::ids::{AccountId, UserId};
+use crate::levels::FEATURES_LEVEL;
 use crate::limits::USER_POLICY_BYTES_MAX;
 use crate::namespace::rows::{AccessKeyRow, UserPolicy, UserRow, WrappedKey};
 use crate::namespace::{bounds, identity, keys};
@@ -56,7 +57,7 @@ pub fn create(
 /// Returns `Invalid` if the epoch has reached the bit that marks the ids of other accounts.
 pub(super) fn mint(step: &mut Step<'_>) -> Result<UserId, TransitionError> {
     let user = UserId(cluster::mint(step, |counters| &mut counters.user)?);
-    if step.level >= super::FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {
+    if step.level >= FEATURES_LEVEL && AccountId::of(user) != AccountId::FIRST {
         return Err(IdentityReason::UserIdsExhausted.into());
     }
     Ok(user)

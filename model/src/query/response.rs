@@ -3,13 +3,14 @@
 use crate::cluster_time::{ClusterTime, WallTime};
 use crate::fat;
 use crate::fat::history::HistoryPage;
+use crate::fat::legacy::{ClassRow1, SpaceRow1};
 use crate::fat::move_controls::MoveControlsRow;
 use crate::fat::prices::Prices;
 use crate::fat::query::CheckoutPage;
 use crate::fat::reservation::ReservationState;
 use crate::fat::rows::{
-    ChunkLocation, ClassRow1, ClosedPeriodRow, LeaseRow, LeaseVendorRow, MoveRecord, Selection, SpaceRow,
-    SpaceRow1, StandingRow, TrustRow, VendorRow,
+    ChunkLocation, ClosedPeriodRow, LeaseRow, LeaseVendorRow, MoveRecord, Selection, SpaceRow, StandingRow,
+    TrustRow, VendorRow,
 };
 use crate::fat::what_if::{Prediction, WhatIfResult};
 use crate::ids::{CopyId, UserId, VendorId};
@@ -19,6 +20,7 @@ use crate::namespace::features::{self, BucketFeatures};
 use crate::namespace::grants::{self, GrantsResponse};
 use crate::namespace::identity::{self, IdentityResponse};
 use crate::namespace::import::{self, ImportResponse};
+use crate::namespace::legacy::UploadRow3;
 use crate::namespace::lifecycle::{self, LifecycleResponse};
 use crate::namespace::lookup::{
     BucketSettings, ListReply, LocatedSpan, ObjectLookup, UploadedPart, UploadsReply, UserObjectsCursor,
@@ -29,7 +31,7 @@ use crate::namespace::outbox::{self, OutboxResponse};
 use crate::namespace::query::{access_keys, buckets, object, upload_parts, usage, user_names_exist, users};
 use crate::namespace::reports::{self, ReportsResponse};
 use crate::namespace::rows::{
-    AccessKeyRow, BucketRow, BucketUsageRow, ObjectPart, UploadRow, UploadRow3, UserRow, VersionRow,
+    AccessKeyRow, BucketRow, BucketUsageRow, ObjectPart, UploadRow, UserRow, VersionRow,
 };
 use crate::namespace::tenant_limits::{self, LimitsResponse};
 use crate::namespace::{

@@ -6,11 +6,12 @@ use crate::support::ledger::ledger_periods;
 use crate::support::{HDD, class, device, registration};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
+use ullage_model::fat::departure;
 use ullage_model::fat::departure::DepartureChange::{self, Advance, Cancel, Request};
-use ullage_model::fat::departure::{self, DEPARTURE_LEVEL};
 use ullage_model::fat::ledger::{DAY_MS, amount};
 use ullage_model::fat::rows::{AuditOutcome, ChunkLocation, ClosedPeriodRow, Health, VendorState};
 use ullage_model::fat::{ledger, query};
+use ullage_model::levels::DEPARTURE_LEVEL;
 use ullage_model::reply::Reply;
 
 fn fixture(vendors: usize) -> ClusterFixture {

@@ -7,12 +7,15 @@ use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
+use ullage_model::decide::decide;
 use ullage_model::fat::epoch::begin;
 use ullage_model::fat::query;
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
 use ullage_model::ids::{
     AccountId, ClusterIncarnation, CopyId, Epoch, KekId, LeaseId, TargetId, UserId, VendorId,
 };
+use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::namespace::bucket;
 use ullage_model::namespace::identity::{IdentityCommand, NewKey};
 use ullage_model::namespace::outbox::{
     self, Configuration, ENTRIES_PER_PAGE, Endpoint, Event, NotificationRule, OutboxCommand, OutboxQuery,
@@ -20,9 +23,10 @@ use ullage_model::namespace::outbox::{
 };
 use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, FinalizeObject};
 use ullage_model::namespace::rows::{BucketAccess, Metadata, ROOT_USER, UserPolicy, WrappedKey};
-use ullage_model::namespace::{FEATURES_LEVEL, bucket};
 use ullage_model::query::{Query, QueryResponse, evaluate};
+use ullage_model::rejection::Rejection;
 use ullage_model::reply::{IdentityReply, Reply};
+use ullage_model::step::LogPosition;
 
 /// 2026-12-22.
 pub const NOW: WallTime = WallTime(1_797_897_600_000);
@@ -271,13 +275,25 @@ fn restored_cluster_adds_targets_and_queues_events_with_greater_sequencers() {
     assert!(sequencers.is_sorted_by(|a, b| a < b), "{sequencers:?}");
 }
 
-/// The metadata service turns the panic into a rejection. Replicas of earlier releases do that, so all replicas must.
+/// Replicas of earlier releases change no row for it, not even the outcome in the session, so all replicas must do the same.
 #[test]
-#[should_panic(expected = "all ids of this epoch are used")]
 fn restored_cluster_below_level_7_cannot_add_a_target() {
     let mut world = World::with_class(class(1, 0));
     raise_to(&mut world, FEATURES_LEVEL);
-    add_webhook(&mut restored(&world, NOW), "new");
+    let mut world = restored(&world, NOW);
+    let command = Command::InSession {
+        session: world.session(),
+        sequence: 1,
+        command: webhook("new"),
+    };
+    let at = LogPosition {
+        index: world.index + 1,
+        cluster_time: world.now(),
+    };
+    let decision = decide(&world.rows, at, &command).unwrap();
+    let rejection = Rejection::Invalid("the command cannot be decided".to_owned());
+    assert_eq!(decision.reply, Reply::Refused(rejection));
+    assert_eq!(decision.changes, []);
 }
 
 /// Submits a command that must succeed, in a new session.
@@ -296,7 +312,7 @@ fn bucket_ref(world: &World) -> BucketRef {
     }
 }
 
-fn add_webhook(world: &mut World, name: &str) -> TargetId {
+fn webhook(name: &str) -> SessionCommand {
     let row = TargetRow {
         name: name.to_owned(),
         account: AccountId::FIRST,
@@ -307,7 +323,11 @@ fn add_webhook(world: &mut World, name: &str) -> TargetId {
         queue_limit: 10,
     };
     let add = OutboxCommand::AddTarget { row, replace: false };
-    submit(world, SessionCommand::Outbox(Box::new(add)));
+    SessionCommand::Outbox(Box::new(add))
+}
+
+fn add_webhook(world: &mut World, name: &str) -> TargetId {
+    submit(world, webhook(name));
     let targets = outbox::targets(&world.rows).unwrap();
     targets.iter().find(|it| it.row.name == name).unwrap().id
 }

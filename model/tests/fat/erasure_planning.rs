@@ -9,15 +9,14 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
 use ullage_model::fat::offline::{Offline, Position};
 use ullage_model::fat::reservation::spread;
-use ullage_model::fat::rows::{
-    ClassRow, CopyKind, ERASURE_LEVEL, ErasureCode, Stripe, VendorState, default_write_quorum,
-};
+use ullage_model::fat::rows::{ClassRow, CopyKind, ErasureCode, Stripe, VendorState, default_write_quorum};
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::site::Site;
 use ullage_model::fat::trust::Limit;
 use ullage_model::fat::what_if::{self, Prediction, WhatIf};
 use ullage_model::fat::{capacity, query};
 use ullage_model::ids::Digest;
+use ullage_model::levels::ERASURE_LEVEL;
 use ullage_model::limits::CHUNK_BYTES_MIN;
 use ullage_model::reply::Reply;
 use ullage_model::units::{disk_space, stored_bytes};
@@ -236,7 +235,7 @@ fn stripe_is_counted_once_as_unreadable_when_more_than_m_shards_are_offline() {
         let (mut total, mut next) = (0, Some(Position::default()));
         while let Some(from) = next {
             let (found, after) = offline.count_unreadable(&cluster.world.rows, from, 10).unwrap();
-            (total, next) = (total + found, after);
+            (total, next) = (total + found.unreadable, after);
         }
         assert_eq!(total, expected, "after vendor {at} went offline");
     }

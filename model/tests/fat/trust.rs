@@ -8,6 +8,7 @@ use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{self, SpaceRequest, VendorLoad};
+use ullage_model::fat::legacy::WhatIf1;
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::reservation::spread;
 use ullage_model::fat::rows::{
@@ -16,10 +17,11 @@ use ullage_model::fat::rows::{
 };
 use ullage_model::fat::shortage::Shortage;
 use ullage_model::fat::site::Site;
-use ullage_model::fat::trust::{Limit, Limits, TRUST_LEVEL, TrustCommand};
-use ullage_model::fat::what_if::{WhatIf, WhatIf1};
+use ullage_model::fat::trust::{Limit, Limits, TrustCommand};
+use ullage_model::fat::what_if::WhatIf;
 use ullage_model::fat::{capacity, query, selection};
 use ullage_model::ids::{Digest, VendorId};
+use ullage_model::levels::TRUST_LEVEL;
 use ullage_model::query::{Query, QueryResponse, TrustQuery, evaluate};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;

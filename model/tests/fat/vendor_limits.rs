@@ -4,10 +4,11 @@
 use crate::fixture::{ClusterFixture, raise_to};
 use crate::support::class;
 use ullage_model::command::Command;
-use ullage_model::fat::lost_after::{self, LOST_AFTER_LEVEL, LOST_AFTER_MS_MAX, Timeouts};
+use ullage_model::fat::lost_after::{self, LOST_AFTER_MS_MAX, Timeouts};
 use ullage_model::fat::moves::{self, Need, Obstacle, Vendors};
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
+use ullage_model::levels::LOST_AFTER_LEVEL;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::traffic::TrafficState;

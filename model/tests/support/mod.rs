@@ -14,11 +14,12 @@ use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec::{self, decode};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::decide::decide;
+use ullage_model::fat::legacy::ClassRow1;
 use ullage_model::fat::query;
 use ullage_model::fat::query::DeletionPermit;
 use ullage_model::fat::rows::{
-    Characteristics, ChunkRow, ClassRow, ClassRow1, CopyKind, CopyRow, CopyState, DeviceReport, DeviceState,
-    InlineRow, PlacementConstraints, SpaceRow,
+    Characteristics, ChunkRow, ClassRow, CopyKind, CopyRow, CopyState, DeviceReport, DeviceState, InlineRow,
+    PlacementConstraints, SpaceRow,
 };
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::ids::{BlobId, ChunkId, ClusterId, DeviceId, Digest, LeaseId, SessionId, VendorId};

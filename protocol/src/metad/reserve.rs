@@ -2,7 +2,6 @@
 
 use super::SubmitRequest;
 use serde::{Deserialize, Serialize};
-use ullage_model::codec::{extends, follows, versioned};
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::{SessionId, VendorId};
@@ -22,14 +21,6 @@ pub struct ReserveRequest {
     pub by_operator: bool,
 }
 
-/// [`ReserveRequest`] before format level 7.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReserveRequest1 {
-    session: SessionId,
-    sequence: u64,
-    new: NewReservation,
-}
-
 impl ReserveRequest {
     /// The command that reserves `rows`: (vendor, device class, bytes).
     #[must_use]
@@ -45,7 +36,3 @@ impl ReserveRequest {
         }
     }
 }
-
-versioned!(ReserveRequest1 as "ReserveRequest");
-extends!(ReserveRequest1 { session, sequence, new } by ReserveRequest { by_operator: false });
-follows!(ReserveRequest after ReserveRequest1, level 7);

@@ -5,11 +5,12 @@ use crate::{BLOB, COPY, LEASE, SESSION, check};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
+use ullage_model::fat::legacy::ClassRow3;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::fat::rows::{
-    AuditOutcome, Audits, ChunkLocation, ChunkNote, ClassRow, ClassRow3, EvaluatedVendor, LeaseOriginRow,
-    MoveReason, OutstandingChallenge, PlacementConstraints, ReservationRow, Selection, StandingRow,
-    VendorReservation, Verdict,
+    AuditOutcome, Audits, ChunkLocation, ChunkNote, ClassRow, EvaluatedVendor, LeaseOriginRow, MoveReason,
+    OutstandingChallenge, PlacementConstraints, ReservationRow, Selection, StandingRow, VendorReservation,
+    Verdict,
 };
 use ullage_model::ids::{BucketId, ReservationId, UserId, VendorId};
 use ullage_model::namespace::request::{Actor, BucketRef, SliceCommand};

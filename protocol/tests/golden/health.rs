@@ -8,11 +8,13 @@ use ullage_model::fat::query::ClosedLeases;
 use ullage_model::health::{Code, Finding, HealthReport, Subject, Unreadable};
 use ullage_model::ids::{CopyId, DeviceId, Epoch, LeaseId, VendorId};
 use ullage_model::traffic::TrafficReport;
-use ullage_protocol::agent::{Heartbeat5, Heartbeat7, HeartbeatReply, HeartbeatReply5, HeartbeatReply7};
+use ullage_protocol::agent::HeartbeatReply;
 use ullage_protocol::disks::{DeviceDisk, DeviceSpace, DiskReport, FileSystemId, SpaceReport};
+use ullage_protocol::legacy::cluster::RepairStatusReply2;
+use ullage_protocol::legacy::heartbeat::{Heartbeat5, Heartbeat7, HeartbeatReply5, HeartbeatReply7};
 use ullage_protocol::link::{LinkReport, SendProgress};
 use ullage_protocol::outbound::GatewayPorts;
-use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, RepairStatusReply2, ScrubState};
+use ullage_protocol::repair::{QuarantineUsage, RepairStatusReply, ScrubState};
 use ullage_protocol::scrub::{DeviceScrub, ScrubOrders, ScrubReport};
 
 const VENDOR: VendorId = VendorId(300);

@@ -9,12 +9,14 @@ use bytes::Bytes;
 use ullage_model::checksum::{ChecksumAlgorithm, ChecksumKind, Etag};
 use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::fat::damage::DamagedCopy;
+use ullage_model::fat::legacy::{ClassRow1, ClassRow2, SpaceRow1};
 use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::{
-    ChunkCounts, ChunkLocation, ClassRow1, ClassRow2, InlineRow, LeaseRow, LeaseState, LeaseVendorRow,
-    MoveReason, MoveRecord, SpaceRow1, VendorPlan, VendorRow, VendorState,
+    ChunkCounts, ChunkLocation, InlineRow, LeaseRow, LeaseState, LeaseVendorRow, MoveReason, MoveRecord,
+    VendorPlan, VendorRow, VendorState,
 };
 use ullage_model::ids::{BucketId, Epoch, ManifestId, UploadId, UploadRef, UserId, VendorId, VersionName};
+use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{
     BucketSettings, ByteRange, ListReply, ListRequest, ListedVersion, LocateSource, LocatedObject,
     LocatedPart, LocatedSpan, ObjectLookup, PageSize, SpanLocation, UploadedPart, UploadsReply,
@@ -23,19 +25,21 @@ use ullage_model::namespace::lookup::{
 use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{
     AccessKeyRow, BlobStorage, BucketDocumentKind, BucketRow, BucketUsageRow, Content, DeleteMarkerRow,
-    LiveRow, ObjectPart, UploadRow3, UploadState, UserPolicy, UserRow, Versioning,
+    LiveRow, ObjectPart, UploadState, UserPolicy, UserRow, Versioning,
 };
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::signature::{PublicKey, Signature};
-use ullage_protocol::agent::{CommandOutcome, Directory, Heartbeat4, HeartbeatReply4};
+use ullage_protocol::agent::{CommandOutcome, Directory};
 use ullage_protocol::chunk::AccessToken;
+use ullage_protocol::legacy::cluster::RepairStatusReply2;
+use ullage_protocol::legacy::heartbeat::{Heartbeat4, HeartbeatReply4};
+use ullage_protocol::legacy::session::{RenewSessionReply2, RenewSessionReply3, RenewSessionRequest1};
 use ullage_protocol::metad::{
-    AllocateRequest, QueryReply, RenewSessionReply, RenewSessionReply2, RenewSessionReply3,
-    RenewSessionRequest, RenewSessionRequest1, VendorInfo, VendorSelection,
+    AllocateRequest, QueryReply, RenewSessionReply, RenewSessionRequest, VendorInfo, VendorSelection,
 };
 use ullage_protocol::repair::{
-    MoveStatistics, OffloadRequest, QuarantineUsage, RepairStatusReply2, ScrubState, ShutdownApproval,
-    VendorPressure, VendorRepairStatus,
+    MoveStatistics, OffloadRequest, QuarantineUsage, ScrubState, ShutdownApproval, VendorPressure,
+    VendorRepairStatus,
 };
 
 const VENDOR: VendorId = VendorId(9);

@@ -8,13 +8,13 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::ids::{
     BucketId, KekId, ManifestId, ReservationId, UploadId, UserId, VersionId, VersionName,
 };
+use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::rows::VersionLabel;
 use ullage_model::namespace::rows::{
     AccessKeyRow, BlobOwner, BlobRow, BlobStorage, BucketAccess, BucketDocumentRow, BucketRow,
     BucketUsageRow, CannedAcl, Content, DeleteMarkerRow, Extent, LiveRow, ManifestBuilding, ManifestPage,
     ManifestParts, ManifestRow, Metadata, NullRow, ObjectOwnership, ObjectPart, PartRow, PublicAccessBlock,
-    Quota, UploadRow, UploadRow3, UploadState, UserPolicy, UserRow, VersionEntry, VersionRow, Versioning,
-    WrappedKey,
+    Quota, UploadRow, UploadState, UserPolicy, UserRow, VersionEntry, VersionRow, Versioning, WrappedKey,
 };
 
 const MANIFEST: ManifestId = ManifestId((2 << 48) + 7);

@@ -15,7 +15,8 @@ use ullage_model::namespace::tenant_limits::{
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{LimitProblem, Rejection};
 use ullage_model::reply::Reply;
-use ullage_protocol::metad::{QueryReply, ReserveRequest, ReserveRequest1};
+use ullage_protocol::legacy::session::ReserveRequest1;
+use ullage_protocol::metad::{QueryReply, ReserveRequest};
 
 const ACCOUNT: AccountId = AccountId(300);
 const NOW: WallTime = WallTime(1_797_928_200_000);

@@ -2,9 +2,9 @@
 
 use crate::support::{HDD, device, registration};
 use crate::{COPY, check};
+use ullage_model::fat::legacy::{CompareRequest1, CopyVerdictReply1};
 use ullage_model::fat::query::{
-    CompareReply, CompareRequest, CompareRequest1, CopyVerdict, CopyVerdictReply, CopyVerdictReply1,
-    CopyVerdictRequest,
+    CompareReply, CompareRequest, CopyVerdict, CopyVerdictReply, CopyVerdictRequest,
 };
 use ullage_model::ids::{ClusterIncarnation, Digest, Epoch, VendorId};
 

@@ -11,8 +11,9 @@ use http::StatusCode;
 use std::sync::Arc;
 use ullage_model::codec;
 use ullage_model::ids::Digest;
+use ullage_model::levels::PROGRESS_LEVEL;
 use ullage_model::units;
-use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, PROGRESS_LEVEL};
+use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection};
 use ullage_transport::api::{
     StreamRequest, StreamResponse, error_response, level_of, streaming_response, text_response,
 };

@@ -23,7 +23,8 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 /// A test bucket older than this cannot belong to a test that is still running.
 const ABANDONED_AFTER_MS: u64 = 10 * 60 * 1000;
 /// The key and size of an object that is small enough to be stored inline in the metadata.
-const SMALL: (&str, u64) = ("small", 1000);
+const SMALL: &str = "small";
+const SMALL_BYTES: u64 = 1000;
 /// The key of the object that spans several chunks.
 const LARGE: &str = "large";
 /// The maximum number of cleanup attempts. An interrupted PUT may still create its object after the first
@@ -90,8 +91,8 @@ async fn test_objects(
         return report.fail(&failure.fault).map(|()| false);
     }
     report.pass(&format!("the S3 API responds at {}", s3.endpoint()))?;
-    let large = (LARGE, 2 * store_info.chunk_bytes + SMALL.1);
-    for (name, length) in [SMALL, large] {
+    let large = (LARGE, 2 * store_info.chunk_bytes + SMALL_BYTES);
+    for (name, length) in [(SMALL, SMALL_BYTES), large] {
         let started = Instant::now();
         if let Err(fault) = test_object(s3, bucket, name, length).await? {
             // Testing the other object would only report the same fault again.
@@ -167,7 +168,7 @@ async fn clean(s3: &S3, bucket: &str) -> Result<(), Fault> {
 
 async fn clean_once(s3: &S3, bucket: &str) -> Result<(), RequestFailure> {
     // The empty key addresses the bucket itself.
-    for key in [SMALL.0, LARGE, ""] {
+    for key in [SMALL, LARGE, ""] {
         match s3
             .send(
                 "cannot clean up the test bucket",

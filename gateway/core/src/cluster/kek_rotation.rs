@@ -9,11 +9,11 @@ use crate::limits::SESSION_MAINTENANCE_INTERVAL;
 use std::sync::Arc;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::KekId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::namespace::encryption::EncryptionCommand;
 use ullage_model::namespace::encryption::kek::KekHistory;
-use ullage_model::namespace::encryption::{EncryptionCommand, EncryptionQuery, EncryptionResponse};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
+use ullage_model::typed::encryption_query;
 use ullage_protocol::metad::{OpenSessionReply, OpenSessionRequest};
 
 /// Opens a session with the first key in the KEK file that the cluster accepts, and returns that key's id
@@ -99,13 +99,5 @@ async fn history(session: &Session) -> Result<Option<KekHistory>, Error> {
     if session.view().format_level < FEATURES_LEVEL {
         return Ok(None);
     }
-    let reply = session
-        .query(Query::Encryption(EncryptionQuery::KekHistory))
-        .await?;
-    if let QueryResponse::Encryption(response) = reply.response
-        && let EncryptionResponse::KekHistory(history) = *response
-    {
-        return Ok(history);
-    }
-    Err(Error::UnexpectedResponse("the KEK history query"))
+    session.read(encryption_query::KekHistory).await
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::LIMITS_LEVEL;
+use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::identity::{KEY_USES_PER_COMMAND, KeyUseRow};
 
 #[derive(Debug)]

@@ -55,7 +55,7 @@ impl Sequences {
         loop {
             let advanced = self.window_advanced.notified();
             let (taken, unacknowledged) = self.try_take();
-            if unacknowledged >= SEQUENCES_UNREPORTED.0 {
+            if unacknowledged >= SEQUENCES_UNREPORTED.renew_at {
                 wake.notify_one();
             }
             if let Some(number) = taken {
@@ -89,13 +89,13 @@ impl Sequences {
         let resolved_below = state.open.first().copied().unwrap_or(state.next);
         // Count only what a renewal could acknowledge, so that one old command that holds the window open
         // does not cause endless renewals.
-        resolved_below - state.acknowledged >= SEQUENCES_UNREPORTED.0 / 2
+        resolved_below - state.acknowledged >= SEQUENCES_UNREPORTED.renew_at / 2
     }
 
     fn try_take(&self) -> (Option<u64>, u64) {
         let mut state = self.lock();
         let unacknowledged = state.next - state.acknowledged;
-        if unacknowledged >= SEQUENCES_UNREPORTED.1 {
+        if unacknowledged >= SEQUENCES_UNREPORTED.wait_at {
             return (None, unacknowledged);
         }
         let number = state.next;
@@ -130,7 +130,7 @@ mod tests {
         let first = sequences.take(&wake).await;
         drop(sequences.take(&wake).await);
         assert_eq!(sequences.acknowledged_below(), first.number);
-        for _ in 2..SEQUENCES_UNREPORTED.1 {
+        for _ in 2..SEQUENCES_UNREPORTED.wait_at {
             drop(sequences.take(&wake).await);
         }
         let full = tokio::time::timeout(Duration::from_secs(1), sequences.take(&wake)).await;

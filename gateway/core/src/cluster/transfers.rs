@@ -9,8 +9,9 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::ledger::{LEDGER_LEVEL, Transfers};
+use ullage_model::fat::ledger::Transfers;
 use ullage_model::ids::VendorId;
+use ullage_model::levels::LEDGER_LEVEL;
 use ullage_model::limits::TRANSFERS_PER_REPORT;
 
 /// Bytes written to and read from the devices of one class.

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 use ullage_model::ids::VendorId;
+use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckReport};
-use ullage_protocol::reachability::REACHABILITY_LEVEL;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,12 +5,11 @@ use crate::cluster::session::Session;
 use crate::error::Error;
 use crate::kek::{Kek, KmsVersion, ObjectKey};
 use ullage_model::namespace::encryption::kms::{KmsKey, KmsKeyName};
-use ullage_model::namespace::encryption::{EncryptionQuery, EncryptionResponse};
 use ullage_model::namespace::rows::{KmsEncryption, ObjectEncryption};
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_model::rejection::Rejection;
+use ullage_model::typed::encryption_query;
 
 impl From<EncryptionProblem> for Error {
     fn from(problem: EncryptionProblem) -> Self {
@@ -60,11 +59,8 @@ pub(super) async fn unwrap_with_kms(
     session: &Session,
     kms: &KmsEncryption,
 ) -> Result<ObjectKey, Error> {
-    let query = EncryptionQuery::Key(KmsKeyName::Id(kms.key), Some(kms.version));
-    let QueryResponse::Encryption(response) = session.query(Query::Encryption(query)).await?.response else {
-        return Err(Error::UnexpectedResponse("a KMS key query"));
-    };
-    let EncryptionResponse::Key(Some((key, material))) = *response else {
+    let query = encryption_query::Key(KmsKeyName::Id(kms.key), Some(kms.version));
+    let Some((key, material)) = session.read(query).await? else {
         return Err(Error::UnexpectedResponse("a query for the object's KMS key"));
     };
     let opened = unwrap_if_enabled(kek, &key, &material)?.open(&kms.object_key, &kms.context);

@@ -12,9 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 use ullage_model::ids::VendorId;
-use ullage_protocol::reachability::{
-    FailedChecks, REACHABILITY_LEVEL, ReachabilityReport, expects_connections,
-};
+use ullage_model::levels::REACHABILITY_LEVEL;
+use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);

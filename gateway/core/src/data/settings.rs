@@ -32,8 +32,8 @@ use ullage_model::namespace::lookup::BucketSettings;
 use ullage_model::namespace::request::BucketRef;
 use ullage_model::namespace::rows::{BucketDocumentKind, BucketRow};
 use ullage_model::namespace::tenant_limits::AccountQuotaRow;
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
+use ullage_model::typed::query;
 use ullage_s3_policy::{Policy, PolicyKind};
 
 /// Returns the bucket's ID and settings version, which commands carry.
@@ -382,15 +382,10 @@ impl SettingsCache {
 
     async fn look_up_bucket(&self, name: &str) -> Result<Arc<Bucket>, Error> {
         let lookup = self.buckets.start_lookup(self.context.clock.monotonic());
-        let query = Query::Bucket(name.to_owned());
-        let (settings, features) = match self.keeper.session().query(query).await?.response {
-            QueryResponse::Bucket(Some(settings)) => (settings, BucketFeatures::default()),
-            QueryResponse::BucketWithFeatures(settings, features) => (settings, *features),
-            QueryResponse::Bucket(None) => {
-                self.buckets.remove(name);
-                return Err(Rejection::NoSuchBucket.into());
-            }
-            _ => return Err(Error::UnexpectedResponse("get bucket")),
+        let query = query::Bucket(name.to_owned());
+        let Some((settings, features)) = self.keeper.session().read(query).await? else {
+            self.buckets.remove(name);
+            return Err(Rejection::NoSuchBucket.into());
         };
         let document_bytes = settings.documents.iter().map(|(_, text)| text.len()).sum();
         let bucket = Bucket::new(settings, features);

@@ -8,14 +8,13 @@ use super::parameters::must;
 use super::views::{self, element};
 use bytes::Bytes;
 use ullage_gateway_core::data::settings::BuiltinPolicy;
-use ullage_gateway_core::error::Error;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
 use ullage_model::namespace::identity::{
-    Detail, Entity, EntityRow, IdentityQuery, IdentityResponse, Kind, Link, Listing, PAGE_ENTITIES_MAX,
-    PolicyDetail, PolicyName,
+    Detail, Entity, EntityRow, Kind, Link, Listing, PAGE_ENTITIES_MAX, PolicyDetail, PolicyName,
 };
+use ullage_model::typed::identity_query;
 use ullage_s3_protocol::xml::XmlWriter;
 
 /// The first byte of the sort keys of built-in policies. No name starts with it, so they sort after the
@@ -67,16 +66,14 @@ impl<'a> Paging<'a> {
     ) -> Result<Page> {
         let (mut found, mut from) = (Vec::new(), self.from.clone());
         loop {
-            let query = IdentityQuery::List {
+            let query = identity_query::List {
                 account: call.user.account(),
                 listing: listing.clone(),
                 path_prefix: self.path_prefix.to_owned(),
                 from,
                 limit: self.limit.saturating_sub(found.len()),
             };
-            let IdentityResponse::Page(page, next) = call.store.query_identities(query).await? else {
-                return Err(Error::UnexpectedResponse("a query for a page of entities").into());
-            };
+            let (page, next) = call.store.query(query).await?;
             found.extend(page.into_iter().filter(is_wanted));
             match next {
                 Some(next) if found.len() < self.limit => from = next,
@@ -212,12 +209,6 @@ pub(super) async fn builtin(call: &Call<'_>, policy: &BuiltinPolicy) -> Result<E
 }
 
 async fn count(call: &Call<'_>, link: Link) -> Result<u64> {
-    match call
-        .store
-        .query_identities(IdentityQuery::Count(call.user.account(), link))
-        .await?
-    {
-        IdentityResponse::Count(count) => Ok(count),
-        _ => Err(Error::UnexpectedResponse("a query for a policy's usage count").into()),
-    }
+    let query = identity_query::Count(call.user.account(), link);
+    Ok(call.store.query(query).await?)
 }

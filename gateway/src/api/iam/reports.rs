@@ -5,13 +5,11 @@ use super::call::{Call, not_authorized};
 use super::error::{IamError, Result};
 use super::views;
 use http::StatusCode;
-use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::identity::{
-    AccountSummary, IdentityQuery, IdentityResponse, KeyUseRow, Kind, Rights, quota,
-};
+use ullage_model::namespace::identity::{AccountSummary, KeyUseRow, Kind, Rights, quota};
 use ullage_model::namespace::rows::ROOT_USER;
+use ullage_model::typed::identity_query;
 
 /// The shortest access key that Amazon accepts. Operators can choose shorter ones, which are usually people's
 /// names.
@@ -49,10 +47,8 @@ pub(super) async fn report(call: &Call<'_>, report: Report) -> Result<String> {
 
 /// Returns the owner of a long-term key, and its last use by that owner.
 async fn look_up(call: &Call<'_>, access_key: &str) -> Result<Option<(UserId, Option<KeyUseRow>)>> {
-    let query = IdentityQuery::AccessKey(access_key.to_owned());
-    let IdentityResponse::AccessKey(stored, used) = call.store.query_identities(query).await? else {
-        return Err(Error::UnexpectedResponse("an access key query").into());
-    };
+    let query = identity_query::AccessKey(access_key.to_owned());
+    let (stored, used) = call.store.query(query).await?;
     let owner = (access_key == call.shared.root.get().access_key)
         .then_some(ROOT_USER)
         .or(stored);
@@ -120,10 +116,8 @@ async fn key_info(call: &Call<'_>) -> Result<String> {
 
 async fn account_summary(call: &Call<'_>) -> Result<String> {
     call.authorize("*", &call.facts())?;
-    let query = IdentityQuery::Summary(call.user.account());
-    let IdentityResponse::Summary(summary) = call.store.query_identities(query).await? else {
-        return Err(Error::UnexpectedResponse("an account summary query").into());
-    };
+    let query = identity_query::Summary(call.user.account());
+    let summary = call.store.query(query).await?;
     Ok(call.response(|xml| {
         xml.open("SummaryMap");
         for (key, value) in summary_map(&summary) {

@@ -38,7 +38,8 @@ use ullage_gateway_core::cluster::session::importing;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::ImportId;
-use ullage_model::namespace::import::{IMPORT_LEVEL, Import, ImportCommand, JobRow, PassKind, Run};
+use ullage_model::levels::IMPORT_LEVEL;
+use ullage_model::namespace::import::{Import, ImportCommand, JobRow, PassKind, Run};
 use ullage_model::rejection::{ImportProblem, Rejection};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::FAILURE_BYTES_MAX;
 use ullage_model::reply::ReportsReply;
 

@@ -22,7 +22,7 @@ use tracing::debug;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::TargetId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{OutboxCommand, Target};
 
 /// How often the queues are polled, which is the longest that a new entry goes unnoticed.

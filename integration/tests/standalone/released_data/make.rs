@@ -12,8 +12,7 @@ use ullage_integration::http1::Body;
 use ullage_integration::layout;
 use ullage_integration::s3::{Request, Response, S3, content_md5};
 use ullage_integration::standalone::Standalone;
-use ullage_model::fat::rows::ERASURE_LEVEL;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::{ERASURE_LEVEL, FEATURES_LEVEL};
 
 use super::inventory::{Inventory, User};
 use super::{CompletedUpload, Golden, SET_CODED_CLASS, content, exercise_features, options, run_upgrade};

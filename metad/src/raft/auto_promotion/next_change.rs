@@ -3,9 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::fat::rows::MemberRow;
-
-/// The format level of the first release with automatic promotion. Earlier releases readmit removed nodes.
-const AUTO_PROMOTION_LEVEL: u32 = 4;
+use ullage_model::levels::AUTO_PROMOTION_LEVEL;
 
 /// The leader's view of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -18,11 +18,11 @@ use crate::leader::moves::Inner;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_model::fat::move_controls::MOVE_CONTROLS_LEVEL;
 use ullage_model::fat::moves;
 use ullage_model::fat::rows::{ChunkLocation, ClassRow, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, placement, query};
 use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::levels::MOVE_CONTROLS_LEVEL;
 use ullage_model::store::Read;
 use ullage_model::units::{max_disk_space, stored_bytes};
 

@@ -9,7 +9,7 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::LIMITS_LEVEL;
+use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::reply::Reply;
 use ullage_protocol::metad::{AllocateReservedRequest, MetadError, ReserveRequest};
 

@@ -3,7 +3,7 @@
 use super::garbage::garbage_range;
 use super::{count, live_sessions, select};
 use crate::cluster_time::{ClusterTime, WallTime};
-use crate::fat::class::{BUILT_IN, BUILT_IN_LEVEL, built_in};
+use crate::fat::class::{BUILT_IN, built_in};
 use crate::fat::cluster::STANDARD;
 use crate::fat::keys;
 use crate::fat::rows::{
@@ -11,6 +11,7 @@ use crate::fat::rows::{
     QuarantineRow,
 };
 use crate::ids::{ClusterIncarnation, Digest, Epoch, KekId};
+use crate::levels::BUILT_IN_LEVEL;
 use crate::limits::BACKLOG_COUNTED_MAX;
 use crate::signature::PublicKey;
 use crate::step::ReadRows;

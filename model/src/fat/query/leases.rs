@@ -2,7 +2,7 @@
 //! copies written under closed leases.
 
 use super::{cluster, counters, id_at_end, incarnation, quarantine_ends, select};
-use crate::codec::{extends, follows, versioned};
+use crate::codec::versioned;
 use crate::fat::keys;
 use crate::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow};
 use crate::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, SessionId, VendorId};
@@ -56,18 +56,7 @@ pub struct CopyVerdictReply {
     pub incarnation: Option<ClusterIncarnation>,
 }
 
-/// [`CopyVerdictReply`] at format level 1.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CopyVerdictReply1 {
-    /// See [`CopyVerdictReply::verdicts`].
-    pub verdicts: Vec<CopyVerdict>,
-}
-
-versioned!(CopyVerdictRequest as "JudgeRequest", CopyVerdictReply1 as "JudgeReply");
-
-extends!(CopyVerdictReply1 { verdicts } by CopyVerdictReply { incarnation: None });
-
-follows!(CopyVerdictReply after CopyVerdictReply1, level 4);
+versioned!(CopyVerdictRequest as "JudgeRequest");
 
 /// A lease with its rows by vendor.
 pub type LeaseWithRows = (LeaseRow, Vec<(VendorId, LeaseVendorRow)>);

@@ -24,14 +24,14 @@ pub use garbage::{
     may_collect, parse_deletion_order_key,
 };
 pub use leases::{
-    ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictReply1, CopyVerdictRequest, LeaseWithRows,
-    closed_leases, count_session_leases, evaluate_copies, lease, lease_rows, lease_to_recall, leases,
-    leases_to_confirm, open_leases, recallable_leases, session_leases,
+    ClosedLeases, CopyVerdict, CopyVerdictReply, CopyVerdictRequest, LeaseWithRows, closed_leases,
+    count_session_leases, evaluate_copies, lease, lease_rows, lease_to_recall, leases, leases_to_confirm,
+    open_leases, recallable_leases, session_leases,
 };
 pub use repair::{
-    CompareReply, CompareRequest, CompareRequest1, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts,
-    compare, copies_digest, copy_place, moves, placement_scan, selections, unconverted_count,
-    under_replicated, unhealthy, vendor_plan, vendor_plans,
+    CompareReply, CompareRequest, UnderReplicatedChunk, UnderReplicatedCursor, chunk_counts, compare,
+    copies_digest, copy_place, moves, placement_scan, selections, unconverted_count, under_replicated,
+    unhealthy, vendor_plan, vendor_plans,
 };
 pub use reservations::{lease_origin, reservation, reservations};
 pub use sessions::{has_sessions, live_sessions, safe_deletion_index, session, sessions};

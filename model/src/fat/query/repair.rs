@@ -2,14 +2,15 @@
 //! with the FAT.
 
 use super::{closed_leases, cluster, copies, deletion_orders_from, id_at_end};
-use crate::codec::{extends, follows, versioned};
+use crate::codec::versioned;
 use crate::fat::query::DeletionPermit;
 use crate::fat::rows::{
-    ChunkCounts, ChunkLocation, CopyRow, CopyState, ERASURE_LEVEL, Health, MoveRecord, PlacementScanRow,
-    Selection, UnhealthyRow, VendorPlan,
+    ChunkCounts, ChunkLocation, CopyRow, CopyState, Health, MoveRecord, PlacementScanRow, Selection,
+    UnhealthyRow, VendorPlan,
 };
 use crate::fat::{adopt, chunks, keys, placement_scan, salvage};
 use crate::ids::{ChunkId, CopyId, Digest, Epoch, VendorId};
+use crate::levels::ERASURE_LEVEL;
 use crate::limits::{COPIES_PER_BATCH, LIST_SCAN_ROWS_MAX, LOCATE_PAGE_CHUNKS};
 use crate::step::ReadRows;
 use crate::store::{Column, KeyRange, Read, StoreError};
@@ -55,16 +56,6 @@ pub struct CompareRequest {
     pub open: bool,
 }
 
-/// [`CompareRequest`] before format level 4.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CompareRequest1 {
-    pub vendor: VendorId,
-    pub after: Option<CopyId>,
-    pub until: Option<CopyId>,
-    pub copies: u64,
-    pub digest: Digest,
-}
-
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompareReply {
     /// Both sides list the same copies.
@@ -77,11 +68,7 @@ pub enum CompareReply {
     These(Vec<CopyId>),
 }
 
-versioned!(CompareRequest1 as "CompareRequest", CompareReply);
-
-extends!(CompareRequest1 { vendor, after, until, copies, digest } by CompareRequest { open: false });
-
-follows!(CompareRequest after CompareRequest1, level 4);
+versioned!(CompareReply);
 
 /// Returns the digest that both sides compare: BLAKE3 of the copy ids in order.
 #[must_use]

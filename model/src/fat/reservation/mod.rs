@@ -21,6 +21,7 @@ use crate::fat::rows::{ClassRow, ReservationRow, VendorReservation, VendorRow};
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::{allocate, capacity, cluster, keys, placement, query};
 use crate::ids::{ReservationId, UserId, VendorId};
+use crate::levels::RESERVATION_LEVEL;
 use crate::limits::{
     BUCKET_BYTES_MAX, ENDED_RESERVATION_KEPT_MS, RESERVATION_MS_MAX, RESERVATION_MS_MIN, RESERVATIONS_KEPT,
     RESERVATIONS_MAX, RESERVATIONS_PER_TICK, RESERVATIONS_PER_USER, VENDORS_PER_RESERVATION,
@@ -37,8 +38,6 @@ pub use state::{
     ReservationState, effective_class, leased_of_all, required_space, state, states, usable_bytes,
 };
 
-/// The format level from which space can be reserved.
-pub const RESERVATION_LEVEL: u32 = 5;
 /// The headroom, in chunks, that each vendor holds in addition to its share. It prevents writes from failing
 /// because of leftover fragments smaller than a chunk, or because of copies that were sent but never
 /// committed.

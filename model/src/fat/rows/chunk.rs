@@ -7,8 +7,9 @@
 //! place: the last field of a copy has further variants, and a stripe is one more entry in the list of
 //! copies. A replicated chunk is encoded exactly as before format level 7.
 
-use super::{CopyState, ERASURE_LEVEL, Stripe, StripeShape};
+use super::{CopyState, Stripe, StripeShape};
 use crate::ids::{ChunkId, CopyId, Digest, LeaseId, VendorId};
+use crate::levels::ERASURE_LEVEL;
 use crate::planted::{Defect, is_planted};
 use crate::units::disk_space;
 use serde::de::Error as _;

@@ -3,7 +3,6 @@
 
 use super::{ChunkRow, CopyState, Selection, VendorRow, VendorState};
 use crate::cluster_time::ClusterTime;
-use crate::codec::extends;
 use crate::ids::{CopyId, Digest, VendorId};
 use serde::{Deserialize, Serialize};
 
@@ -38,53 +37,6 @@ pub struct SalvageSource {
     /// The vendor's claim, which nothing has verified.
     pub digest: Digest,
     pub device_class: String,
-}
-
-/// [`StoredChunk`] at format levels 5 and 6.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredChunk3 {
-    pub row: ChunkRow,
-    pub class: String,
-    pub health: Health,
-    pub moves: Vec<MoveRecord>,
-    pub selections: Vec<Selection>,
-    pub event: Option<u64>,
-}
-
-extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false, salvage: Vec::new() });
-
-/// [`StoredChunk`] at format level 3.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredChunk2 {
-    pub row: ChunkRow,
-    pub class: String,
-    pub health: Health,
-    pub moves: Vec<MoveRecord>,
-}
-
-extends!(StoredChunk2 { row, class, health, moves } by StoredChunk3 { selections: Vec::new(), event: None });
-
-impl From<ChunkRow> for StoredChunk2 {
-    fn from(row: ChunkRow) -> Self {
-        Self {
-            row,
-            class: String::new(),
-            health: Health::Unknown,
-            moves: Vec::new(),
-        }
-    }
-}
-
-impl From<&StoredChunk2> for ChunkRow {
-    fn from(stored: &StoredChunk2) -> Self {
-        stored.row.clone()
-    }
-}
-
-impl From<ChunkRow> for StoredChunk {
-    fn from(row: ChunkRow) -> Self {
-        Self::from(StoredChunk3::from(StoredChunk2::from(row)))
-    }
 }
 
 impl From<&StoredChunk> for ChunkRow {

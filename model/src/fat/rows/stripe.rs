@@ -10,9 +10,6 @@ use crate::units::{frames, stored_bytes};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
-/// The format level from which classes and chunks can be erasure-coded.
-pub const ERASURE_LEVEL: u32 = 7;
-
 /// How parity is computed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ErasureCode {

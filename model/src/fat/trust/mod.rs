@@ -24,9 +24,6 @@ use crate::step::{Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use serde::{Deserialize, Serialize};
 
-/// The format level of assigned owners, probation and limits per owner.
-pub const TRUST_LEVEL: u32 = 7;
-
 impl Terms {
     /// Validates the terms.
     ///

@@ -12,13 +12,14 @@
 use super::kms::{self, KmsMaterial};
 use crate::codec::{Versioned, encode_at, versioned};
 use crate::ids::{BlobId, KekId, KmsKeyId};
+use crate::levels::FEATURES_LEVEL;
 use crate::limits::{EXTENTS_PER_PART, KEY_BYTES_MAX};
 use crate::namespace::import::{self, ImportRow};
 use crate::namespace::outbox::TargetRow;
 use crate::namespace::rows::{
     AccessKeyRow, Content, Extent, ManifestPage, NullRow, PartRow, VersionEntry, WrappedKey,
 };
-use crate::namespace::{FEATURES_LEVEL, bounds, keys};
+use crate::namespace::{bounds, keys};
 use crate::rejection::{EncryptionProblem, FeatureReason};
 use crate::step::{ReadRows, Step, TransitionError, decode_row};
 use crate::store::{Change, Column, Direction, KeyRange, Read, StoreError};

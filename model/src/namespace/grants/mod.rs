@@ -17,8 +17,9 @@ pub use query::{GrantsQuery, GrantsResponse, OWNERS_PER_QUERY};
 pub use rows::{AccountBlockRow, BucketGrants, BucketGrantsRow, GRANTS_MAX};
 
 use crate::ids::{AccountId, BucketId};
+use crate::levels::FEATURES_LEVEL;
+use crate::namespace::keys;
 use crate::namespace::rows::{BucketRow, PublicAccessBlock};
-use crate::namespace::{FEATURES_LEVEL, keys};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Read, StoreError};
 use bytes::Bytes;

@@ -2,9 +2,10 @@
 
 use super::{AccountRow, Change, EntityRow, NewKey, ROOT_NAME, change, entities, keys, quota};
 use crate::ids::AccountId;
+use crate::levels::LIMITS_LEVEL;
 use crate::namespace::keys::{account_quota, reservation_limit};
 use crate::namespace::rows::{LimitScope, ROOT_USER, UserPolicy};
-use crate::namespace::{LIMITS_LEVEL, bounds, bucket, user};
+use crate::namespace::{bounds, bucket, user};
 use crate::rejection::{Dependency, Entity, Field, IdentityReason, Quota, Reason};
 use crate::reply::IdentityReply;
 use crate::step::{ReadRows, Step, TransitionError};

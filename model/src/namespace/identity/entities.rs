@@ -5,8 +5,9 @@ use super::{Detail, EntityRow, KeyState, Kind, Link, PolicyName, ROOT_NAME, keys
 use crate::cluster_time::WallTime;
 use crate::fat::cluster;
 use crate::ids::{AccountId, UserId};
+use crate::levels::LIMITS_LEVEL;
+use crate::namespace::keys as user_keys;
 use crate::namespace::rows::{AccessKeyRow, LimitScope, UserPolicy, UserRow};
-use crate::namespace::{LIMITS_LEVEL, keys as user_keys};
 use crate::rejection::{Entity, IdentityReason, Quota, Reason};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, Direction, KeyRange, Read, StoreError};

@@ -29,16 +29,12 @@ pub(crate) use write::{admit, apply_source_version};
 
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, ImportId, SessionId, VersionName};
+use crate::levels::{CONFIRMED_DELETIONS_LEVEL, IMPORT_LEVEL};
 use crate::namespace::rows::Metadata;
 use crate::reply::Reply;
 use crate::step::{Step, TransitionError};
 use crate::store::{Read, StoreError};
 use serde::{Deserialize, Serialize};
-
-/// The format level that introduced imports.
-pub const IMPORT_LEVEL: u32 = 7;
-/// The format level that introduced [`PassKind::FinalWithDeletions`].
-const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
 
 /// The commands of the operator and of the gateway that runs an import. They return `Reply::Done` unless noted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,9 +2,10 @@
 
 use super::report::{self, ReportEntry, WARNINGS_SLOT};
 use super::rows::Run;
-use super::{IMPORT_LEVEL, buckets, index, job};
+use super::{buckets, index, job};
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId, VersionId, VersionName};
+use crate::levels::IMPORT_LEVEL;
 use crate::namespace::lifecycle::schedule;
 use crate::namespace::rows::{BucketRow, LiveRow, Metadata, NullRow, VersionEntry, VersionLabel, Versioning};
 use crate::namespace::{bounds, keys, lock, usage, version};

@@ -29,8 +29,9 @@ mod walk;
 
 use crate::cluster_time::WallTime;
 use crate::ids::{BucketId, SessionId};
+use crate::levels::FEATURES_LEVEL;
 use crate::namespace::request::{Actor, BucketRef};
-use crate::namespace::{FEATURES_LEVEL, bucket, revalidate};
+use crate::namespace::{bucket, revalidate};
 use crate::rejection;
 use crate::reply::Reply;
 use crate::step::{ReadRows, Step, TransitionError};

@@ -3,6 +3,7 @@
 use crate::cluster_time::WallTime;
 use crate::codec::versioned;
 use crate::ids::{BucketId, UserId, VersionName};
+use crate::levels::FEATURES_LEVEL;
 use crate::limits::BUCKET_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 
@@ -189,7 +190,7 @@ impl BucketDocumentKind {
     pub const fn level(self) -> u32 {
         match self {
             Self::Cors | Self::Tagging | Self::Policy => 1,
-            _ => crate::namespace::FEATURES_LEVEL,
+            _ => FEATURES_LEVEL,
         }
     }
 

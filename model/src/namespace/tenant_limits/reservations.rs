@@ -11,12 +11,13 @@
 use super::storage;
 use crate::codec::versioned;
 use crate::fat::query;
-use crate::fat::reservation::{self, RESERVATION_LEVEL};
+use crate::fat::reservation;
 use crate::fat::rows::ReservationRow;
 use crate::ids::{AccountId, ReservationId, UserId};
+use crate::levels::{LIMITS_LEVEL, RESERVATION_LEVEL};
 use crate::namespace::identity::{self, AccountName};
+use crate::namespace::keys;
 use crate::namespace::rows::{LimitScope, ROOT_USER};
-use crate::namespace::{LIMITS_LEVEL, keys};
 use crate::rejection::{LimitProblem, Rejection, ReservationProblem};
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};

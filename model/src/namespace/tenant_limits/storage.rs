@@ -7,8 +7,9 @@
 
 use crate::codec::versioned;
 use crate::ids::{AccountId, BucketId};
+use crate::levels::LIMITS_LEVEL;
 use crate::namespace::rows::{BucketRow, BucketUsageRow};
-use crate::namespace::{LIMITS_LEVEL, identity, keys};
+use crate::namespace::{identity, keys};
 use crate::rejection::LimitProblem;
 use crate::step::{ReadRows, Step, TransitionError};
 use crate::store::{Column, KeyRange, Read, StoreError};

@@ -3,9 +3,9 @@
 use super::world::{MIB, World};
 use crate::command::{Command, SessionCommand};
 use crate::ids::AccountId;
+use crate::levels::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::namespace::rows::Versioning;
 use crate::namespace::tenant_limits::{LimitsCommand, LimitsQuery, LimitsResponse};
-use crate::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use crate::query::{Query, QueryResponse};
 use crate::rejection::{IdentityProblem, LimitProblem, Rejection};
 use crate::reply::Reply;

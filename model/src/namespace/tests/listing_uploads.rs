@@ -2,6 +2,7 @@
 
 use super::world::World;
 use crate::ids::{UploadId, UploadRef};
+use crate::namespace::legacy::UploadRow3;
 use crate::namespace::list_uploads::list;
 use crate::namespace::lookup::{UploadsReply, UploadsRequest};
 use proptest::prelude::{ProptestConfig, proptest};
@@ -52,8 +53,8 @@ fn naive(open: &[(String, UploadId)], request: &UploadsRequest) -> UploadsReply 
     }
 }
 
-fn row(upload: UploadId) -> crate::namespace::rows::UploadRow3 {
-    crate::namespace::rows::UploadRow3 {
+fn row(upload: UploadId) -> UploadRow3 {
+    UploadRow3 {
         upload,
         random: 0,
         bucket: crate::ids::BucketId(0),

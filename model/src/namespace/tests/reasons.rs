@@ -4,11 +4,11 @@ use super::world::World;
 use crate::command::{Command, SessionCommand};
 use crate::decide::decide;
 use crate::ids::{BlobId, ChunkId, CopyId, LeaseId, SessionId, VendorId};
+use crate::levels::REASONS_LEVEL;
 use crate::limits::BUCKET_BYTES_MAX;
 use crate::rejection::{
     BadCopyState, BlobReason, ChunkReason, ClusterReason, Entity, EntityKind, ExclusionReason, Field,
-    FieldReason, IdentityProblem, LeaseReason, PolicyKind, Quota, REASONS_LEVEL, Reason, Rejection,
-    Violation,
+    FieldReason, IdentityProblem, LeaseReason, PolicyKind, Quota, Reason, Rejection, Violation,
 };
 use crate::reply::Reply;
 use crate::session::stored_reply;

@@ -14,10 +14,10 @@ use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::moves::Need;
 use ullage_model::fat::rows::{
-    ChunkLocation, ChunkRow, ClassRow, CopyKind, CopyState, ERASURE_LEVEL, MoveReason, Selection,
-    StripeShape, VendorState,
+    ChunkLocation, ChunkRow, ClassRow, CopyKind, CopyState, MoveReason, Selection, StripeShape, VendorState,
 };
 use ullage_model::ids::{CopyId, VendorId};
+use ullage_model::levels::ERASURE_LEVEL;
 use ullage_model::rejection::{ChunkReason, Reason};
 use ullage_model::reply::Reply;
 

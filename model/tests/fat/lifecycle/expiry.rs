@@ -6,13 +6,14 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::ledger::DAY_MS;
 use ullage_model::ids::{AccountId, TargetId};
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{Day, Rule, Task};
 use ullage_model::namespace::lock::{LockChange, Removal, Retention};
 use ullage_model::namespace::outbox::{
     Configuration, Endpoint, OutboxCommand, ReplicationRule, Rules, TargetRow,
 };
 use ullage_model::namespace::rows::{ObjectReplication, Replica, ReplicaState, VersionEntry, Versioning};
-use ullage_model::namespace::{FEATURES_LEVEL, upload, version};
+use ullage_model::namespace::{upload, version};
 use ullage_model::retention::Mode;
 use ullage_model::step::{LogPosition, ReadRows, Step};
 use ullage_model::store::{Column, KeyRange};

@@ -16,6 +16,7 @@ use ullage_model::fat::ledger::{self, DAY_MS};
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{KekId, SessionId, UploadRef, VersionName};
 use ullage_model::invariants;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{
     self, ActionTime, BucketLifecycle, Day, Expiration, Filter, LifecycleCommand, LifecycleStatus,
     Noncurrent, Rule, SmallObjects, StepPlanner,
@@ -25,7 +26,7 @@ use ullage_model::namespace::request::{Actor, Body, BucketRef, Conditions, Delet
 use ullage_model::namespace::rows::{
     BucketAccess, Metadata, ROOT_USER, VersionEntry, Versioning, WrappedKey,
 };
-use ullage_model::namespace::{FEATURES_LEVEL, bucket, keys, version};
+use ullage_model::namespace::{bucket, keys, version};
 use ullage_model::reply::Reply;
 use ullage_model::store::KeyRange;
 

@@ -10,9 +10,9 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::NewReservation;
 use ullage_model::ids::SessionId;
+use ullage_model::levels::{FEATURES_LEVEL, LIMITS_LEVEL};
 use ullage_model::limits::CHUNK_BYTES_MIN;
 use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
-use ullage_model::namespace::{FEATURES_LEVEL, LIMITS_LEVEL};
 use ullage_model::rejection::{LimitProblem, Rejection};
 use ullage_model::reply::Reply;
 

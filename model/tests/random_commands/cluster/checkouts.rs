@@ -2,10 +2,10 @@
 
 use super::{Cluster, KEYS, ROOT};
 use ullage_model::command::{Command, SessionCommand};
-use ullage_model::fat::audit::AUDITS_LEVEL;
-use ullage_model::fat::checkout::{self, CHECKOUT_LEVEL};
+use ullage_model::fat::checkout;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{AuditOutcome, CheckoutCounts, CheckoutId};
+use ullage_model::levels::{AUDITS_LEVEL, CHECKOUT_LEVEL};
 use ullage_model::limits::CHECKOUT_KEPT_MS;
 use ullage_model::namespace::request::CheckOut;
 use ullage_model::namespace::rows::VersionEntry;

@@ -5,8 +5,9 @@ use super::Cluster;
 use crate::support::ledger::{ledger_periods, stored_byte_ms};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::Command;
-use ullage_model::fat::ledger::{self, LEDGER_LEVEL};
+use ullage_model::fat::ledger;
 use ullage_model::fat::query;
+use ullage_model::levels::LEDGER_LEVEL;
 use ullage_model::reply::Reply;
 
 /// The first leader's wall clock time: one hour before midnight.

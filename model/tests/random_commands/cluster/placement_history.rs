@@ -2,8 +2,9 @@
 
 use super::Cluster;
 use ullage_model::command::Command;
-use ullage_model::fat::history::{self, HISTORY_LEVEL};
+use ullage_model::fat::history;
 use ullage_model::fat::query;
+use ullage_model::levels::HISTORY_LEVEL;
 use ullage_model::limits::HISTORY_RETENTION_MS;
 use ullage_model::reply::Reply;
 

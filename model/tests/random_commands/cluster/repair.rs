@@ -10,6 +10,7 @@ use ullage_model::fat::moves::{self, Need, Vendors};
 use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, Selection, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
+use ullage_model::levels::REPAIR_LEVEL;
 use ullage_model::limits::{LEASE_MS, MOVER_INSTANCE};
 use ullage_model::reply::Reply;
 use ullage_model::units::{disk_space, frames};
@@ -21,7 +22,7 @@ impl Cluster {
     /// Returns whether the format level is high enough for repair.
     pub(super) fn is_repair_enabled(&self) -> bool {
         let row = query::cluster(&self.world.rows).unwrap();
-        row.is_some_and(|row| row.format_level >= chunks::REPAIR_LEVEL)
+        row.is_some_and(|row| row.format_level >= REPAIR_LEVEL)
     }
 
     pub(super) fn raise_format(&mut self) {

@@ -1,6 +1,6 @@
 //! GetObjectAttributes.
 
-use super::needs::{READ, RequiredPermission, RequiredPermissions};
+use super::needs::{READ, RequiredPermission, RequiredPermissions, VersionActions};
 use super::{bucket, key};
 use crate::error::{Result, S3Error};
 use crate::head::Head;
@@ -61,7 +61,10 @@ impl GetObjectAttributes {
 
     /// Returns the permissions that the caller needs.
     pub fn needs(&self) -> RequiredPermissions {
-        let own = (Action::GetObjectAttributes, Action::GetObjectVersionAttributes);
+        let own = VersionActions {
+            current: Action::GetObjectAttributes,
+            specific: Action::GetObjectVersionAttributes,
+        };
         let version = self.version_id.as_deref();
         let needs =
             [READ, own].map(|actions| RequiredPermission::version(actions, &self.bucket, &self.key, version));

@@ -65,7 +65,7 @@ impl RequiredPermissions {
     }
 
     /// Requires the first of `actions` on an object, or the second if the request specifies a version.
-    pub fn of_version(actions: (Action, Action), request: &ObjectRequest) -> Self {
+    pub fn of_version(actions: VersionActions, request: &ObjectRequest) -> Self {
         let (bucket, key, version) = request.as_parts();
         Self::Of(vec![RequiredPermission::version(actions, bucket, key, version)])
     }
@@ -91,9 +91,13 @@ impl RequiredPermission {
         }
     }
 
-    /// An action on an existing object: the first of `actions`, or the second if a version is specified.
-    pub fn version(actions: (Action, Action), bucket: &str, key: &str, version: Option<&str>) -> Self {
-        let action = if version.is_some() { actions.1 } else { actions.0 };
+    /// An action on an existing object, or on the specified version of it.
+    pub fn version(actions: VersionActions, bucket: &str, key: &str, version: Option<&str>) -> Self {
+        let action = if version.is_some() {
+            actions.specific
+        } else {
+            actions.current
+        };
         let details = RequestDetails {
             version: version.map(str::to_owned),
             ..RequestDetails::default()
@@ -139,11 +143,34 @@ impl RequiredPermission {
     }
 }
 
+/// The action that a request needs, depending on whether it names a version.
+#[derive(Clone, Copy, Debug)]
+pub struct VersionActions {
+    pub current: Action,
+    pub specific: Action,
+}
+
+impl VersionActions {
+    /// For an operation that has no separate action for versions.
+    pub const fn same(action: Action) -> Self {
+        Self {
+            current: action,
+            specific: action,
+        }
+    }
+}
+
 /// The actions for deleting the current version and for permanently deleting a specific version.
-pub const DELETE: (Action, Action) = (Action::DeleteObject, Action::DeleteObjectVersion);
+pub const DELETE: VersionActions = VersionActions {
+    current: Action::DeleteObject,
+    specific: Action::DeleteObjectVersion,
+};
 
 /// The actions for reading the current version and for reading a specific version.
-pub const READ: (Action, Action) = (Action::GetObject, Action::GetObjectVersion);
+pub const READ: VersionActions = VersionActions {
+    current: Action::GetObject,
+    specific: Action::GetObjectVersion,
+};
 
 /// A write of an object, with the attributes that affect authorization.
 pub struct ObjectWrite<'a> {

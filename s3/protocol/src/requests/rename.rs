@@ -1,6 +1,6 @@
 //! RenameObject, for one object or for all objects under a prefix.
 
-use super::needs::{DELETE, READ, RequiredPermission, RequiredPermissions};
+use super::needs::{DELETE, READ, RequiredPermission, RequiredPermissions, VersionActions};
 use super::{bucket, key};
 use crate::conditions::{ReadConditions, parse_source_conditions};
 use crate::error::{Result, S3Error};
@@ -104,7 +104,7 @@ impl RenameObject {
     }
 
     /// Returns the permission for `actions` on a source key, with the request's If-Match condition.
-    pub fn source_need(&self, actions: (Action, Action), key: &str) -> RequiredPermission {
+    pub fn source_need(&self, actions: VersionActions, key: &str) -> RequiredPermission {
         RequiredPermission::version(actions, &self.bucket, key, None)
             .if_match(self.source_conditions.if_match.as_ref())
     }

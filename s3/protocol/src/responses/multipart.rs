@@ -2,7 +2,7 @@
 //! [`super::UploadPartResponse`].
 
 use super::Reply;
-use super::object::ENCRYPTION;
+use super::object::{AES256, ENCRYPTION};
 use crate::checksum::{ChecksumAlgorithm, ChecksumType, ObjectChecksum};
 use crate::etag::ETag;
 use crate::percent;
@@ -27,7 +27,7 @@ impl CreateUploadResponse {
         xml.text("UploadId", &self.upload_id);
         xml.close("InitiateMultipartUploadResult");
         let mut reply = Reply::xml(xml.finish());
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         if let Some((algorithm, kind)) = self.checksum {
             reply.set(
                 HeaderName::from_static("x-amz-checksum-algorithm"),
@@ -80,7 +80,7 @@ impl CompleteUploadResponse {
         }
         xml.close("CompleteMultipartUploadResult");
         let mut reply = Reply::xml(xml.finish());
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         reply
     }
 }

@@ -16,10 +16,8 @@ use http::header::{self, HeaderName, HeaderValue};
 use http::{HeaderMap, StatusCode};
 
 /// Ullage always encrypts, and reports this in every response about an object.
-pub(super) const ENCRYPTION: (HeaderName, HeaderValue) = (
-    HeaderName::from_static("x-amz-server-side-encryption"),
-    HeaderValue::from_static("AES256"),
-);
+pub(super) const ENCRYPTION: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
+pub(super) const AES256: HeaderValue = HeaderValue::from_static("AES256");
 
 impl Reply {
     /// Adds headers. Any encryption headers among them replace the default SSE-S3 header.
@@ -29,7 +27,7 @@ impl Reply {
             .iter()
             .any(|(name, _)| name.starts_with("x-amz-server-side-encryption"))
         {
-            self.headers.remove(ENCRYPTION.0);
+            self.headers.remove(ENCRYPTION);
         }
         self.with_headers(headers)
     }
@@ -135,7 +133,7 @@ impl ObjectInfo {
         if let Some(total_parts) = self.part.and_then(|part| part.total_parts) {
             reply.headers.insert(PARTS_COUNT, total_parts.into());
         }
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         if self.storage_class != STANDARD {
             reply.set(STORAGE_CLASS, &self.storage_class);
         }
@@ -219,7 +217,7 @@ impl PutObjectResponse {
     pub fn into_reply(self) -> Reply {
         let mut reply = Reply::empty(StatusCode::OK);
         reply.set(header::ETAG, &self.etag.quoted());
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         write_checksum(&mut reply, self.checksum.map(ObjectChecksum::full).as_ref());
         reply.with_encryption(self.headers)
     }
@@ -257,7 +255,7 @@ impl CopyResponse {
         }
         xml.close(root);
         let mut reply = Reply::xml(xml.finish());
-        reply.headers.insert(ENCRYPTION.0, ENCRYPTION.1);
+        reply.headers.insert(ENCRYPTION, AES256);
         reply
     }
 }

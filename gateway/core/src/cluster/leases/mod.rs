@@ -73,7 +73,7 @@ impl Default for ClassLeases {
     fn default() -> Self {
         Self {
             leases: Vec::new(),
-            request_bytes: LEASE_BYTES.0,
+            request_bytes: LEASE_BYTES.initial,
             requesting: false,
             rejection: None,
             changed: Arc::new(Notify::new()),
@@ -331,7 +331,7 @@ impl LeasePool {
             .map(|lease| lease.opened)
             .max();
         if newest.is_some_and(|opened| now.local.saturating_sub(opened) < LEASE_GROWS_BELOW) {
-            entry.request_bytes = (entry.request_bytes * 2).min(LEASE_BYTES.1);
+            entry.request_bytes = (entry.request_bytes * 2).min(LEASE_BYTES.max);
         }
         Some(entry.request_bytes)
     }
@@ -507,7 +507,7 @@ impl ClassLeases {
                 .is_some_and(|since| age(since) > DIRTY_LEASE_TIMEOUT);
             let used_up = lease.rows.iter().all(|row| row.unused < min_space);
             if expiring && !lease.retiring && lease.unused() > lease.locked / 4 * 3 {
-                self.request_bytes = (self.request_bytes / 2).max(LEASE_BYTES.2);
+                self.request_bytes = (self.request_bytes / 2).max(LEASE_BYTES.min);
             }
             lease.retiring |= expiring || dirty || used_up || idle;
         }

@@ -12,12 +12,14 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::UploadRef;
 use ullage_model::ids::VersionName;
+use ullage_model::levels::NOTES_LEVEL;
 use ullage_model::namespace::request::{
-    Actor, Body, BucketRef, Conditions, FinalizeObject, FinalizePart, NOTES_LEVEL, SliceCommand,
+    Actor, Body, BucketRef, Conditions, FinalizeObject, FinalizePart, SliceCommand,
 };
 use ullage_model::namespace::rows::Metadata;
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
+use ullage_model::typed::{Request as _, StoredVersion, session_command};
 
 /// Describes the object or part that a body becomes. The caller supplies it after the last byte.
 pub trait Finish: Send {
@@ -118,18 +120,18 @@ impl Finish for ObjectFinish {
     }
 
     fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredObject, Error> {
-        match reply {
-            Reply::Stored {
-                name, etag, checksum, ..
-            } => Ok(StoredObject {
-                version: name,
-                etag,
-                checksum,
-                bytes,
-                modified: now,
-            }),
-            _ => Err(Error::UnexpectedResponse("the command to finalize an object")),
-        }
+        let StoredVersion {
+            version,
+            etag,
+            checksum,
+        } = session_command::FinalizeObject::extract(reply)?;
+        Ok(StoredObject {
+            version,
+            etag,
+            checksum,
+            bytes,
+            modified: now,
+        })
     }
 }
 
@@ -156,15 +158,13 @@ impl Finish for PartFinish {
     }
 
     fn output(&self, reply: Reply, bytes: u64, now: WallTime) -> Result<StoredPart, Error> {
-        match reply {
-            Reply::Done => Ok(StoredPart {
-                etag: self.etag,
-                checksum: self.checksum.clone(),
-                bytes,
-                modified: now,
-            }),
-            _ => Err(Error::UnexpectedResponse("the command to finalize a part")),
-        }
+        session_command::FinalizePart::extract(reply)?;
+        Ok(StoredPart {
+            etag: self.etag,
+            checksum: self.checksum.clone(),
+            bytes,
+            modified: now,
+        })
     }
 }
 

@@ -32,7 +32,14 @@ use ullage_protocol::frames::STORED_FRAME;
 const BUFFERS_FILL_WITHIN: Duration = Duration::from_millis(500);
 /// A transfer may go without progress for this multiple of the time that its bytes need at the link's rate,
 /// up to the given duration.
-const TRANSFER_ALLOWANCE: (u32, Duration) = (3, Duration::from_secs(60));
+const TRANSFER_ALLOWANCE: Allowance = Allowance {
+    factor: 3,
+    max: Duration::from_secs(60),
+};
+struct Allowance {
+    factor: u32,
+    max: Duration,
+}
 /// An allowance of at least this much means that the vendor is distant, not merely on a busy machine.
 const DISTANT_ALLOWANCE: Duration = Duration::from_millis(500);
 /// A link of a chain is slow if its receiver lags behind its sender by this long, and by as long as the
@@ -289,7 +296,7 @@ impl WriteTransfer {
         }
         // A small chunk can wait in the socket behind a large one.
         let bytes = self.bytes.max(load.in_flight.min(CHUNK_BYTES_DEFAULT));
-        let (factor, max) = TRANSFER_ALLOWANCE;
+        let Allowance { factor, max } = TRANSFER_ALLOWANCE;
         (load.time_for(bytes) * factor).min(max)
     }
 

@@ -4,9 +4,9 @@
 use super::SettingsCache;
 use crate::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::LIMITS_LEVEL;
-use ullage_model::namespace::tenant_limits::{AccountQuotaRow, LimitsQuery, LimitsResponse};
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::levels::LIMITS_LEVEL;
+use ullage_model::namespace::tenant_limits::AccountQuotaRow;
+use ullage_model::typed::limits_query;
 
 impl SettingsCache {
     /// Returns the number of bytes that `account` can still store, if that is less than `wanted`. The cache
@@ -27,14 +27,9 @@ impl SettingsCache {
             return Ok(None);
         }
         let lookup = self.account_quotas.start_lookup(now);
-        let query = Query::Limits(LimitsQuery::AccountQuota(account));
-        if let QueryResponse::Limits(response) = Box::pin(session.query(query)).await?.response
-            && let LimitsResponse::AccountQuota(row) = *response
-        {
-            self.account_quotas.put(&name, lookup, row, 0);
-            return Ok(shortage(&row));
-        }
-        Err(Error::UnexpectedResponse("get account quota"))
+        let row = Box::pin(session.read(limits_query::AccountQuota(account))).await?;
+        self.account_quotas.put(&name, lookup, row, 0);
+        Ok(shortage(&row))
     }
 
     /// Invalidates all cached account quotas after one was changed.

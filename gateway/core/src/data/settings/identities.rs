@@ -5,10 +5,10 @@ use crate::error::Error;
 use std::sync::Arc;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::identity::{AccountName, AccountRow, IdentityQuery, IdentityResponse, Rights};
+use ullage_model::namespace::identity::{AccountName, AccountRow, Rights};
 use ullage_model::namespace::rows::{ROOT_USER, WrappedKey};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
+use ullage_model::typed::{identity_query, query};
 
 impl SettingsCache {
     /// Returns the user that owns `access_key`, with the key's secret.
@@ -84,11 +84,8 @@ impl SettingsCache {
             return Ok(Some(row));
         }
         let lookup = self.accounts.start_lookup(now);
-        let IdentityResponse::Accounts(mut found) =
-            self.query_identities(IdentityQuery::Accounts(Some(name))).await?
-        else {
-            return Err(Error::UnexpectedResponse("get account"));
-        };
+        let query = identity_query::Accounts(Some(name));
+        let mut found = self.keeper.session().read(query).await?;
         Ok(found.pop().map(|row| self.accounts.put(&key, lookup, row, 0)))
     }
 
@@ -107,32 +104,23 @@ impl SettingsCache {
     /// Returns an access key's sealed secret and permissions. The first query works at every format level. It
     /// omits the secret if there is more to know about the signer, in which case a second query is needed.
     async fn signer(&self, access_key: &str) -> Result<Option<(WrappedKey, Box<Rights>)>, Error> {
-        let query = Query::AccessKey(access_key.to_owned());
-        let QueryResponse::AccessKey(found) = self.keeper.session().query(query).await?.response else {
-            return Err(Error::UnexpectedResponse("get access key"));
-        };
+        let query = query::AccessKey(access_key.to_owned());
+        let found = self.keeper.session().read(query).await?;
         if found
             .as_ref()
             .is_none_or(|(key, _)| !key.sealed_secret.bytes.is_empty())
         {
             return Ok(found.map(|(key, row)| (key.sealed_secret, Box::new(Rights::of_row(row)))));
         }
-        match self
-            .query_identities(IdentityQuery::Signer(access_key.to_owned()))
-            .await?
-        {
-            IdentityResponse::Signer(found) => Ok(found),
-            _ => Err(Error::UnexpectedResponse("get signer of access key")),
-        }
+        let query = identity_query::Signer(access_key.to_owned());
+        self.keeper.session().read(query).await
     }
 
     async fn look_up_holder(&self, access_key: &str, token: Token) -> Result<Arc<User>, Error> {
         let lookup = self.token_holders.start_lookup(self.context.clock.monotonic());
         self.token_holders.remove(access_key);
-        let query = IdentityQuery::Rights(token.terms.principal, token.terms.managed.clone());
-        let IdentityResponse::Rights(rights) = self.query_identities(query).await? else {
-            return Err(Error::UnexpectedResponse("get session permissions"));
-        };
+        let query = identity_query::Rights(token.terms.principal, token.terms.managed.clone());
+        let rights = self.keeper.session().read(query).await?;
         let rights = rights.ok_or(Rejection::NoSuchAccessKey)?;
         // Check the parent key after reading the permissions, so that a later deletion of the key makes their
         // version stale.
@@ -145,18 +133,5 @@ impl SettingsCache {
         let user = User::from_token(*rights, access_key, token);
         let document_bytes = user.document_bytes;
         Ok(self.token_holders.put(access_key, lookup, user, document_bytes))
-    }
-
-    async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
-        match self
-            .keeper
-            .session()
-            .query(Query::Identity(query))
-            .await?
-            .response
-        {
-            QueryResponse::Identity(response) => Ok(*response),
-            _ => Err(Error::UnexpectedResponse("identity query")),
-        }
     }
 }

@@ -2,11 +2,10 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion};
 use ullage_model::namespace::rows::{BucketAccess, CannedAcl};
-use ullage_model::reply::Reply;
+use ullage_model::typed::session_command;
 
 impl Store {
     /// Changes a bucket's access settings.
@@ -16,14 +15,14 @@ impl Store {
         bucket: BucketRef,
         access: BucketAccess,
     ) -> Result<(), Error> {
-        let command = SessionCommand::SetBucketAccess {
+        let command = session_command::SetBucketAccess {
             actor,
             bucket,
             access,
         };
         let set = self.submit(command, Some((actor, bucket))).await;
         self.engine.settings.invalidate(actor.user, bucket.bucket);
-        expect_response!(set?, Reply::Done => (), "set bucket access")
+        set
     }
 
     /// Sets the canned ACL of an object or one of its versions, provided that it still matches `seen`.
@@ -35,7 +34,7 @@ impl Store {
         seen: Option<ObservedVersion>,
         acl: CannedAcl,
     ) -> Result<Option<VersionName>, Error> {
-        let command = SessionCommand::SetObjectAcl {
+        let command = session_command::SetObjectAcl {
             actor,
             bucket,
             key,
@@ -43,7 +42,6 @@ impl Store {
             seen,
             acl,
         };
-        let reply = self.submit(command, Some((actor, bucket))).await?;
-        expect_response!(reply, Reply::Changed { name, .. } => name, "set object ACL")
+        self.submit(command, Some((actor, bucket))).await
     }
 }

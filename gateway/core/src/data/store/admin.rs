@@ -5,12 +5,11 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::admin::AdminCommand;
 use ullage_model::command::SessionCommand;
-use ullage_model::fat::ADMIN_LEVEL;
 use ullage_model::fat::prices::Prices;
 use ullage_model::ids::UserId;
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::check_level;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{Request, admin_command, query, session_command};
 
 /// The maximum number of class deletion steps in one call, which covers about half a million rows.
 const DELETION_STEPS: usize = 256;
@@ -22,8 +21,7 @@ impl Store {
         if self.view().format_level < ADMIN_LEVEL {
             return Ok(Prices::default());
         }
-        let response = Box::pin(self.query(Query::Prices)).await?;
-        expect_response!(response, QueryResponse::Prices(prices) => prices, "prices")
+        self.query(query::Prices).await
     }
 
     /// Changes a price or a class. This gateway applies the change immediately, and others at their next
@@ -32,7 +30,8 @@ impl Store {
     /// # Errors
     /// Rejected below the required format level.
     pub async fn administer(&self, command: AdminCommand) -> Result<(), Error> {
-        expect_response!(self.submit_admin(command).await?, Reply::Done => (), "admin command")?;
+        self.submit_admin(session_command::Admin(Box::new(command)))
+            .await?;
         Box::pin(self.refresh()).await
     }
 
@@ -42,10 +41,10 @@ impl Store {
     /// The same as [`Store::administer`].
     pub async fn delete_class(&self, name: &str) -> Result<bool, Error> {
         for _ in 0..DELETION_STEPS {
-            let reply = self
-                .submit_admin(AdminCommand::DeleteClass(name.to_owned()))
+            let more = self
+                .submit_admin(admin_command::DeleteClass(name.to_owned()))
                 .await?;
-            if !expect_response!(reply, Reply::Progress { more } => more, "delete class")? {
+            if !more {
                 Box::pin(self.refresh()).await?;
                 return Ok(true);
             }
@@ -59,16 +58,16 @@ impl Store {
     /// # Errors
     /// The same as [`Store::administer`].
     pub async fn delete_user(&self, user: UserId) -> Result<(), Error> {
-        let reply = self.submit_admin(AdminCommand::DeleteUser(user)).await;
+        let reply = self.submit_admin(admin_command::DeleteUser(user)).await;
         self.engine.settings.invalidate_user(user);
-        expect_response!(reply?, Reply::Done => (), "delete user")
+        reply
     }
 
-    async fn submit_admin(&self, command: AdminCommand) -> Result<Reply, Error> {
+    async fn submit_admin<C: Request<SessionCommand>>(&self, command: C) -> Result<C::Response, Error> {
         if self.view().format_level < ADMIN_LEVEL {
             Box::pin(self.refresh()).await?;
             check_level(self.view().format_level, ADMIN_LEVEL)?;
         }
-        Box::pin(self.submit(SessionCommand::Admin(Box::new(command)), None)).await
+        self.submit(command, None).await
     }
 }

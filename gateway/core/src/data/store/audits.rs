@@ -2,10 +2,10 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::fat::audit::AUDITS_LEVEL;
 use ullage_model::fat::rows::StandingRow;
 use ullage_model::ids::VendorId;
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::levels::AUDITS_LEVEL;
+use ullage_model::typed::query;
 
 impl Store {
     /// Returns the audit standing of every vendor that has been audited. The list is empty below the format
@@ -14,7 +14,6 @@ impl Store {
         if self.view().format_level < AUDITS_LEVEL {
             return Ok(Vec::new());
         }
-        let response = self.query(Query::Standings).await?;
-        expect_response!(response, QueryResponse::Standings(rows) => rows, "audits")
+        self.query(query::Standings).await
     }
 }

@@ -7,14 +7,12 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
-use ullage_model::command::SessionCommand;
 use ullage_model::fat::query::CheckoutPage;
 use ullage_model::fat::rows::CheckoutId;
 use ullage_model::ids::{BucketId, ClusterId, CopyId, UserId, VendorId, VersionId, VersionName};
 use ullage_model::limits::CHECKOUT_OFFER_MS;
 use ullage_model::namespace::request::{Actor, BucketRef, CheckOut};
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{query, session_command};
 use ullage_protocol::chunk::{ChunkRejection, ReadRequest};
 use ullage_s3_protocol::responses::DeletionRecheck;
 
@@ -135,7 +133,7 @@ impl Store {
         bucket: BucketRef,
         (key, offer): (&str, Offer),
     ) -> Result<(), Error> {
-        let command = SessionCommand::CheckOut(CheckOut {
+        let command = session_command::CheckOut(CheckOut {
             actor,
             bucket,
             key: key.to_owned(),
@@ -144,10 +142,7 @@ impl Store {
             expires: offer.expires,
             now: self.engine.context.clock.wall(),
         });
-        match self.submit(command, Some((actor, bucket))).await? {
-            Reply::Done => Ok(()),
-            _ => Err(Error::UnexpectedResponse("check out object")),
-        }
+        self.submit(command, Some((actor, bucket))).await
     }
 
     /// Returns a checkout record with its deletion receipts after `after`, or `None` if the checkout is
@@ -157,8 +152,7 @@ impl Store {
         id: CheckoutId,
         after: Option<u64>,
     ) -> Result<Option<Box<CheckoutPage>>, Error> {
-        let response = self.query(Query::Checkout { id, after }).await?;
-        expect_response!(response, QueryResponse::Checkout(found) => found, "get checkout")
+        self.query(query::Checkout { id, after }).await
     }
 
     /// Returns the cluster's ID. Fails if the gateway has no session.

@@ -4,11 +4,10 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::checksum::{Checksum, Etag};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, BucketRef, Conditions, CopyObject, CopySource};
 use ullage_model::namespace::rows::Metadata;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{StoredVersion, session_command};
 
 /// A request to copy an object by reference.
 #[derive(Clone, Debug)]
@@ -49,7 +48,7 @@ impl Store {
     pub async fn copy(&self, copy: CopyRequest) -> Result<CopiedObject, Error> {
         let (actor, source, target) = (copy.actor, copy.source, copy.target);
         let modified = self.engine.context.clock.wall();
-        let command = SessionCommand::CopyObject(CopyObject {
+        let command = session_command::CopyObject(CopyObject {
             actor,
             source,
             source_key: copy.source_key,
@@ -66,16 +65,16 @@ impl Store {
         if copied == Err(Error::StaleSettings) {
             self.engine.settings.invalidate(actor.user, source.bucket);
         }
-        match copied? {
-            Reply::Stored {
-                name, etag, checksum, ..
-            } => Ok(CopiedObject {
-                version: name,
-                etag,
-                checksum,
-                modified,
-            }),
-            _ => Err(Error::UnexpectedResponse("copy object")),
-        }
+        let StoredVersion {
+            version,
+            etag,
+            checksum,
+        } = copied?;
+        Ok(CopiedObject {
+            version,
+            etag,
+            checksum,
+            modified,
+        })
     }
 }

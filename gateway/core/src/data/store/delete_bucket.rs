@@ -4,14 +4,14 @@ use super::Store;
 use crate::data::settings::bucket_ref;
 use crate::error::Error;
 use futures::stream::{self, TryStreamExt as _};
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::UploadRef;
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
+use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{UploadsRequest, VersionsRequest};
 use ullage_model::namespace::request::{Actor, BucketRef};
-use ullage_model::namespace::rows::{BucketRow, UploadRow3};
+use ullage_model::namespace::rows::BucketRow;
 use ullage_model::rejection::Rejection;
-use ullage_model::reply::Reply;
+use ullage_model::typed::session_command;
 
 /// The number of uploads that are aborted concurrently.
 const ABORT_CONCURRENCY: usize = 16;
@@ -33,10 +33,10 @@ impl Store {
 
     async fn delete_empty_bucket(&self, actor: Actor, row: &BucketRow) -> Result<(), Error> {
         let bucket = bucket_ref(row);
-        let command = SessionCommand::DeleteBucket { actor, bucket };
+        let command = session_command::DeleteBucket { actor, bucket };
         let deleted = self.submit(command, Some((actor, bucket))).await;
         self.engine.settings.invalidate(actor.user, bucket.bucket);
-        expect_response!(deleted?, Reply::Done => (), "delete bucket")
+        deleted
     }
 
     async fn has_versions(&self, bucket: &BucketRow) -> Result<bool, Error> {

@@ -10,6 +10,7 @@ use ullage_model::ids::VersionId;
 use ullage_model::namespace::edit::{Append, EditCommand, Rename};
 use ullage_model::namespace::request::{Actor, Body, BucketRef};
 use ullage_model::reply::Reply;
+use ullage_model::typed::edit_command;
 
 impl Store {
     /// Renames objects atomically: either all of them or none.
@@ -18,8 +19,8 @@ impl Store {
     /// `Rejected(SourceChanged)`, among other rejections.
     pub async fn rename(&self, rename: Rename) -> Result<(), Error> {
         let settings = (rename.actor, rename.bucket);
-        let command = SessionCommand::Edit(Box::new(EditCommand::Rename(Box::new(rename))));
-        expect_response!(self.submit(command, Some(settings)).await?, Reply::Done => (), "rename")
+        let command = edit_command::Rename(Box::new(rename));
+        self.submit(command, Some(settings)).await
     }
 }
 

@@ -5,22 +5,18 @@ use crate::cluster::kek_rotation;
 use crate::data::object_keys::{unwrap_if_enabled, unwrap_with_kms};
 use crate::error::Error;
 use crate::kek::ObjectKey;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::KmsKeyId;
 use ullage_model::ids::{KekId, VersionName};
+use ullage_model::namespace::encryption::UpdateEncryption;
 use ullage_model::namespace::encryption::kek::KekStatus;
 use ullage_model::namespace::encryption::kms::{DEFAULT_ALIAS, KmsKey, KmsKeyName};
 use ullage_model::namespace::encryption::rewrap::{RewrapProgress, RewrappedPage};
-use ullage_model::namespace::encryption::{
-    EncryptionCommand, EncryptionQuery, EncryptionResponse, UpdateEncryption,
-};
 use ullage_model::namespace::rows::{KmsEncryption, ObjectEncryption};
 use ullage_model::namespace::rows::{Metadata, WrappedKey};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::EncryptionProblem;
 use ullage_model::rejection::Rejection;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{encryption_command, encryption_query};
 use ullage_s3_protocol::sse::CustomerKey;
 
 /// The encryption of an object that is being stored. The default uses only the KEK.
@@ -94,19 +90,13 @@ impl Store {
     /// Switches a version to another KMS key, and returns the version's name.
     pub async fn update_encryption(&self, update: UpdateEncryption) -> Result<Option<VersionName>, Error> {
         let settings = Some((update.actor, update.bucket));
-        let command = EncryptionCommand::UpdateObject(Box::new(update));
-        let reply = self
-            .submit(SessionCommand::Encryption(Box::new(command)), settings)
-            .await?;
-        expect_response!(reply, Reply::Changed { name, .. } => name, "update object encryption")
+        let command = encryption_command::UpdateObject(Box::new(update));
+        self.submit(command, settings).await
     }
 
     /// Looks up a KMS key by name.
     pub async fn kms_key(&self, name: &KmsKeyName) -> Result<Option<ResolvedKmsKey>, Error> {
-        let response = self
-            .query_encryption(EncryptionQuery::Key(name.clone(), None))
-            .await?;
-        let found = expect_response!(response, EncryptionResponse::Key(found) => found, "get KMS key")?;
+        let found = self.query(encryption_query::Key(name.clone(), None)).await?;
         Ok(found.map(|(key, material)| ResolvedKmsKey { key, material }))
     }
 
@@ -129,8 +119,7 @@ impl Store {
     }
 
     pub async fn kms_keys(&self) -> Result<Vec<KmsKey>, Error> {
-        let response = self.query_encryption(EncryptionQuery::Keys).await?;
-        expect_response!(response, EncryptionResponse::Keys(keys) => keys, "list KMS keys")
+        self.query(encryption_query::Keys).await
     }
 
     pub async fn create_kms_key(&self, account: AccountId, alias: &str) -> Result<KmsKey, Error> {
@@ -146,7 +135,7 @@ impl Store {
             created: context.clock.wall(),
         };
         let material = context.kek.new_kms_version(id, &*context.random);
-        self.submit_encryption(EncryptionCommand::CreateKey(key.clone(), material))
+        self.submit(encryption_command::CreateKey(key.clone(), material), None)
             .await?;
         Ok(key)
     }
@@ -155,12 +144,12 @@ impl Store {
     pub async fn rotate_kms_key(&self, id: KmsKeyId) -> Result<(), Error> {
         let context = &self.engine.context;
         let material = context.kek.new_kms_version(id, &*context.random);
-        self.submit_encryption(EncryptionCommand::RotateKey(id, material))
+        self.submit(encryption_command::RotateKey(id, material), None)
             .await
     }
 
     pub async fn set_kms_key_enabled(&self, id: KmsKeyId, enabled: bool) -> Result<(), Error> {
-        self.submit_encryption(EncryptionCommand::SetKeyEnabled(id, enabled))
+        self.submit(encryption_command::SetKeyEnabled(id, enabled), None)
             .await
     }
 
@@ -171,8 +160,7 @@ impl Store {
 
     /// Returns the status of the KEK rotation.
     pub async fn kek_status(&self) -> Result<KekStatus, Error> {
-        let response = self.query_encryption(EncryptionQuery::KekStatus).await?;
-        expect_response!(response, EncryptionResponse::KekStatus(status) => status, "get KEK status")
+        self.query(encryption_query::KekStatus).await
     }
 
     /// Switches the cluster's KEK to the next key in this gateway's key file. Returns `false` if there is no
@@ -193,8 +181,7 @@ impl Store {
             // A gateway that has just started announces its key in its next round.
             tokio::time::sleep(2 * crate::limits::SESSION_MAINTENANCE_INTERVAL).await;
         }
-        self.submit_encryption(EncryptionCommand::SwitchKek(switch))
-            .await?;
+        self.submit(encryption_command::SwitchKek(switch), None).await?;
         kek_rotation::catch_up(&context.kek, &session).await?;
         Ok(true)
     }
@@ -206,11 +193,7 @@ impl Store {
         let Some(cursor) = before.cursor.clone() else {
             return Ok(());
         };
-        let response = self
-            .query_encryption(EncryptionQuery::ToRewrap(before.kek, cursor))
-            .await?;
-        let page =
-            expect_response!(response, EncryptionResponse::ToRewrap(page) => page, "list keys to rewrap")?;
+        let page = self.query(encryption_query::ToRewrap(before.kek, cursor)).await?;
         let mut result = RewrappedPage {
             before,
             rows: Vec::new(),
@@ -232,23 +215,11 @@ impl Store {
             result.rows.push((row, pairs));
         }
         match self
-            .submit_encryption(EncryptionCommand::Rewrap(Box::new(result)))
+            .submit(encryption_command::Rewrap(Box::new(result)), None)
             .await
         {
             Err(Error::Rejected(Rejection::Encryption(EncryptionProblem::Overtaken))) => Ok(()),
             result => result,
         }
-    }
-
-    async fn query_encryption(&self, query: EncryptionQuery) -> Result<EncryptionResponse, Error> {
-        let response = self.query(Query::Encryption(query)).await?;
-        expect_response!(response, QueryResponse::Encryption(response) => *response, "encryption query")
-    }
-
-    async fn submit_encryption(&self, command: EncryptionCommand) -> Result<(), Error> {
-        let reply = self
-            .submit(SessionCommand::Encryption(Box::new(command)), None)
-            .await?;
-        expect_response!(reply, Reply::Done => (), "encryption command")
     }
 }

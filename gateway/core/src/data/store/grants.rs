@@ -6,14 +6,11 @@ use crate::error::Error;
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::{BucketId, UserId, VersionName};
-use ullage_model::namespace::grants::{
-    BucketGrantsRow, GrantsCommand, GrantsQuery, GrantsResponse, NewBucket, OWNERS_PER_QUERY, SetObjectGrants,
-};
+use ullage_model::namespace::grants::{BucketGrantsRow, NewBucket, OWNERS_PER_QUERY, SetObjectGrants};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::{BucketAccess, BucketDocumentKind, BucketRow, PublicAccessBlock};
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{Request, grants_command, grants_query};
 
 static NO_GRANTS: BucketGrantsRow = BucketGrantsRow {
     list: None,
@@ -47,9 +44,8 @@ impl Store {
     pub async fn create_bucket_with(&self, new: NewBucket) -> Result<BucketId, Error> {
         self.engine.settings.invalidate_bucket(&new.name);
         let actor = new.actor;
-        let command = SessionCommand::Grants(Box::new(GrantsCommand::CreateBucket(new)));
-        let reply = self.submit_as(command, actor).await?;
-        expect_response!(reply, Reply::Bucket(bucket) => bucket, "create bucket")
+        let command = grants_command::CreateBucket(new);
+        self.submit_as(command, actor).await
     }
 
     /// Changes a bucket's access settings. Requires format level 6 only if `grants` change.
@@ -67,7 +63,7 @@ impl Store {
         self.change_grants(
             actor,
             of,
-            GrantsCommand::SetBucket {
+            grants_command::SetBucket {
                 actor,
                 bucket,
                 access,
@@ -94,7 +90,7 @@ impl Store {
         self.change_grants(
             actor,
             of,
-            GrantsCommand::SetPolicy {
+            grants_command::SetPolicy {
                 actor,
                 bucket,
                 text,
@@ -104,18 +100,22 @@ impl Store {
         .await
     }
 
-    async fn change_grants(&self, actor: Actor, of: &Bucket, command: GrantsCommand) -> Result<(), Error> {
-        let result = self.submit(SessionCommand::Grants(Box::new(command)), None).await;
+    async fn change_grants(
+        &self,
+        actor: Actor,
+        of: &Bucket,
+        command: impl Request<SessionCommand, Response = ()>,
+    ) -> Result<(), Error> {
+        let result = self.submit(command, None).await;
         self.engine.settings.invalidate(actor.user, of.bucket);
-        expect_response!(result?, Reply::Done => (), "set bucket access")
+        result
     }
 
     /// Replaces a version's access control list, and returns the version's name.
     pub async fn set_object_grants(&self, change: SetObjectGrants) -> Result<Option<VersionName>, Error> {
         let settings = Some((change.actor, change.bucket));
-        let command = SessionCommand::Grants(Box::new(GrantsCommand::SetObject(change)));
-        let reply = self.submit(command, settings).await?;
-        expect_response!(reply, Reply::Changed { name, .. } => name, "set object ACL")
+        let command = grants_command::SetObject(change);
+        self.submit(command, settings).await
     }
 
     /// Sets or deletes the public access block of an account.
@@ -125,22 +125,19 @@ impl Store {
         account: AccountId,
         block: Option<PublicAccessBlock>,
     ) -> Result<(), Error> {
-        let command = GrantsCommand::SetAccountBlock {
+        let command = grants_command::SetAccountBlock {
             actor,
             account,
             block,
         };
-        let result = self
-            .submit_as(SessionCommand::Grants(Box::new(command)), actor)
-            .await;
+        let result = self.submit_as(command, actor).await;
         self.engine.settings.invalidate_buckets_of(account);
-        expect_response!(result?, Reply::Done => (), "set account public access block")
+        result
     }
 
     /// Returns the public access block of an account.
     pub async fn account_block(&self, account: AccountId) -> Result<Option<PublicAccessBlock>, Error> {
-        let response = self.query_grants(GrantsQuery::AccountBlock(account)).await?;
-        expect_response!(response, GrantsResponse::AccountBlock(block) => block, "get account public access block")
+        self.query(grants_query::AccountBlock(account)).await
     }
 
     /// Like [`Store::buckets`], but returns only the buckets of one account.
@@ -152,14 +149,13 @@ impl Store {
         limit: usize,
     ) -> Result<(Vec<BucketRow>, bool), Error> {
         if account != AccountId::FIRST {
-            let query = GrantsQuery::Buckets {
+            let query = grants_query::Buckets {
                 account,
                 prefix,
                 after,
                 limit,
             };
-            let response = self.query_grants(query).await?;
-            return expect_response!(response, GrantsResponse::Buckets(rows, more) => (rows, more), "buckets");
+            return self.query(query).await;
         }
         // The first account's buckets have no index of their own, so scan all buckets in pages of growing
         // size and skip those of other accounts.
@@ -185,23 +181,14 @@ impl Store {
     ) -> Result<Vec<Option<AccountId>>, Error> {
         let mut owners = Vec::new();
         for batch in versions.chunks(OWNERS_PER_QUERY) {
-            let query = GrantsQuery::Owners(bucket, batch.to_vec());
-            let GrantsResponse::Owners(found) = self.query_grants(query).await? else {
-                return Err(Error::UnexpectedResponse("owners"));
-            };
-            owners.extend(found);
+            let query = grants_query::Owners(bucket, batch.to_vec());
+            owners.extend(self.query(query).await?);
         }
         Ok(owners)
     }
 
     /// Returns whether a user with this ID exists.
     pub async fn has_user_id(&self, user: UserId) -> Result<bool, Error> {
-        let response = self.query_grants(GrantsQuery::HasUser(user)).await?;
-        expect_response!(response, GrantsResponse::HasUser(exists) => exists, "check user ID")
-    }
-
-    async fn query_grants(&self, query: GrantsQuery) -> Result<GrantsResponse, Error> {
-        let response = self.query(Query::Grants(query)).await?;
-        expect_response!(response, QueryResponse::Grants(response) => *response, "grants query")
+        self.query(grants_query::HasUser(user)).await
     }
 }

@@ -7,16 +7,12 @@ use crate::error::Error;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ullage_model::codec::{decode, encode};
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::FEATURES_LEVEL;
-use ullage_model::namespace::identity::{
-    AccountName, AccountRow, Entity, IdentityCommand, IdentityQuery, IdentityResponse, Kind, NewKey,
-};
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::namespace::identity::{AccountName, AccountRow, Entity, IdentityCommand, Kind, NewKey};
 use ullage_model::reply::IdentityReply;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{identity_query, session_command};
 
 impl Store {
     /// Returns whether the cluster's format level supports accounts and IAM.
@@ -48,8 +44,7 @@ impl Store {
         if !self.has_identities().await? {
             return Ok(vec![AccountRow::first()]);
         }
-        let response = self.query_identities(IdentityQuery::Accounts(None)).await?;
-        expect_response!(response, IdentityResponse::Accounts(all) => all, "accounts")
+        self.query(identity_query::Accounts(None)).await
     }
 
     /// Returns whether an account has a user or role called `name`. Works at every format level.
@@ -71,25 +66,13 @@ impl Store {
         kind: Kind,
         name: &str,
     ) -> Result<Option<Box<Entity>>, Error> {
-        let response = self
-            .query_identities(IdentityQuery::Named(account, kind, name.to_owned()))
-            .await?;
-        expect_response!(response, IdentityResponse::Entity(found) => found, "get entity by name")
+        self.query(identity_query::Named(account, kind, name.to_owned()))
+            .await
     }
 
     /// Looks up an entity by ID, bypassing the cache. See [`Store::query_identities`] for errors.
     pub async fn entity_by_id(&self, id: UserId) -> Result<Option<Box<Entity>>, Error> {
-        let response = self.query_identities(IdentityQuery::ById(id)).await?;
-        expect_response!(response, IdentityResponse::Entity(found) => found, "get entity by ID")
-    }
-
-    /// Runs an identity query, bypassing the cache.
-    ///
-    /// # Errors
-    /// `Rejected(Invalid)` below the required format level.
-    pub async fn query_identities(&self, query: IdentityQuery) -> Result<IdentityResponse, Error> {
-        let response = Box::pin(self.query(Query::Identity(query))).await?;
-        expect_response!(response, QueryResponse::Identity(response) => *response, "identity query")
+        self.query(identity_query::ById(id)).await
     }
 
     /// Applies an identity change. It takes effect immediately on this gateway and for writes on all
@@ -104,16 +87,21 @@ impl Store {
             | IdentityCommand::CreateUser { .. }
             | IdentityCommand::Create(..) => None,
         };
-        let result = Box::pin(self.submit(SessionCommand::Identity(Box::new(command)), None)).await;
+        let result = self
+            .submit(session_command::Identity(Box::new(command)), None)
+            .await;
         if let Some(account) = changed {
             self.engine.settings.invalidate_account(account);
         }
-        expect_response!(result?, Reply::Identity(reply) => *reply, "identity command")
+        result
     }
 
     /// Like [`Store::change_identities`], for a command that creates an identity. Returns the new ID.
     pub async fn create_identity(&self, command: IdentityCommand) -> Result<UserId, Error> {
-        expect_response!(self.change_identities(command).await?, IdentityReply::Created(id) => id, "create identity")
+        match self.change_identities(command).await? {
+            IdentityReply::Created(id) => Ok(id),
+            _ => Err(Error::UnexpectedResponse("create identity")),
+        }
     }
 
     /// Prepares an access key for a command by sealing its secret under the KEK.

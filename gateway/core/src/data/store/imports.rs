@@ -2,25 +2,25 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::ImportId;
 use ullage_model::namespace::import::{
-    Import, ImportCommand, ImportQuery, ImportResponse, ImportRow, ImportedBucket, ReportEntry, ReportList,
-    is_restored,
+    Import, ImportCommand, ImportRow, ImportedBucket, ReportEntry, ReportList, is_restored,
 };
 use ullage_model::namespace::rows::WrappedKey;
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{import_query, session_command};
 use zeroize::Zeroizing;
 
 impl Store {
-    pub async fn change_import(&self, command: ImportCommand) -> Result<Reply, Error> {
+    /// Returns whether the command must be repeated to finish its work.
+    pub async fn change_import(&self, command: ImportCommand) -> Result<bool, Error> {
         let is_operators = matches!(command, ImportCommand::Start(_) | ImportCommand::Control(..));
-        let reply = Box::pin(self.submit(SessionCommand::Import(Box::new(command)), None)).await?;
+        let more = self
+            .submit(session_command::Import(Box::new(command)), None)
+            .await?;
         if is_operators {
             self.import_changes.notify_one();
         }
-        Ok(reply)
+        Ok(more)
     }
 
     /// Waits until the operator starts or changes an import through this gateway.
@@ -30,8 +30,7 @@ impl Store {
 
     /// Fails if the cluster's format level has no imports.
     pub async fn imports(&self) -> Result<Vec<Import>, Error> {
-        let response = self.query(Query::Import(ImportQuery::All)).await?;
-        expect_response!(response, QueryResponse::Import(ImportResponse::All(all)) => all, "list imports")
+        self.query(import_query::All).await
     }
 
     pub fn is_restored_import(&self, import: ImportId) -> bool {
@@ -39,8 +38,7 @@ impl Store {
     }
 
     pub async fn imported_buckets(&self, import: ImportId) -> Result<Vec<ImportedBucket>, Error> {
-        let response = self.query(Query::Import(ImportQuery::Buckets(import))).await?;
-        expect_response!(response, QueryResponse::Import(ImportResponse::Buckets(all)) => all, "list imported buckets")
+        self.query(import_query::Buckets(import)).await
     }
 
     /// Returns a page of a list that starts at entry number `from`, and the length of the list.
@@ -50,13 +48,7 @@ impl Store {
         list: ReportList,
         from: u64,
     ) -> Result<(Vec<ReportEntry>, u64), Error> {
-        match self
-            .query(Query::Import(ImportQuery::Report { import, list, from }))
-            .await?
-        {
-            QueryResponse::Import(ImportResponse::Report(entries, length)) => Ok((entries, length)),
-            _ => Err(Error::UnexpectedResponse("list an import's problems")),
-        }
+        self.query(import_query::Report { import, list, from }).await
     }
 
     /// Seals the secret key of a source, bound to the import's name and URL.

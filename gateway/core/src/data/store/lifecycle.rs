@@ -2,14 +2,10 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
-use ullage_model::namespace::FEATURES_LEVEL;
-use ullage_model::namespace::lifecycle::{
-    BucketLifecycle, LifecycleCommand, LifecycleQuery, LifecycleResponse, LifecycleStatus,
-};
+use ullage_model::levels::FEATURES_LEVEL;
+use ullage_model::namespace::lifecycle::{BucketLifecycle, LifecycleStatus};
 use ullage_model::namespace::request::{Actor, BucketRef};
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{lifecycle_command, lifecycle_query};
 
 impl Store {
     /// Replaces or deletes the lifecycle rules of a bucket.
@@ -19,20 +15,15 @@ impl Store {
         bucket: BucketRef,
         rules: Option<BucketLifecycle>,
     ) -> Result<(), Error> {
-        let command = LifecycleCommand::Configure {
+        let command = lifecycle_command::Configure {
             actor,
             bucket,
             rules,
             now: self.wall(),
         };
-        let result = self
-            .submit(
-                SessionCommand::Lifecycle(Box::new(command)),
-                Some((actor, bucket)),
-            )
-            .await;
+        let result = self.submit(command, Some((actor, bucket))).await;
         self.engine.settings.invalidate(actor.user, bucket.bucket);
-        expect_response!(result?, Reply::Done => (), "configure lifecycle rules")
+        result
     }
 
     /// Returns the progress of lifecycle processing, or `None` if no bucket has ever had rules.
@@ -40,9 +31,6 @@ impl Store {
         if self.view().format_level < FEATURES_LEVEL {
             return Ok(None);
         }
-        let response = self.query(Query::Lifecycle(LifecycleQuery::Status)).await?;
-        let LifecycleResponse::Status(status) =
-            expect_response!(response, QueryResponse::Lifecycle(it) => *it, "get lifecycle status")?;
-        Ok(status)
+        self.query(lifecycle_query::Status).await
     }
 }

@@ -2,11 +2,10 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
-use ullage_model::namespace::lock::{BucketLock, ChangeLock, LockCommand};
+use ullage_model::namespace::lock::{BucketLock, ChangeLock};
 use ullage_model::namespace::request::{Actor, BucketRef};
-use ullage_model::reply::Reply;
+use ullage_model::typed::lock_command;
 
 impl Store {
     /// Enables object lock in a bucket, or changes its default retention.
@@ -16,18 +15,15 @@ impl Store {
         bucket: BucketRef,
         lock: BucketLock,
     ) -> Result<(), Error> {
-        let command = SessionCommand::Lock(LockCommand::Configure { actor, bucket, lock });
+        let command = lock_command::Configure { actor, bucket, lock };
         let result = self.submit(command, Some((actor, bucket))).await;
         self.engine.settings.invalidate(actor.user, bucket.bucket);
-        expect_response!(result?, Reply::Done => (), "configure object lock")
+        result
     }
 
     /// Changes the lock of a version, and returns the version's name.
     pub async fn change_lock(&self, change: ChangeLock) -> Result<Option<VersionName>, Error> {
         let settings = (change.actor, change.bucket);
-        let reply = self
-            .submit(SessionCommand::Lock(LockCommand::Change(change)), Some(settings))
-            .await?;
-        expect_response!(reply, Reply::Changed { name, .. } => name, "change object lock")
+        self.submit(lock_command::Change(change), Some(settings)).await
     }
 }

@@ -4,10 +4,10 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::command::Command;
 use ullage_model::fat::conversion::ConversionPage;
-use ullage_model::fat::move_controls::{ControlChange, MOVE_CONTROLS_LEVEL, MoveControlsRow, MoveKind};
-use ullage_model::fat::rows::ERASURE_LEVEL;
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::fat::move_controls::{ControlChange, MoveControlsRow, MoveKind};
+use ullage_model::levels::{ERASURE_LEVEL, MOVE_CONTROLS_LEVEL};
 use ullage_model::rejection::check_level;
+use ullage_model::typed::query;
 
 impl Store {
     /// Returns the current controls. Below the required format level, nothing is paused or limited.
@@ -15,8 +15,7 @@ impl Store {
         if self.view().format_level < MOVE_CONTROLS_LEVEL {
             return Ok(MoveControlsRow::default());
         }
-        let response = Box::pin(self.query(Query::MoveControls)).await?;
-        expect_response!(response, QueryResponse::MoveControls(controls) => controls, "get move controls")
+        self.query(query::MoveControls).await
     }
 
     /// Returns the state of conversion, or `None` below the format level of erasure coding.
@@ -24,12 +23,12 @@ impl Store {
         if self.view().format_level < ERASURE_LEVEL {
             return Ok(None);
         }
-        let response = Box::pin(self.query(Query::Conversions {
+        self.query(query::Conversions {
             after: None,
             limit: 0,
-        }))
-        .await?;
-        expect_response!(response, QueryResponse::Conversions(page) => Some(*page), "get conversion progress")
+        })
+        .await
+        .map(Some)
     }
 
     /// Changes one control.

@@ -5,19 +5,17 @@ use crate::data::put::PutError;
 use crate::error::Error;
 use crate::limits::PARTS_CHANGED_RETRIES;
 use ullage_model::checksum::{Checksum, ChecksumAlgorithm, ChecksumKind, Etag};
-use ullage_model::command::SessionCommand;
-use ullage_model::fat::reservation::RESERVATION_LEVEL;
 use ullage_model::ids::UploadRef;
-use ullage_model::ids::{BucketId, ManifestId, ReservationId, VersionName};
+use ullage_model::ids::{BucketId, ReservationId};
+use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::limits::EXTENTS_PER_PAGE;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsReply, UploadsRequest};
 use ullage_model::namespace::request::{
     Actor, BucketRef, CompleteSlice, CompleteUpload, Conditions, ListedPart,
 };
 use ullage_model::namespace::rows::{BucketRow, Metadata, UploadRow};
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{ManifestOutcome, PartSummary, StoredVersion, query, session_command};
 
 /// A request to create a multipart upload.
 #[derive(Clone, Debug)]
@@ -52,47 +50,40 @@ pub struct CompleteRequest {
     pub expected_bytes: Option<u64>,
 }
 
-/// The ETag, checksum and plaintext size of a stored part.
-pub type PartSummary = (Etag, Option<Checksum>, u64);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CompletedUpload {
-    /// The new version's name in responses. `None` if the bucket has never had versioning enabled.
-    pub version: Option<VersionName>,
-    pub etag: Etag,
-    pub checksum: Option<Checksum>,
-}
-
 impl Store {
     pub async fn create_upload(&self, new: NewUpload) -> Result<UploadRef, Error> {
-        let settings = (new.actor, new.bucket);
+        let settings = Some((new.actor, new.bucket));
         let random = self.engine.context.random.number();
         let now = self.engine.context.clock.wall();
-        let command = match new.reservation {
-            Some(reservation) => SessionCommand::CreateReservedUpload {
-                reservation,
-                actor: new.actor,
-                bucket: new.bucket,
-                key: new.key,
-                random,
-                class: new.class,
-                metadata: new.metadata,
-                checksum: new.checksum,
-                now,
-            },
-            None => SessionCommand::CreateUpload {
-                actor: new.actor,
-                bucket: new.bucket,
-                key: new.key,
-                random,
-                class: new.class,
-                metadata: new.metadata,
-                checksum: new.checksum,
-                now,
-            },
-        };
-        let reply = self.submit(command, Some(settings)).await?;
-        expect_response!(reply, Reply::Upload(upload) => upload, "create upload")
+        match new.reservation {
+            Some(reservation) => {
+                let command = session_command::CreateReservedUpload {
+                    reservation,
+                    actor: new.actor,
+                    bucket: new.bucket,
+                    key: new.key,
+                    random,
+                    class: new.class,
+                    metadata: new.metadata,
+                    checksum: new.checksum,
+                    now,
+                };
+                self.submit(command, settings).await
+            }
+            None => {
+                let command = session_command::CreateUpload {
+                    actor: new.actor,
+                    bucket: new.bucket,
+                    key: new.key,
+                    random,
+                    class: new.class,
+                    metadata: new.metadata,
+                    checksum: new.checksum,
+                    now,
+                };
+                self.submit(command, settings).await
+            }
+        }
     }
 
     /// Returns an upload, with the fields that a cluster at format level `level` provides.
@@ -104,18 +95,16 @@ impl Store {
         level: u32,
     ) -> Result<Option<UploadRow>, Error> {
         if level < RESERVATION_LEVEL {
-            let response = self.query(Query::Upload { bucket, key, upload }).await?;
-            return expect_response!(response, QueryResponse::Upload(row) => row.map(UploadRow::from), "get upload");
+            let row = self.query(query::Upload { bucket, key, upload }).await?;
+            return Ok(row.map(UploadRow::from));
         }
-        let response = self.query(Query::WholeUpload { bucket, key, upload }).await?;
-        expect_response!(response, QueryResponse::WholeUpload(row) => row, "get upload")
+        self.query(query::WholeUpload { bucket, key, upload }).await
     }
 
     /// Returns a page of a bucket's incomplete uploads. If the page is empty, this can fail like
     /// [`Store::head`].
     pub async fn uploads(&self, bucket: &BucketRow, request: UploadsRequest) -> Result<UploadsReply, Error> {
-        let response = self.query(Query::Uploads(request)).await?;
-        let page = expect_response!(response, QueryResponse::Uploads(page) => page, "uploads")?;
+        let page = self.query(query::Uploads(request)).await?;
         if page.uploads.is_empty() && page.common_prefixes.is_empty() {
             self.engine.settings.confirm_bucket(bucket).await?;
         }
@@ -129,8 +118,7 @@ impl Store {
         after: u32,
         limit: usize,
     ) -> Result<(Vec<UploadedPart>, bool), Error> {
-        let response = self.query(Query::Parts { upload, after, limit }).await?;
-        expect_response!(response, QueryResponse::Parts(parts, more) => (parts, more), "parts")
+        self.query(query::Parts { upload, after, limit }).await
     }
 
     /// Aborts an upload.
@@ -144,14 +132,13 @@ impl Store {
         key: String,
         upload: UploadRef,
     ) -> Result<(), Error> {
-        let command = SessionCommand::AbortUpload {
+        let command = session_command::AbortUpload {
             actor,
             bucket,
             key,
             upload,
         };
-        let reply = self.submit(command, Some((actor, bucket))).await?;
-        expect_response!(reply, Reply::Done => (), "abort upload")
+        self.submit(command, Some((actor, bucket))).await
     }
 
     /// Completes an upload. `combine` computes the object's ETag and checksum from the stored parts, in
@@ -163,16 +150,16 @@ impl Store {
         &self,
         request: &CompleteRequest,
         mut combine: impl FnMut(&[PartSummary]) -> Result<(Etag, Option<Checksum>), R> + Send,
-    ) -> Result<CompletedUpload, PutError<R>> {
+    ) -> Result<StoredVersion, PutError<R>> {
         for _ in 0..PARTS_CHANGED_RETRIES {
             let (manifest, summaries) = match self.build_manifest(request).await {
                 Ok(ManifestOutcome::Built(manifest, summaries)) => (manifest, summaries),
-                Ok(ManifestOutcome::CompletedUpload(completed)) => return Ok(completed),
+                Ok(ManifestOutcome::Completed(completed)) => return Ok(completed),
                 Err(Error::Rejected(Rejection::PartsChanged)) => continue,
                 Err(error) => return Err(error.into()),
             };
             let (etag, checksum) = combine(&summaries).map_err(PutError::Rejected)?;
-            let command = SessionCommand::CompleteUpload(CompleteUpload {
+            let command = session_command::CompleteUpload(CompleteUpload {
                 actor: request.actor,
                 bucket: request.bucket,
                 key: request.key.clone(),
@@ -187,8 +174,7 @@ impl Store {
             });
             match self.submit(command, Some((request.actor, request.bucket))).await {
                 Err(Error::Rejected(Rejection::PartsChanged)) => {}
-                Err(error) => return Err(error.into()),
-                Ok(reply) => return Ok(completed(reply)?),
+                result => return result.map_err(PutError::from),
             }
         }
         Err(Error::Rejected(Rejection::PartsChanged).into())
@@ -199,7 +185,7 @@ impl Store {
         let mut summaries = Vec::with_capacity(request.parts.len());
         while summaries.len() < request.parts.len() {
             let end = (summaries.len() + EXTENTS_PER_PAGE).min(request.parts.len());
-            let command = SessionCommand::CompleteSlice(CompleteSlice {
+            let command = session_command::CompleteSlice(CompleteSlice {
                 actor: request.actor,
                 bucket: request.bucket,
                 key: request.key.clone(),
@@ -212,19 +198,16 @@ impl Store {
                 .submit(command, Some((request.actor, request.bucket)))
                 .await?
             {
-                Reply::Manifest {
-                    manifest: built,
-                    parts,
-                } if (1..=end - summaries.len()).contains(&parts.len()) => {
+                ManifestOutcome::Built(built, parts)
+                    if (1..=end - summaries.len()).contains(&parts.len()) =>
+                {
                     // The reply covers fewer parts than requested if they have many extents. The next slice
                     // continues after them.
                     manifest = Some(built);
                     summaries.extend(parts);
                 }
-                reply @ Reply::AlreadyCompleted { .. } => {
-                    return Ok(ManifestOutcome::CompletedUpload(completed(reply)?));
-                }
-                _ => return Err(Error::UnexpectedResponse("complete slice")),
+                completed @ ManifestOutcome::Completed(_) => return Ok(completed),
+                ManifestOutcome::Built(..) => return Err(Error::UnexpectedResponse("complete slice")),
             }
         }
         match manifest {
@@ -233,26 +216,5 @@ impl Store {
                 Err(Rejection::Invalid("completing an upload requires at least one part".to_owned()).into())
             }
         }
-    }
-}
-
-enum ManifestOutcome {
-    Built(ManifestId, Vec<PartSummary>),
-    CompletedUpload(CompletedUpload),
-}
-
-fn completed(reply: Reply) -> Result<CompletedUpload, Error> {
-    match reply {
-        Reply::Stored {
-            name, etag, checksum, ..
-        }
-        | Reply::AlreadyCompleted {
-            name, etag, checksum, ..
-        } => Ok(CompletedUpload {
-            version: name,
-            etag,
-            checksum,
-        }),
-        _ => Err(Error::UnexpectedResponse("complete upload")),
     }
 }

@@ -6,24 +6,23 @@ use crate::error::Error;
 use bytes::Bytes;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::Versioned as _;
-use ullage_model::command::{Command, SessionCommand};
+use ullage_model::command::Command;
 use ullage_model::fat::backup_progress::BackupProgressRow;
-use ullage_model::fat::class::BOUNDS_LEVEL;
+use ullage_model::fat::legacy::{ClassRow1, ClassRow2, ClassRow3, SpaceRow1, WhatIf1};
 use ullage_model::fat::rows::{
-    ChunkLocation, ClassRow, ClassRow1, ClassRow2, ClassRow3, LeaseRow, LeaseVendorRow, MoveRecord,
-    PlacementConstraints, Selection, SpaceRow, SpaceRow1, VendorRow, VendorState,
+    ChunkLocation, ClassRow, LeaseRow, LeaseVendorRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
+    VendorRow, VendorState,
 };
-use ullage_model::fat::trust::TRUST_LEVEL;
-use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIf1, WhatIfResult};
+use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
+use ullage_model::levels::{BOUNDS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
-use ullage_model::namespace::objects::{UNREADABLE_LEVEL, UnreadableObject};
+use ullage_model::namespace::objects::UnreadableObject;
 use ullage_model::namespace::rows::{BucketRow, Quota, UserPolicy, UserRow, VersionRow};
-use ullage_model::query::TrustQuery;
-use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{Rejection, check_level};
 use ullage_model::reply::Reply;
+use ullage_model::typed::{query, session_command, trust_query};
 use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteRequest, JoinToken};
 use ullage_protocol::members::{MembersReply, MembersRequest};
@@ -47,14 +46,13 @@ impl Store {
         secret: &str,
     ) -> Result<UserId, Error> {
         let context = &self.engine.context;
-        let command = SessionCommand::CreateUser {
+        let command = session_command::CreateUser {
             name: name.to_owned(),
             policy,
             access_key: access_key.to_owned(),
             sealed_secret: context.kek.seal_secret(access_key, secret, &*context.random),
         };
-        let reply = self.submit(command, None).await?;
-        expect_response!(reply, Reply::User(user) => user, "create user")
+        self.submit(command, None).await
     }
 
     /// Changes a user's policy. It takes effect immediately on this gateway and for writes on all gateways.
@@ -63,10 +61,10 @@ impl Store {
     /// # Errors
     /// `Rejected(NoSuchUser)` if the user does not exist.
     pub async fn set_user_policy(&self, user: UserId, policy: UserPolicy) -> Result<(), Error> {
-        let command = SessionCommand::SetUserPolicy { user, policy };
+        let command = session_command::SetUserPolicy { user, policy };
         let set = self.submit(command, None).await;
         self.engine.settings.invalidate_user(user);
-        expect_response!(set?, Reply::Done => (), "set user policy")
+        set
     }
 
     /// Deletes an access key.
@@ -74,25 +72,24 @@ impl Store {
     /// # Errors
     /// `Rejected(NoSuchAccessKey)` if the key does not exist.
     pub async fn delete_access_key(&self, access_key: &str) -> Result<(), Error> {
-        let command = SessionCommand::DeleteAccessKey {
+        let command = session_command::DeleteAccessKey {
             access_key: access_key.to_owned(),
         };
         let deleted = self.submit(command, None).await;
         self.engine.settings.invalidate_access_key(access_key);
-        expect_response!(deleted?, Reply::Done => (), "delete access key")
+        deleted
     }
 
     /// Returns all users.
     pub async fn users(&self) -> Result<Vec<UserRow>, Error> {
-        expect_response!(self.query(Query::Users).await?, QueryResponse::Users(users) => users, "users")
+        self.query(query::Users).await
     }
 
     /// Returns those of `names` that do not belong to a user. Accepts any number of names.
     pub async fn unknown_user_names(&self, names: Vec<String>) -> Result<Vec<String>, Error> {
         let mut unknown = Vec::new();
         for names in names.chunks(LIST_PAGE_KEYS_MAX) {
-            let response = self.query(Query::UsersNamed(names.to_vec())).await?;
-            let known = expect_response!(response, QueryResponse::UsersNamed(known) => known, "users")?;
+            let known = self.query(query::UsersNamed(names.to_vec())).await?;
             let named = names.iter().zip(known);
             unknown.extend(named.filter(|(_, known)| !known).map(|(name, _)| name.clone()));
         }
@@ -101,12 +98,12 @@ impl Store {
 
     /// Returns all access keys with their users.
     pub async fn access_keys(&self) -> Result<Vec<(String, UserId)>, Error> {
-        expect_response!(self.query(Query::AccessKeys).await?, QueryResponse::AccessKeys(keys) => keys, "list access keys")
+        self.query(query::AccessKeys).await
     }
 
     /// Returns the cluster's open and closing leases, with their per-vendor rows.
     pub async fn leases(&self) -> Result<Vec<(LeaseRow, Vec<(VendorId, LeaseVendorRow)>)>, Error> {
-        expect_response!(self.query(Query::Leases).await?, QueryResponse::Leases(leases) => leases, "leases")
+        self.query(query::Leases).await
     }
 
     /// Returns all vendors with their space by device class. A vendor that is not healthy is reported as
@@ -124,10 +121,10 @@ impl Store {
 
     async fn vendors_in_fat(&self) -> Result<Vec<(VendorRow, Vec<(String, SpaceRow)>)>, Error> {
         if self.view().format_level >= SpaceRow::LEVEL {
-            return expect_response!(self.query(Query::Space).await?, QueryResponse::Space(vendors) => vendors, "vendor space");
+            return self.query(query::Space).await;
         }
         // The query may be served by a metadata node that runs an earlier release.
-        let vendors = expect_response!(self.query(Query::Vendors).await?, QueryResponse::Vendors(vendors) => vendors, "vendors")?;
+        let vendors = self.query(query::Vendors).await?;
         let convert = |(name, space): (String, SpaceRow1)| (name, SpaceRow::from(space));
         let convert = |(row, rooms): (VendorRow, Vec<_>)| (row, rooms.into_iter().map(convert).collect());
         Ok(vendors.into_iter().map(convert).collect())
@@ -176,8 +173,7 @@ impl Store {
         after: Option<UserObjectsCursor>,
         limit: usize,
     ) -> Result<UserObjects, Error> {
-        let response = self.query(Query::UserObjects { user, after, limit }).await?;
-        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows, next), "list user's objects")
+        self.query(query::UserObjects { user, after, limit }).await
     }
 
     /// Returns a page of object versions that have a chunk with no currently readable copy. Below
@@ -188,8 +184,7 @@ impl Store {
         limit: usize,
     ) -> Result<(Vec<UnreadableObject>, Option<UserObjectsCursor>), Error> {
         if self.view().format_level >= UNREADABLE_LEVEL {
-            let response = self.query(Query::UnreadableObjects { after, limit }).await?;
-            return expect_response!(response, QueryResponse::UnreadableObjects(rows, next) => (rows, next), "list unreadable objects");
+            return self.query(query::UnreadableObjects { after, limit }).await;
         }
         let lost = |(bucket, key, version)| UnreadableObject {
             bucket,
@@ -197,8 +192,8 @@ impl Store {
             version,
             is_lost: true,
         };
-        let response = self.query(Query::LostObjects { after, limit }).await?;
-        expect_response!(response, QueryResponse::UserObjects(rows, next) => (rows.into_iter().map(lost).collect(), next), "list lost objects")
+        let (rows, next) = self.query(query::LostObjects { after, limit }).await?;
+        Ok((rows.into_iter().map(lost).collect(), next))
     }
 
     /// Returns the copies after `after` that the FAT assigns to a vendor, ordered by ID, and whether there
@@ -209,8 +204,8 @@ impl Store {
         after: Option<CopyId>,
         limit: usize,
     ) -> Result<(Vec<(CopyId, ChunkLocation)>, bool), Error> {
-        let query = Query::Copies { vendor, after, limit };
-        expect_response!(self.query(query).await?, QueryResponse::Copies(copies, more) => (copies, more), "copies")
+        let query = query::Copies { vendor, after, limit };
+        self.query(query).await
     }
 
     /// Scans one page of a vendor's copies after `after`. Returns how many of them are the only currently
@@ -220,8 +215,8 @@ impl Store {
         vendor: VendorId,
         after: Option<CopyId>,
     ) -> Result<(u64, Option<CopyId>), Error> {
-        let query = Query::SoleCopies { vendor, after };
-        expect_response!(self.query(query).await?, QueryResponse::SoleCopies(sole, next) => (sole, next), "count sole copies")
+        let query = query::SoleCopies { vendor, after };
+        self.query(query).await
     }
 
     /// Creates or changes a class, and refreshes this gateway's view.
@@ -293,18 +288,16 @@ impl Store {
     /// Returns the most recent moves of each chunk, in request order. Accepts at most
     /// `limits::LOCATE_PAGE_CHUNKS` chunks.
     pub async fn moves(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<MoveRecord>>, Error> {
-        expect_response!(self.query(Query::Moves(places)).await?, QueryResponse::Moves(moves) => moves, "moves")
+        self.query(query::Moves(places)).await
     }
 
     /// Returns how the vendors of each chunk were selected, in request order. Accepts at most
     /// `limits::LOCATE_PAGE_CHUNKS` chunks.
     pub async fn selections(&self, places: Vec<ChunkLocation>) -> Result<Vec<Vec<Selection>>, Error> {
-        let query = match self.view().format_level >= TRUST_LEVEL {
-            true => Query::Trust(TrustQuery::Selections(places)),
-            false => Query::Selections(places),
-        };
-        let response = self.query(query).await?;
-        expect_response!(response, QueryResponse::Selections(selections) => selections, "selections")
+        match self.view().format_level >= TRUST_LEVEL {
+            true => self.query(trust_query::Selections(places)).await,
+            false => self.query(query::Selections(places)).await,
+        }
     }
 
     /// Simulates a placement without storing anything.
@@ -316,21 +309,16 @@ impl Store {
         if level >= TRUST_LEVEL || class.bounds.max_copies_per_owner.is_some() || class.data_shards.is_some()
         {
             check_level(level, TRUST_LEVEL)?;
-            let response = self
-                .query(Query::Trust(TrustQuery::WhatIf(Box::new(request))))
-                .await?;
-            let result = expect_response!(response, QueryResponse::Prediction(result) => result, "what-if simulation")?;
+            let result = self.query(trust_query::WhatIf(Box::new(request))).await?;
             let prediction = *result?;
             return Ok((prediction.result, Some(prediction.layout)));
         }
-        let query = Query::WhatIf(Box::new(WhatIf1 {
+        let query = query::WhatIf(Box::new(WhatIf1 {
             class: ClassRow3::from(&request.class),
             bytes: request.bytes,
             without: request.without,
         }));
-        let response = self.query(query).await?;
-        let result =
-            expect_response!(response, QueryResponse::WhatIf(result) => result, "what-if simulation")?;
+        let result = self.query(query).await?;
         Ok((*result?, None))
     }
 
@@ -438,13 +426,13 @@ impl Store {
     /// # Errors
     /// `Rejected(NoSuchBucket)` if the bucket does not exist.
     pub async fn set_quota(&self, bucket: &BucketRow, quota: Quota) -> Result<(), Error> {
-        let command = SessionCommand::SetBucketQuota {
+        let command = session_command::SetBucketQuota {
             bucket: bucket.bucket,
             quota,
         };
         let set = self.submit(command, None).await;
         self.engine.settings.invalidate_bucket(&bucket.name);
-        expect_response!(set?, Reply::Done => (), "set bucket quota")
+        set
     }
 
     /// Returns the status of the metadata service.

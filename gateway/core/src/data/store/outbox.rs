@@ -3,16 +3,14 @@
 use super::Store;
 use crate::data::get::{self, Lookup, Object, ObjectName};
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::TargetId;
 use ullage_model::ids::{BucketId, SessionId};
 use ullage_model::namespace::lookup::ByteRange;
 use ullage_model::namespace::outbox::{
-    Configuration, ConfigurationKind, Entry, OutboxCommand, OutboxQuery, OutboxResponse, Overview, TargetRow,
+    Configuration, ConfigurationKind, Entry, OutboxCommand, Overview, TargetRow,
 };
 use ullage_model::namespace::rows::{Versioning, WrappedKey};
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{outbox_query, session_command};
 use zeroize::Zeroizing;
 
 impl Store {
@@ -23,12 +21,12 @@ impl Store {
             _ => None,
         };
         let result = self
-            .submit(SessionCommand::Outbox(Box::new(command)), settings)
+            .submit(session_command::Outbox(Box::new(command)), settings)
             .await;
         if let Some((actor, bucket)) = settings {
             self.engine.settings.invalidate(actor.user, bucket.bucket);
         }
-        expect_response!(result?, Reply::Done => (), "outbox command")
+        result
     }
 
     /// Returns all targets and resyncs.
@@ -36,8 +34,7 @@ impl Store {
     /// # Errors
     /// Fails if the cluster's format level has no outbox.
     pub async fn outbox(&self) -> Result<Overview, Error> {
-        let response = self.query_outbox(OutboxQuery::Overview).await?;
-        expect_response!(response, OutboxResponse::Overview(overview) => overview, "targets")
+        self.query(outbox_query::Overview).await
     }
 
     /// Returns up to `limit` entries of a queue with their numbers, starting at number `from`.
@@ -50,10 +47,7 @@ impl Store {
         from: u64,
         limit: usize,
     ) -> Result<Vec<(u64, Entry)>, Error> {
-        let response = self
-            .query_outbox(OutboxQuery::Entries { target, from, limit })
-            .await?;
-        expect_response!(response, OutboxResponse::Entries(entries) => entries, "list outbox entries")
+        self.query(outbox_query::Entries { target, from, limit }).await
     }
 
     /// Returns a bucket's notification or replication configuration, if it has one.
@@ -65,14 +59,7 @@ impl Store {
         bucket: BucketId,
         kind: ConfigurationKind,
     ) -> Result<Option<Configuration>, Error> {
-        let response = self
-            .query_outbox(OutboxQuery::Configuration(bucket, kind))
-            .await?;
-        expect_response!(response, OutboxResponse::Configuration(found) => found, "get outbox configuration")
-    }
-
-    async fn query_outbox(&self, query: OutboxQuery) -> Result<OutboxResponse, Error> {
-        expect_response!(self.query(Query::Outbox(query)).await?, QueryResponse::Outbox(response) => *response, "outbox query")
+        self.query(outbox_query::Configuration(bucket, kind)).await
     }
 
     /// Returns whether `session`, which has claimed a queue, is this gateway's live session.

@@ -4,13 +4,11 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::checksum::{Checksum, Etag};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::ManifestId;
 use ullage_model::ids::UploadRef;
 use ullage_model::namespace::request::{Actor, BucketRef, CopyPart, CopySource};
 use ullage_model::namespace::rows::ObjectPart;
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{query, session_command};
 
 /// A request to use a byte range of an object as a part of an upload, by reference.
 #[derive(Clone, Debug)]
@@ -45,7 +43,7 @@ impl Store {
     pub async fn copy_part(&self, copy: CopyPartRequest) -> Result<WallTime, Error> {
         let (actor, source, target) = (copy.actor, copy.source, copy.target);
         let modified = self.engine.context.clock.wall();
-        let command = SessionCommand::CopyPart(CopyPart {
+        let command = session_command::CopyPart(CopyPart {
             actor,
             source,
             source_key: copy.source_key,
@@ -64,7 +62,7 @@ impl Store {
         if copied == Err(Error::StaleSettings) {
             self.engine.settings.invalidate(actor.user, source.bucket);
         }
-        expect_response!(copied?, Reply::Done => modified, "copy part")
+        copied.map(|()| modified)
     }
 
     /// Returns an object's parts after part number `after`, and its total number of parts. There are none if
@@ -75,11 +73,11 @@ impl Store {
         after: u32,
         limit: usize,
     ) -> Result<(Vec<ObjectPart>, u32), Error> {
-        let query = Query::ObjectParts {
+        let query = query::ObjectParts {
             manifest,
             after,
             limit,
         };
-        expect_response!(self.query(query).await?, QueryResponse::ObjectParts(parts, of) => (parts, of), "list object parts")
+        self.query(query).await
     }
 }

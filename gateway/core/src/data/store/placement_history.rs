@@ -3,11 +3,11 @@
 use super::Store;
 use crate::error::Error;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::history::HISTORY_LEVEL;
 use ullage_model::fat::history::HistoryPage;
 use ullage_model::fat::rows::{CopyState, HistorySubject};
+use ullage_model::levels::HISTORY_LEVEL;
 use ullage_model::limits::{HISTORY_PAGE_EVENTS, HISTORY_SUBJECTS_PER_QUERY};
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::typed::query;
 
 impl Store {
     /// Returns the time since which the history is complete, or `None` if the cluster's format level does not
@@ -79,8 +79,7 @@ impl Store {
         requests: Vec<(HistorySubject, Option<u64>)>,
     ) -> Result<(Vec<HistoryPage>, Option<WallTime>), Error> {
         let count = requests.len();
-        let response = self.query(Query::PlacementHistory(requests)).await?;
-        let (pages, since) = expect_response!(response, QueryResponse::PlacementHistory(pages, since) => (pages, since), "get placement history")?;
+        let (pages, since) = self.query(query::PlacementHistory(requests)).await?;
         match pages.len() == count {
             true => Ok((pages, since)),
             false => Err(Error::UnexpectedResponse("get placement history")),

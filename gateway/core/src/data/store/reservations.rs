@@ -3,11 +3,9 @@
 use super::Store;
 use crate::error::Error;
 use ullage_model::cluster_time::{ClusterTime, WallTime};
-use ullage_model::command::SessionCommand;
 use ullage_model::fat::reservation::{NewReservation, ReservationState};
 use ullage_model::ids::{ReservationId, UserId};
-use ullage_model::query::{Query, QueryResponse};
-use ullage_model::reply::Reply;
+use ullage_model::typed::{query, session_command};
 
 /// A request to reserve space.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,14 +62,13 @@ impl Store {
         reservation: ReservationId,
         ttl_ms: u64,
     ) -> Result<(), Error> {
-        let command = SessionCommand::ExtendReservation {
+        let command = session_command::ExtendReservation {
             user,
             reservation,
             ttl_ms,
             now: self.wall(),
         };
-        let reply = self.submit(command, None).await?;
-        expect_response!(reply, Reply::Deadline(_) => (), "extend reservation")
+        self.submit(command, None).await.map(drop)
     }
 
     /// Ends a reservation and releases its unused space.
@@ -79,9 +76,8 @@ impl Store {
     /// # Errors
     /// Rejected if the reservation does not exist or does not belong to `user`.
     pub async fn return_reservation(&self, user: UserId, reservation: ReservationId) -> Result<(), Error> {
-        let command = SessionCommand::ReturnReservation { user, reservation };
-        let reply = self.submit(command, None).await?;
-        expect_response!(reply, Reply::Done => (), "return reservation")
+        let command = session_command::ReturnReservation { user, reservation };
+        self.submit(command, None).await
     }
 
     /// Returns the state of the reservations of one user or all users, and the current cluster time.
@@ -90,7 +86,6 @@ impl Store {
         owner: Option<UserId>,
         only: Option<ReservationId>,
     ) -> Result<(Vec<ReservationState>, ClusterTime), Error> {
-        let response = self.query(Query::Reservations { owner, only }).await?;
-        expect_response!(response, QueryResponse::Reservations(states, now) => (states, now), "reservations")
+        self.query(query::Reservations { owner, only }).await
     }
 }

@@ -2,10 +2,9 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::VersionName;
 use ullage_model::namespace::request::{Actor, BucketRef, ObservedVersion, SetObjectTags};
-use ullage_model::reply::Reply;
+use ullage_model::typed::session_command;
 
 /// A request to replace an object's tags.
 #[derive(Clone, Debug)]
@@ -29,7 +28,7 @@ impl Store {
     /// `Rejected(NoSuchKey)` if the object does not exist.
     pub async fn set_tags(&self, set: TagsRequest) -> Result<Option<VersionName>, Error> {
         let settings = (set.actor, set.bucket);
-        let command = SessionCommand::SetObjectTags(SetObjectTags {
+        let command = session_command::SetObjectTags(SetObjectTags {
             actor: set.actor,
             bucket: set.bucket,
             key: set.key,
@@ -37,7 +36,6 @@ impl Store {
             seen: set.seen,
             tags: set.tags,
         });
-        let reply = self.submit(command, Some(settings)).await?;
-        expect_response!(reply, Reply::Changed { name, .. } => name, "set tags")
+        self.submit(command, Some(settings)).await
     }
 }

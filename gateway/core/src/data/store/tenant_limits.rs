@@ -2,15 +2,13 @@
 
 use super::Store;
 use crate::error::Error;
-use ullage_model::command::SessionCommand;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::LIMITS_LEVEL;
+use ullage_model::levels::LIMITS_LEVEL;
 use ullage_model::namespace::rows::LimitScope;
-use ullage_model::namespace::tenant_limits::{LimitsCommand, LimitsQuery, LimitsResponse, ReservationLimit};
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::namespace::tenant_limits::{LimitsCommand, ReservationLimit};
 use ullage_model::rejection::check_level;
-use ullage_model::reply::Reply;
+use ullage_model::typed::{limits_query, session_command};
 
 impl Store {
     /// Returns whether the cluster's format level supports these features.
@@ -29,9 +27,11 @@ impl Store {
         if !self.has_limits().await? {
             check_level(self.view().format_level, LIMITS_LEVEL)?;
         }
-        let reply = Box::pin(self.submit(SessionCommand::Limits(Box::new(command)), None)).await;
+        let reply = self
+            .submit(session_command::Limits(Box::new(command)), None)
+            .await;
         self.engine.settings.invalidate_account_quotas();
-        expect_response!(reply?, Reply::Done => (), "change limit")
+        reply
     }
 
     /// Returns (account, stored bytes, quota) for each account that has a bucket or a quota.
@@ -39,8 +39,7 @@ impl Store {
     /// # Errors
     /// Rejected below the required format level.
     pub async fn account_usage(&self) -> Result<Vec<(AccountId, u64, Option<u64>)>, Error> {
-        let response = self.query_limits(LimitsQuery::AccountUsage).await?;
-        expect_response!(response, LimitsResponse::AccountUsage(all) => all, "get account usage")
+        self.query(limits_query::AccountUsage).await
     }
 
     /// Returns all reservation limits that are set.
@@ -48,13 +47,7 @@ impl Store {
     /// # Errors
     /// The same as [`Store::account_usage`].
     pub async fn reservation_limits(&self) -> Result<Vec<(LimitScope, ReservationLimit)>, Error> {
-        let response = self.query_limits(LimitsQuery::ReservationLimits).await?;
-        expect_response!(response, LimitsResponse::ReservationLimits(all) => all, "list reservation limits")
-    }
-
-    async fn query_limits(&self, query: LimitsQuery) -> Result<LimitsResponse, Error> {
-        let response = Box::pin(self.query(Query::Limits(query))).await?;
-        expect_response!(response, QueryResponse::Limits(response) => *response, "limits query")
+        self.query(limits_query::ReservationLimits).await
     }
 
     /// Records in memory that `user` signed a request for `service` with a long-term key.

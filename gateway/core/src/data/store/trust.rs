@@ -4,11 +4,11 @@ use super::Store;
 use crate::error::Error;
 use ullage_model::admin::AdminCommand;
 use ullage_model::fat::rows::{Terms, TrustRow};
-use ullage_model::fat::trust::{TRUST_LEVEL, TrustCommand};
+use ullage_model::fat::trust::TrustCommand;
 use ullage_model::ids::VendorId;
-use ullage_model::query::TrustQuery;
-use ullage_model::query::{Query, QueryResponse};
+use ullage_model::levels::TRUST_LEVEL;
 use ullage_model::rejection::check_level;
+use ullage_model::typed::trust_query;
 use ullage_protocol::enrol::JoinToken;
 
 impl Store {
@@ -18,8 +18,7 @@ impl Store {
         if self.view().format_level < TRUST_LEVEL {
             return Ok(Vec::new());
         }
-        let response = Box::pin(self.query(Query::Trust(TrustQuery::Vendors))).await?;
-        expect_response!(response, QueryResponse::Trust(vendors) => vendors, "get vendor trust")
+        self.query(trust_query::Vendors).await
     }
 
     /// Creates an invitation with `terms`. The token is returned only after the terms are stored, so no

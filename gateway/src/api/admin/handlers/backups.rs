@@ -12,8 +12,8 @@ use ullage_admin_api::backups::{
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::backup_progress::{BACKUP_PROGRESS_LEVEL, BackupProgressRow};
-use ullage_model::fat::epoch::BACKUP_LEVEL;
+use ullage_model::fat::backup_progress::BackupProgressRow;
+use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL};
 use ullage_protocol::members::MembersRequest;
 
 pub(super) const HANDLERS: &[Handler] = &[

@@ -8,8 +8,7 @@ use ullage_admin_api::classes::{Class, DeleteClass, DeletedClass, ListClasses, S
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_model::admin::AdminCommand;
 use ullage_model::admin::class_update::ClassChange;
-use ullage_model::fat::rows::ERASURE_LEVEL;
-use ullage_model::fat::trust::TRUST_LEVEL;
+use ullage_model::levels::{ERASURE_LEVEL, TRUST_LEVEL};
 use ullage_s3_protocol::limits::STORAGE_CLASS_BYTES_MAX;
 
 pub(super) const HANDLERS: &[Handler] = &[

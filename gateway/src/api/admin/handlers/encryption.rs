@@ -12,7 +12,7 @@ use ullage_admin_api::encryption::{
 };
 use ullage_model::ids::AccountId;
 use ullage_model::ids::KmsKeyId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::kek::KekStatus;
 use ullage_model::namespace::encryption::kms::{KmsKey, KmsKeyName};
 use ullage_model::namespace::encryption::rewrap::RewrapProgress;

@@ -15,7 +15,6 @@ use ullage_gateway_core::error::Error;
 use ullage_model::namespace::import::{Control, Import, ImportCommand, ImportRow, PassKind, ReportList};
 use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER};
 use ullage_model::rejection::{ImportProblem, Rejection};
-use ullage_model::reply::Reply;
 use ullage_model::units::parse_rate;
 
 const REGION_DEFAULT: &str = "us-east-1";
@@ -176,7 +175,7 @@ async fn control(call: &Call, name: String, control: Control) -> Result<ImportVi
 async fn remove(call: &Call, RemoveImport { name }: RemoveImport) -> Result<ImportView> {
     let import = find(call, &name).await?;
     let command = ImportCommand::Remove(import.job.run.import);
-    while let Reply::Progress { more: true } = call.store.change_import(command.clone()).await? {}
+    while call.store.change_import(command.clone()).await? {}
     Ok(view(call, import))
 }
 

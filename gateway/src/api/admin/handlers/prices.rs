@@ -8,8 +8,8 @@ use ullage_admin_api::prices::{
     ApprovePrice, ApprovedPrice, GetPriceApproval, PriceApproval, SetPriceApproval,
 };
 use ullage_model::admin::AdminCommand;
-use ullage_model::fat::ADMIN_LEVEL;
 use ullage_model::ids::VendorId;
+use ullage_model::levels::ADMIN_LEVEL;
 use ullage_model::rejection::AdminProblem;
 use ullage_model::rejection::{Rejection, check_level};
 

@@ -6,7 +6,7 @@ use crate::api::admin::error::{AdminError, Result};
 use bytes::Bytes;
 use ullage_admin_api::settlement::{ListSettlement, SettlementLine, SettlementPage};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::fat::ledger::LEDGER_LEVEL;
+use ullage_model::levels::LEDGER_LEVEL;
 use ullage_s3_protocol::time::human::parse_time_span;
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(ListSettlement => ledgers)];

@@ -6,7 +6,7 @@ use crate::api::admin::error::{AdminError, Result};
 use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::targets::OutboxStatus;
 use ullage_admin_api::vendors::SpaceByState;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 
 pub(super) const HANDLERS: &[Handler] = &[handler!(GetStatus => status)];
 

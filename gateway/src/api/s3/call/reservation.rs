@@ -4,8 +4,8 @@ use super::Call;
 use crate::api::reservations::{RESERVATION_HEADER, parse_name, show};
 use crate::s3_errors::s3_error;
 use ullage_gateway_core::data::put::plan::ReservationUse;
-use ullage_model::fat::reservation::RESERVATION_LEVEL;
 use ullage_model::ids::{ReservationId, UserId};
+use ullage_model::levels::RESERVATION_LEVEL;
 use ullage_model::namespace::rows::{ROOT_USER, UploadRow};
 use ullage_s3_protocol::{ErrorCode, Result, S3Error};
 

@@ -15,7 +15,7 @@ use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::grants::{BucketGrantsRow, SetObjectGrants};
 use ullage_model::namespace::rows::{BucketAccess, CannedAcl, ObjectOwnership, VersionRow};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};
@@ -24,7 +24,7 @@ use ullage_s3_protocol::acl::{ACL_HEADER, GROUPS, RequestAcl, name_of, parse_own
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::limits::ACL_BODY_MAX;
 use ullage_s3_protocol::requests::acl::{PutBucketAcl, PutObjectAcl};
-use ullage_s3_protocol::requests::needs::RequiredPermissions;
+use ullage_s3_protocol::requests::needs::{RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::responses::{ResponseGrantee, access_control_policy, deleted, ownership_controls};
 use ullage_s3_protocol::versioning::{format_version_id as version_shown, version_name};
@@ -59,7 +59,13 @@ pub(super) const OPERATIONS: &[Operation] = &[
         work: Work::Handler(&Handler {
             read: ObjectRequest::read,
             needs: |it| {
-                RequiredPermissions::of_version((Action::GetObjectAcl, Action::GetObjectVersionAcl), it)
+                RequiredPermissions::of_version(
+                    VersionActions {
+                        current: Action::GetObjectAcl,
+                        specific: Action::GetObjectVersionAcl,
+                    },
+                    it,
+                )
             },
             perform: |call, body, it| respond_without_body(body, get_object_acl(call, it)),
         }),
@@ -74,7 +80,10 @@ pub(super) const OPERATIONS: &[Operation] = &[
             read: PutObjectAcl::read,
             needs: |it| {
                 RequiredPermissions::of_version(
-                    (Action::PutObjectAcl, Action::PutObjectVersionAcl),
+                    VersionActions {
+                        current: Action::PutObjectAcl,
+                        specific: Action::PutObjectVersionAcl,
+                    },
                     &it.object,
                 )
             },

@@ -15,7 +15,7 @@ use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::{FEATURES_LEVEL, GLOBAL_KEYS_LEVEL};
 use ullage_model::namespace::identity::{AccountName, Kind};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::BucketDocumentKind;
@@ -69,19 +69,16 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
 ];
 
-/// The format level from which all gateways accept all of Amazon's global condition keys.
-const GLOBAL_KEYS_LEVEL: u32 = 7;
-
-const ABSENT: (BucketDocumentKind, ErrorCode) = (BucketDocumentKind::Policy, ErrorCode::NoSuchBucketPolicy);
+const ABSENT: ErrorCode = ErrorCode::NoSuchBucketPolicy;
 
 async fn get_policy(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
     require_bucket_account(call, request).await?;
-    let document = bucket_documents::document(call, request, ABSENT.0, ABSENT.1).await?;
+    let document = bucket_documents::document(call, request, BucketDocumentKind::Policy, ABSENT).await?;
     Ok(bucket_policy(document))
 }
 
 async fn get_policy_status(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {
-    let document = bucket_documents::document(call, request, ABSENT.0, ABSENT.1).await?;
+    let document = bucket_documents::document(call, request, BucketDocumentKind::Policy, ABSENT).await?;
     let policy = Policy::parse(&document, PolicyKind::Bucket(&request.bucket));
     // A policy that cannot be parsed denies everything, so it is not public.
     Ok(policy_status(policy.is_ok_and(|policy| policy.is_public())))

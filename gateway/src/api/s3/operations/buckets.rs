@@ -1,7 +1,7 @@
 //! Operations on buckets.
 
 use super::acl::check_ownership;
-use super::listing::{reserve_listing_memory, with_reservation};
+use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::{Partly, Yes};
 use super::operation::{Discovery, Handler, Operation, Work, document, respond, respond_without_body};
 use super::requested_acl::{self, Owners};
@@ -16,7 +16,7 @@ use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, TryStreamExt as
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::error::Error;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::grants::{BucketGrantsRow, NewBucket};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::OWNER_GRANT;
@@ -122,7 +122,7 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
     let may_see_all = call.may_see_all_buckets()?;
     let account = AccountId::of(call.caller.actor.user);
     let max_buckets = request.max_buckets.unwrap_or(LIST_BUCKETS_MAX);
-    let memory = reserve_listing_memory(call, max_buckets, LISTED_BYTES.1).await?;
+    let memory = reserve_listing_memory(call, max_buckets, LISTED_BYTES.bucket).await?;
     let limit = max_buckets as usize;
     let prefix = request.prefix.clone().unwrap_or_default();
     let mut after = request.after.as_ref().map(|position| position.text().to_owned());
@@ -162,7 +162,7 @@ async fn list(call: &Call<'_>, request: &ListBuckets) -> Result<Reply> {
         next,
         prefix: request.prefix.clone(),
     };
-    Ok(with_reservation(memory, response.into_reply()))
+    Ok(with_permit(memory, response.into_reply()))
 }
 
 /// Filters `rows` to the buckets that the caller may list, preserving their order.

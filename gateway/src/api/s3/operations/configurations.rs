@@ -6,7 +6,7 @@ use crate::api::s3::call::{Body, Call, audited};
 use futures::{FutureExt as _, TryFutureExt as _};
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::{
     CONFIGURATION_BYTES_MAX, ConfigurationKind, Frequency, SetConfiguration,
 };

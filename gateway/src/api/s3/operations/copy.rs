@@ -30,7 +30,7 @@ use ullage_s3_protocol::convert::{
 };
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
-use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission};
+use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
 use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::versioning::format_version_id;
@@ -178,7 +178,10 @@ impl ObjectCopyAttempt<'_> {
         let source_metadata = &found.version.metadata;
         if self.copies_tags(source_metadata) {
             let source = &self.request.source;
-            let actions = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
+            let actions = VersionActions {
+                current: Action::GetObjectTagging,
+                specific: Action::GetObjectVersionTagging,
+            };
             let version = source.version_id.as_deref();
             let read = RequiredPermission::version(actions, &source.bucket, &source.key, version);
             self.call

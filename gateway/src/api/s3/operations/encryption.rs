@@ -13,7 +13,7 @@ use ullage_gateway_core::data::get::Object;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_gateway_core::data::store::encryption::Sealing;
 use ullage_gateway_core::kek::ObjectKey;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_model::namespace::rows::{Metadata, UploadRow};
 use ullage_model::rejection::EncryptionProblem;

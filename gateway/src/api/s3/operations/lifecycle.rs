@@ -13,7 +13,7 @@ use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_model::cluster_time::WallTime;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lifecycle::{BucketLifecycle, Day, SmallObjects, Subject};
 use ullage_model::namespace::rows::VersionRow;
 use ullage_model::rejection::LifecycleProblem;
@@ -24,7 +24,7 @@ use ullage_s3_protocol::convert::time;
 use ullage_s3_protocol::lifecycle::{read, write};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::percent::{self, Slash};
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::responses::deleted;
 use ullage_s3_protocol::xml::Element;
@@ -76,7 +76,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
             needs: |it| {
                 let (bucket, key, version) = it.as_parts();
                 RequiredPermissions::Of(vec![RequiredPermission::version(
-                    (Action::RestoreObject, Action::RestoreObject),
+                    VersionActions::same(Action::RestoreObject),
                     bucket,
                     key,
                     version,

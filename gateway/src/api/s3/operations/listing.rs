@@ -60,7 +60,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
 ];
 
 async fn objects(call: &Call<'_>, request: &ListObjects) -> Result<Reply> {
-    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.object).await?;
     let marker = Some(request.marker.clone()).filter(|marker| !marker.is_empty());
     let (bucket, mut page) = page(call, &request.scope, marker).await?;
     page.resolve_owners(call, &bucket).await?;
@@ -70,11 +70,11 @@ async fn objects(call: &Call<'_>, request: &ListObjects) -> Result<Reply> {
         common_prefixes: page.common_prefixes,
         owner: call.named_owner(bucket.creator).await?,
     };
-    Ok(with_reservation(memory, response.into_reply(request)))
+    Ok(with_permit(memory, response.into_reply(request)))
 }
 
 async fn objects_v2(call: &Call<'_>, request: &ListObjectsV2) -> Result<Reply> {
-    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.scope.max_keys, LISTED_BYTES.object).await?;
     let after = match &request.after {
         Some(position) => Some(position.text().to_owned()),
         None => request.start_after.clone().filter(|after| !after.is_empty()),
@@ -89,7 +89,7 @@ async fn objects_v2(call: &Call<'_>, request: &ListObjectsV2) -> Result<Reply> {
         common_prefixes: page.common_prefixes,
         owner: call.named_owner(bucket.creator).await?,
     };
-    Ok(with_reservation(memory, response.into_reply(request)))
+    Ok(with_permit(memory, response.into_reply(request)))
 }
 
 /// Reserves memory for the largest response that `entries` entries can produce, because the client may read
@@ -103,8 +103,8 @@ pub(super) async fn reserve_listing_memory(
     admitted.map_err(s3_error)
 }
 
-/// Attaches the memory reservation to the body of `reply`.
-pub(super) fn with_reservation(memory: MemoryPermit, mut reply: Reply) -> Reply {
+/// Attaches the memory permit to the body of `reply`.
+pub(super) fn with_permit(memory: MemoryPermit, mut reply: Reply) -> Reply {
     reply.body = memory.hold(reply.body);
     reply
 }

@@ -12,7 +12,7 @@ use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{
     Configuration, ConfigurationKind, DOCUMENT_BYTES_MAX, OutboxCommand, Rules,
 };

@@ -15,7 +15,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::lock::{ChangeLock, LockChange, Removal, Retention};
 use ullage_model::namespace::request::Actor;
 use ullage_model::namespace::rows::{Extras, Metadata};
@@ -28,7 +28,7 @@ use ullage_s3_protocol::object_lock::{
     HOLDS, LEGAL_HOLD, MODE, RequestedLock, UNTIL, configuration_document, legal_hold_name,
     parse_configuration, read_retention, retention_mode_name,
 };
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::xml::{Element, XmlWriter};
@@ -188,7 +188,7 @@ pub(super) fn describe(call: &Call<'_>, bucket: &Bucket, key: &str, extras: &Ext
 
 fn need(action: Action, request: &ObjectRequest) -> RequiredPermission {
     let (bucket, key, version) = request.as_parts();
-    RequiredPermission::version((action, action), bucket, key, version)
+    RequiredPermission::version(VersionActions::same(action), bucket, key, version)
 }
 
 async fn get_configuration(call: &Call<'_>, request: &BucketRequest) -> Result<Reply> {

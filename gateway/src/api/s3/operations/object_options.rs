@@ -5,7 +5,7 @@ use super::{lifecycle, object_lock, requested_acl};
 use crate::api::s3::call::Call;
 use crate::api::s3::call::authorize::Caller;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::{Metadata, VersionRow};
 use ullage_s3_protocol::metadata::Headers;
 use ullage_s3_protocol::requests::object_options::{ObjectOptions, REDIRECT};

@@ -14,7 +14,7 @@ use futures::{FutureExt as _, TryFutureExt as _};
 use http::StatusCode;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::AccountId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::Grant;
 use ullage_model::namespace::rows::PublicAccessBlock;
 use ullage_s3_policy::{Action, Policy};

@@ -17,8 +17,8 @@ use std::sync::Arc;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::{Bucket, bucket_ref};
 use ullage_gateway_core::error::Error;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::limits::KEY_BYTES_MAX;
-use ullage_model::namespace::FEATURES_LEVEL;
 use ullage_model::namespace::edit::{RENAMES_MAX, Rename, RenameEntry, fingerprint};
 use ullage_model::namespace::lookup::ListRequest;
 use ullage_model::namespace::rows::{Metadata, VersionRow, Versioning};
@@ -27,7 +27,7 @@ use ullage_model::rejection::Rejection;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::conditions::{ReadConditions, ReadVerdict, WriteCondition};
 use ullage_s3_protocol::convert::{etag, time};
-use ullage_s3_protocol::requests::needs::{DELETE, ObjectWrite, READ, RequiredPermission};
+use ullage_s3_protocol::requests::needs::{DELETE, ObjectWrite, READ, RequiredPermission, VersionActions};
 use ullage_s3_protocol::requests::rename::{RenameObject, SCOPE};
 use ullage_s3_protocol::tagging::Tags;
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
@@ -183,7 +183,7 @@ impl RenameAttempt<'_> {
             return Err(PutError::Rejected(ErrorCode::KeyTooLongError.into()));
         }
         for need in [
-            request.source_need((Action::RenameObject, Action::RenameObject), &from),
+            request.source_need(VersionActions::same(Action::RenameObject), &from),
             RequiredPermission::object(Action::RenameObject, &request.bucket, &to),
         ] {
             self.call
@@ -221,7 +221,10 @@ impl RenameAttempt<'_> {
             metadata,
         )?;
         if !metadata.tags.is_empty() {
-            let actions = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
+            let actions = VersionActions {
+                current: Action::GetObjectTagging,
+                specific: Action::GetObjectVersionTagging,
+            };
             let read = RequiredPermission::version(actions, bucket, from, None);
             call.require_on_object(&self.caller, &self.bucket, &read, metadata)?;
         }

@@ -8,7 +8,7 @@ use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_gateway_core::cluster::session::origin;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::outbox::{Configuration, ConfigurationKind, Rules};
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::replication::{REPLICA, STATUS, parse_replication, replication_rules};

@@ -7,7 +7,7 @@ use crate::s3_errors::s3_error;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::UserId;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::identity::AccountName;
 use ullage_model::namespace::rows::{CannedAcl, Metadata, ObjectOwnership};
 use ullage_model::namespace::rows::{Grant, Grantee, OWNER_GRANT};

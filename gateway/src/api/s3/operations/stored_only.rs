@@ -8,7 +8,7 @@ use super::operation::{Handler, Operation, Work, document, respond, respond_with
 use crate::api::s3::call::{Body, Call};
 use crate::api::s3::route::Verb::{Get, Put};
 use http::StatusCode;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::reports::ConfigurationKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::configurations::{

@@ -13,7 +13,7 @@ use ullage_gateway_core::data::store::TagsRequest;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::limits::{BUCKET_TAGS_MAX, OBJECT_TAGS_MAX, TAGGING_BODY_MAX};
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::requests::{BucketRequest, ObjectRequest};
 use ullage_s3_protocol::responses::{deleted, tagging, tagging_document};
 use ullage_s3_protocol::tagging::Tags;
@@ -95,10 +95,18 @@ pub(super) const OPERATIONS: &[Operation] = &[
     },
 ];
 
-// The second action of each pair applies if the request names a version.
-const GET: (Action, Action) = (Action::GetObjectTagging, Action::GetObjectVersionTagging);
-const PUT: (Action, Action) = (Action::PutObjectTagging, Action::PutObjectVersionTagging);
-const DELETE: (Action, Action) = (Action::DeleteObjectTagging, Action::DeleteObjectVersionTagging);
+const GET: VersionActions = VersionActions {
+    current: Action::GetObjectTagging,
+    specific: Action::GetObjectVersionTagging,
+};
+const PUT: VersionActions = VersionActions {
+    current: Action::PutObjectTagging,
+    specific: Action::PutObjectVersionTagging,
+};
+const DELETE: VersionActions = VersionActions {
+    current: Action::DeleteObjectTagging,
+    specific: Action::DeleteObjectVersionTagging,
+};
 
 async fn get(call: &Call<'_>, request: &ObjectRequest) -> Result<Reply> {
     let (found, _) = lookup_version(call, "GET", request.as_parts(), None).await?;
@@ -122,7 +130,7 @@ async fn delete(call: &Call<'_>, request: &ObjectRequest) -> Result<Reply> {
 async fn set(
     call: &Call<'_>,
     request: &ObjectRequest,
-    actions: (Action, Action),
+    actions: VersionActions,
     method: &'static str,
     tags: Tags,
 ) -> Result<Option<String>> {

@@ -1,6 +1,6 @@
 //! ListMultipartUploads and ListParts.
 
-use super::listing::{reserve_listing_memory, with_reservation};
+use super::listing::{reserve_listing_memory, with_permit};
 use super::multipart::open_upload;
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, respond_without_body};
@@ -10,8 +10,8 @@ use crate::api::s3::call::errors::write_error;
 use crate::api::s3::route::Verb::Get;
 use crate::s3_errors::s3_error;
 use ullage_model::ids::UploadRef;
+use ullage_model::namespace::legacy::UploadRow3;
 use ullage_model::namespace::lookup::{UploadedPart, UploadsRequest};
-use ullage_model::namespace::rows::UploadRow3;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::conditions::WriteCondition;
 use ullage_s3_protocol::convert::{algorithm, etag, kind, object_checksum, parse_upload_id, time, upload_id};
@@ -59,7 +59,7 @@ pub(super) const OPERATIONS: &[Operation] = &[
 ];
 
 async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> {
-    let memory = reserve_listing_memory(call, request.max_uploads, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.max_uploads, LISTED_BYTES.object).await?;
     let after = match &request.upload_id_marker {
         _ if request.key_marker.is_empty() => None,
         None => Some((request.key_marker.clone(), None)),
@@ -99,7 +99,7 @@ async fn list(call: &Call<'_>, request: &ListMultipartUploads) -> Result<Reply> 
         uploads,
         common_prefixes: page.common_prefixes,
     };
-    Ok(with_reservation(memory, response.into_reply(request)))
+    Ok(with_permit(memory, response.into_reply(request)))
 }
 
 fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
@@ -118,7 +118,7 @@ fn entry(row: UploadRow3, initiator: Owner, owner: Owner) -> UploadEntry {
 }
 
 async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
-    let memory = reserve_listing_memory(call, request.max_parts, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, request.max_parts, LISTED_BYTES.object).await?;
     let bucket = call.bucket(&request.upload.bucket).await?;
     let (upload, row) = open_upload(call, &bucket, &request.upload).await?;
     let limit = request.max_parts as usize;
@@ -139,7 +139,7 @@ async fn parts(call: &Call<'_>, request: &ListParts) -> Result<Reply> {
         checksum: row.checksum.map(|(named, of)| (algorithm(named), kind(of))),
     };
     let abort = super::lifecycle::abort_headers(&bucket, &row.key, row.initiated);
-    Ok(with_reservation(
+    Ok(with_permit(
         memory,
         response.into_reply(request).with_headers(abort),
     ))

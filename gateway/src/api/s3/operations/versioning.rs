@@ -1,7 +1,7 @@
 //! Versioning: resolving the version that a client names, the errors for missing versions, a bucket's
 //! versioning state, and ListObjectVersions.
 
-use super::listing::{reserve_listing_memory, with_reservation};
+use super::listing::{reserve_listing_memory, with_permit};
 use super::operation::Support::Yes;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
 use crate::api::limits::LISTED_BYTES;
@@ -160,7 +160,7 @@ async fn put(call: &Call<'_>, body: Body<'_>, request: &BucketRequest) -> Result
 async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
     let scope = &request.scope;
     let marker = version_name(request.version_id_marker.as_deref())?;
-    let memory = reserve_listing_memory(call, scope.max_keys, LISTED_BYTES.0).await?;
+    let memory = reserve_listing_memory(call, scope.max_keys, LISTED_BYTES.object).await?;
     let page = call.run_authorized(&scope.bucket, |_, bucket| async move {
         let after = Some(request.key_marker.clone()).filter(|key| !key.is_empty());
         let query = VersionsRequest {
@@ -192,7 +192,7 @@ async fn list(call: &Call<'_>, request: &ListObjectVersions) -> Result<Reply> {
         owner: call.named_owner(bucket.creator).await?,
         next: page.next.map(|(key, version)| (key, format_version_id(version))),
     };
-    Ok(with_reservation(memory, response.into_reply(request)))
+    Ok(with_permit(memory, response.into_reply(request)))
 }
 
 fn entry((key, is_latest, listed): (String, bool, ListedVersion)) -> VersionListEntry {

@@ -9,7 +9,7 @@ use crate::api::s3::operations::operation::{
 use crate::api::s3::route::Verb::{Delete, Get, Put};
 use http::StatusCode;
 use ullage_gateway_core::data::settings::Bucket;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::rows::BucketDocumentKind::Encryption;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::BucketRequest;

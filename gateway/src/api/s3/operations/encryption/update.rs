@@ -12,13 +12,13 @@ use crate::api::s3::route::Verb::Put;
 use http::StatusCode;
 use ullage_gateway_core::data::put::PutError;
 use ullage_gateway_core::data::settings::bucket_ref;
-use ullage_model::namespace::FEATURES_LEVEL;
+use ullage_model::levels::FEATURES_LEVEL;
 use ullage_model::namespace::encryption::UpdateEncryption;
 use ullage_model::namespace::request::ObservedVersion;
 use ullage_model::namespace::rows::ObjectEncryption;
 use ullage_s3_policy::Action;
 use ullage_s3_protocol::requests::ObjectRequest;
-use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions};
+use ullage_s3_protocol::requests::needs::{RequiredPermission, RequiredPermissions, VersionActions};
 use ullage_s3_protocol::sse::documents::read_update;
 use ullage_s3_protocol::versioning::{format_version_id, version_name};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error};
@@ -41,7 +41,7 @@ pub(super) const UPDATE: Operation = Operation {
 fn need(request: &ObjectRequest) -> RequiredPermission {
     let (bucket, key, version_id) = request.as_parts();
     let action = Action::UpdateObjectEncryption;
-    RequiredPermission::version((action, action), bucket, key, version_id)
+    RequiredPermission::version(VersionActions::same(action), bucket, key, version_id)
 }
 
 async fn update(call: &Call<'_>, body: Body<'_>, request: &ObjectRequest) -> Result<Reply> {

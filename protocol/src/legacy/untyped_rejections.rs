@@ -6,7 +6,7 @@
 
 use crate::metad::{MetadError, SubmitManyReply, SubmitReply, SubmitResult};
 use ullage_model::codec::{Bytes, Versioned, decode, encode};
-use ullage_model::rejection::REASONS_LEVEL;
+use ullage_model::levels::REASONS_LEVEL;
 use ullage_model::reply::Reply;
 
 impl Versioned for MetadError {
@@ -61,8 +61,9 @@ fn render_result(mut result: SubmitResult) -> SubmitResult {
 
 #[cfg(test)]
 mod tests {
-    use super::{MetadError, REASONS_LEVEL, Reply, SubmitManyReply, SubmitReply, SubmitResult, encode};
+    use super::{MetadError, Reply, SubmitManyReply, SubmitReply, SubmitResult, encode};
     use ullage_model::codec::{Bytes, encode_at};
+    use ullage_model::levels::REASONS_LEVEL;
     use ullage_model::rejection::{ClusterState, Rejection};
 
     fn messages(rejection: &Rejection, level: u32) -> [Bytes; 3] {

@@ -1,0 +1,268 @@
+//! The earlier layouts of the FAT's rows and requests, with their conversions. They never change, because
+//! stored data, released commands and older peers use them.
+
+use crate::cluster_time::ClusterTime;
+use crate::codec::{extends, follows, versioned};
+use crate::fat::query::{CompareRequest, CopyVerdict, CopyVerdictReply};
+use crate::fat::rows::{
+    ChunkRow, ClassRow, Health, InviteRow, MemberRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
+    StoredChunk, Terms, majority,
+};
+use crate::ids::{CopyId, Digest, VendorId};
+use crate::levels::{
+    BACKUP_LEVEL, BOUNDS_LEVEL, ERASURE_LEVEL, MEMBERS_LEVEL, NOTES_LEVEL, REPAIR_LEVEL, RESERVATION_LEVEL,
+    TRUST_LEVEL,
+};
+use crate::signature::PublicKey;
+use serde::{Deserialize, Serialize};
+
+versioned!(
+    MemberRow1 as "MemberRow",
+    InviteRow1 as "InviteRow",
+    SpaceRow1 as "RoomRow",
+    ClassRow1 as "ClassRow",
+    ChunkRow,
+    CopyVerdictReply1 as "JudgeReply",
+    CompareRequest1 as "CompareRequest",
+);
+
+/// [`PlacementConstraints`] at format levels 5 and 6.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PlacementConstraints1 {
+    pub regions: Vec<String>,
+    pub max_latency_ms: Option<u32>,
+    pub min_availability: Option<u32>,
+}
+
+/// [`ClassRow`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassRow3 {
+    pub name: String,
+    pub copies: u32,
+    pub write_quorum: u32,
+    pub zones: u32,
+    pub device_class: Option<String>,
+    pub max_price: Option<u64>,
+    pub chunk_bytes: u64,
+    pub pieces: u32,
+    pub settings_version: u64,
+    pub bounds: PlacementConstraints1,
+}
+
+/// [`ClassRow`] at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassRow2 {
+    pub name: String,
+    pub copies: u32,
+    pub write_quorum: u32,
+    pub zones: u32,
+    pub device_class: Option<String>,
+    pub max_price: Option<u64>,
+    pub chunk_bytes: u64,
+    pub pieces: u32,
+    pub settings_version: u64,
+}
+
+/// [`ClassRow`] at format level 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClassRow1 {
+    pub name: String,
+    pub copies: u32,
+    pub zones: u32,
+    pub device_class: Option<String>,
+    pub max_price: Option<u64>,
+    pub chunk_bytes: u64,
+    pub pieces: u32,
+    pub settings_version: u64,
+}
+
+extends!(ClassRow1 {
+    name, copies, zones, device_class, max_price, chunk_bytes, pieces, settings_version
+} by ClassRow2 { write_quorum: majority(copies) });
+
+extends!(ClassRow2 {
+    name, copies, write_quorum, zones, device_class, max_price, chunk_bytes, pieces, settings_version
+} by ClassRow3 { bounds: PlacementConstraints1::default() });
+
+extends!(PlacementConstraints1 { regions, max_latency_ms, min_availability } by PlacementConstraints { max_copies_per_owner: None });
+
+impl From<ClassRow3> for ClassRow {
+    fn from(old: ClassRow3) -> Self {
+        Self {
+            name: old.name,
+            copies: old.copies,
+            write_quorum: old.write_quorum,
+            zones: old.zones,
+            device_class: old.device_class,
+            max_price: old.max_price,
+            chunk_bytes: old.chunk_bytes,
+            pieces: old.pieces,
+            settings_version: old.settings_version,
+            bounds: old.bounds.into(),
+            data_shards: None,
+        }
+    }
+}
+
+impl From<&ClassRow> for ClassRow3 {
+    fn from(new: &ClassRow) -> Self {
+        Self {
+            name: new.name.clone(),
+            copies: new.copies,
+            write_quorum: new.write_quorum,
+            zones: new.zones,
+            device_class: new.device_class.clone(),
+            max_price: new.max_price,
+            chunk_bytes: new.chunk_bytes,
+            pieces: new.pieces,
+            settings_version: new.settings_version,
+            bounds: PlacementConstraints1::from(&new.bounds),
+        }
+    }
+}
+
+impl From<ClassRow2> for ClassRow {
+    fn from(old: ClassRow2) -> Self {
+        Self::from(ClassRow3::from(old))
+    }
+}
+
+impl From<&ClassRow> for ClassRow2 {
+    fn from(new: &ClassRow) -> Self {
+        Self::from(&ClassRow3::from(new))
+    }
+}
+
+impl From<ClassRow1> for ClassRow {
+    fn from(old: ClassRow1) -> Self {
+        Self::from(ClassRow2::from(old))
+    }
+}
+
+impl From<&ClassRow> for ClassRow1 {
+    fn from(new: &ClassRow) -> Self {
+        Self::from(&ClassRow2::from(new))
+    }
+}
+
+/// [`StoredChunk`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk3 {
+    pub row: ChunkRow,
+    pub class: String,
+    pub health: Health,
+    pub moves: Vec<MoveRecord>,
+    pub selections: Vec<Selection>,
+    pub event: Option<u64>,
+}
+
+extends!(StoredChunk3 { row, class, health, moves, selections, event } by StoredChunk { unconverted: false, salvage: Vec::new() });
+
+/// [`StoredChunk`] at format level 3.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredChunk2 {
+    pub row: ChunkRow,
+    pub class: String,
+    pub health: Health,
+    pub moves: Vec<MoveRecord>,
+}
+
+extends!(StoredChunk2 { row, class, health, moves } by StoredChunk3 { selections: Vec::new(), event: None });
+
+impl From<ChunkRow> for StoredChunk2 {
+    fn from(row: ChunkRow) -> Self {
+        Self {
+            row,
+            class: String::new(),
+            health: Health::Unknown,
+            moves: Vec::new(),
+        }
+    }
+}
+
+impl From<&StoredChunk2> for ChunkRow {
+    fn from(stored: &StoredChunk2) -> Self {
+        stored.row.clone()
+    }
+}
+
+impl From<ChunkRow> for StoredChunk {
+    fn from(row: ChunkRow) -> Self {
+        Self::from(StoredChunk3::from(StoredChunk2::from(row)))
+    }
+}
+
+/// [`MemberRow`] at format level 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberRow1 {
+    pub node: u64,
+    pub address: String,
+    pub issuer: PublicKey,
+    pub format_level: u32,
+    pub left: Option<ClusterTime>,
+}
+
+extends!(MemberRow1 { node, address, issuer, format_level, left } by MemberRow { release: String::new() });
+follows!(MemberRow after MemberRow1, level MEMBERS_LEVEL);
+
+/// [`InviteRow`] at format levels 1 to 6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InviteRow1 {
+    pub expires: ClusterTime,
+}
+
+extends!(InviteRow1 { expires } by InviteRow { terms: Terms::default() });
+follows!(InviteRow after InviteRow1, level TRUST_LEVEL);
+
+/// [`SpaceRow`] at format level 1.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SpaceRow1 {
+    pub capacity: u64,
+    pub leased: u64,
+    pub used: u64,
+    pub deleting: u64,
+}
+
+extends!(SpaceRow1 { capacity, leased, used, deleting } by SpaceRow {
+    reserved: 0,
+    byte_ms: 0,
+    counted_to: ClusterTime(0),
+});
+follows!(SpaceRow after SpaceRow1, level RESERVATION_LEVEL);
+follows!(ClassRow2 after ClassRow1, level REPAIR_LEVEL);
+follows!(ClassRow3 after ClassRow2, level BOUNDS_LEVEL);
+follows!(ClassRow after ClassRow3, level ERASURE_LEVEL);
+follows!(StoredChunk2 after ChunkRow, level REPAIR_LEVEL);
+follows!(StoredChunk3 after StoredChunk2, level NOTES_LEVEL);
+follows!(StoredChunk after StoredChunk3, level ERASURE_LEVEL);
+
+/// [`CopyVerdictReply`] at format level 1.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CopyVerdictReply1 {
+    /// See [`CopyVerdictReply::verdicts`].
+    pub verdicts: Vec<CopyVerdict>,
+}
+
+extends!(CopyVerdictReply1 { verdicts } by CopyVerdictReply { incarnation: None });
+follows!(CopyVerdictReply after CopyVerdictReply1, level BACKUP_LEVEL);
+
+/// [`CompareRequest`] before format level 4.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CompareRequest1 {
+    pub vendor: VendorId,
+    pub after: Option<CopyId>,
+    pub until: Option<CopyId>,
+    pub copies: u64,
+    pub digest: Digest,
+}
+
+extends!(CompareRequest1 { vendor, after, until, copies, digest } by CompareRequest { open: false });
+follows!(CompareRequest after CompareRequest1, level BACKUP_LEVEL);
+
+/// [`WhatIf`] at format levels 5 and 6.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WhatIf1 {
+    pub class: ClassRow3,
+    pub bytes: u64,
+    pub without: Vec<VendorId>,
+}

@@ -1,0 +1,95 @@
+//! The table of features by format level. All other code names a feature instead of a level's number.
+//!
+//! Each constant is the lowest level at which its feature may be used. Rows and commands follow the cluster's
+//! level, and messages follow the peer's. A released value never changes, because replicas of different
+//! releases must make the same decisions. The layouts that a level replaced are in the `legacy` modules.
+//! [`crate::codec::FORMAT_LEVEL`] is the highest level in this table.
+
+/// Every cluster starts here, because a different release may apply the same log. The node that creates the
+/// cluster raises the level immediately.
+pub const FIRST_FORMAT_LEVEL: u32 = 1;
+
+/// Metadata nodes report their release, and heartbeat replies name the leader.
+pub const MEMBERS_LEVEL: u32 = 2;
+
+/// Chunks are counted by health, repaired and rebalanced. Classes have a write quorum.
+pub const REPAIR_LEVEL: u32 = 3;
+/// MD5, SHA-512 and xxHash checksums.
+pub const MORE_CHECKSUMS_LEVEL: u32 = 3;
+/// Deletes that are conditional on size and time.
+pub const DELETE_CONDITIONS_LEVEL: u32 = 3;
+/// Objects may be as large as `limits::OBJECT_BYTES_MAX`.
+pub const LARGE_OBJECTS_LEVEL: u32 = 3;
+
+/// The names of revoked vendors can be reused, and vendors' software releases are stored.
+pub const NAMES_LEVEL: u32 = 4;
+/// Backups are recorded. After a restore, vendors report their incarnation and quarantine unknown copies.
+pub const BACKUP_LEVEL: u32 = 4;
+/// Automatic voter promotion. Earlier releases readmit removed nodes.
+pub const AUTO_PROMOTION_LEVEL: u32 = 4;
+
+/// Space can be reserved.
+pub const RESERVATION_LEVEL: u32 = 5;
+/// Copies are audited.
+pub const AUDITS_LEVEL: u32 = 5;
+/// Classes have constraints other than price and device class.
+pub const BOUNDS_LEVEL: u32 = 5;
+/// Objects can be checked out.
+pub const CHECKOUT_LEVEL: u32 = 5;
+/// Placement history is recorded.
+pub const HISTORY_LEVEL: u32 = 5;
+/// Vendor ledgers are kept.
+pub const LEDGER_LEVEL: u32 = 5;
+/// Chunks record how their vendors were selected.
+pub const NOTES_LEVEL: u32 = 5;
+
+/// Accounts, object lock, lifecycle rules and the other `namespace::features` of buckets and objects.
+pub const FEATURES_LEVEL: u32 = 6;
+
+/// The operator's commands in `admin`, and their rows.
+pub const ADMIN_LEVEL: u32 = 7;
+/// The progress of the continuous backup is recorded.
+pub const BACKUP_PROGRESS_LEVEL: u32 = 7;
+/// The classes in `fat::class::BUILT_IN` exist without a definition.
+pub const BUILT_IN_LEVEL: u32 = 7;
+/// The cluster's CA is recorded and can be rotated.
+pub const CA_LEVEL: u32 = 7;
+/// Owners can request a vendor's departure.
+pub const DEPARTURE_LEVEL: u32 = 7;
+/// Classes and chunks can be erasure-coded.
+pub const ERASURE_LEVEL: u32 = 7;
+/// All gateways accept all of Amazon's global condition keys.
+pub const GLOBAL_KEYS_LEVEL: u32 = 7;
+/// Heartbeats and the repair status report file systems, links, scrubs and health findings.
+pub const HEALTH_LEVEL: u32 = 7;
+/// Imports from other stores.
+pub const IMPORT_LEVEL: u32 = 7;
+/// Tenants' limits, the last use of access keys, and events for deletes of missing keys.
+pub const LIMITS_LEVEL: u32 = 7;
+/// A vendor can have its own timeout after which it is declared lost.
+pub const LOST_AFTER_LEVEL: u32 = 7;
+/// Session renewals can return only the vendors in use.
+pub const MANY_VENDORS_LEVEL: u32 = 7;
+/// Repair and rebalancing can be paused and limited.
+pub const MOVE_CONTROLS_LEVEL: u32 = 7;
+/// A vendor may register as outbound-only. Older gateways cannot reach such a vendor.
+pub const OUTBOUND_ONLY_LEVEL: u32 = 7;
+/// The sender of a chunk can decode `HopReport::Progress`.
+pub const PROGRESS_LEVEL: u32 = 7;
+/// Gateways report which vendors they reach. Older metadata nodes lack the route.
+pub const REACHABILITY_LEVEL: u32 = 7;
+/// `decide` returns and stores `Rejection::Reason` instead of text.
+pub const REASONS_LEVEL: u32 = 7;
+/// A restored cluster can add targets and queue events and replicas.
+pub const RESTORED_INDEX_LEVEL: u32 = 7;
+/// Gateways can decode `ReservationProblem::Short`.
+pub const SHORT_LEVEL: u32 = 7;
+/// Assigned owners, probation and limits per owner.
+pub const TRUST_LEVEL: u32 = 7;
+/// Unreadable objects can be listed.
+pub const UNREADABLE_LEVEL: u32 = 7;
+
+/// An import's final pass can apply confirmed deletions.
+pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
+/// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.
+pub const LINEAGE_LEVEL: u32 = 8;
