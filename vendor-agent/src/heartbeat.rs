@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
+use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::{DeviceReport, DeviceState};
 use ullage_model::fat::vendor::RegisterRequest;
-use ullage_model::ids::{ClusterIncarnation, CopyId, VendorId};
+use ullage_model::ids::{ClusterIncarnation, CopyId, Epoch, LeaseId, VendorId};
 use ullage_protocol::agent::{Heartbeat, HeartbeatReply};
 use ullage_protocol::link::LinkReport;
 
@@ -41,6 +42,8 @@ struct ReportedItems {
     rebuilt: usize,
     /// It requested approval to shut down.
     requests_shutdown: bool,
+    /// The newest lease with unevaluated copies before it was sent.
+    newest_lease: Option<LeaseId>,
 }
 
 /// The agent's connection to the leader.
@@ -85,6 +88,7 @@ impl Heartbeats {
                 }
                 Ok(Err(MetadError::Refused(reason))) => return Err(AgentError::Metad(reason)),
                 Ok(Err(MetadError::InUse(reason))) => {
+                    self.maintenance.lost_devices.verify_after_clone().await;
                     let data = self.config.data.clone();
                     let record = move || clone_marker::record(&data, reason);
                     return Err(self.storage.workers.blocking(record).await?);
@@ -126,6 +130,7 @@ impl Heartbeats {
         self.membership.set_active(false);
         self.peers.set_gateways(Vec::new());
         self.register().await?;
+        self.maintenance.lost_devices.verify_after_clone().await;
         self.membership.set_active(true);
         // The FAT may list copies that only the clone has.
         self.maintenance.quarantine.recount();
@@ -159,7 +164,7 @@ impl Heartbeats {
                             .record_response(reply.leave.clone());
                     }
                     match self.check_incarnation(&reply).await {
-                        Ok(true) if self.apply_reply(reply) => self.acknowledged(&reported),
+                        Ok(true) if self.apply_reply(reply, &reported) => self.acknowledged(&reported),
                         Ok(_) => {}
                         Err(error) => {
                             tracing::error!(%error, "cannot save the new incarnation of the metadata; ignoring the leader's orders until it is saved")
@@ -239,6 +244,7 @@ impl Heartbeats {
             sent: sent.len(),
             rebuilt: rebuilds.finished.len(),
             requests_shutdown,
+            newest_lease: self.storage.fat.unevaluated().into_iter().max(),
         };
         let offline_copies = self
             .maintenance
@@ -354,7 +360,7 @@ impl Heartbeats {
         Ok(true)
     }
 
-    fn apply_witness_orders(&self, reply: &mut HeartbeatReply) {
+    fn apply_witness_orders(&self, reply: &mut HeartbeatReply, newest_lease: Option<LeaseId>) {
         if let Some(position) = reply.witness.position.take() {
             self.membership.witness.advance(position);
         }
@@ -364,20 +370,34 @@ impl Heartbeats {
         let quarantine = &self.maintenance.quarantine;
         if quarantine.follow(&reply.witness, || self.storage.fat.unevaluated()) {
             self.maintenance.orders.trigger_reconciliation();
-            // Below format level 8, a lease that is no longer closed is the only early sign of a rollback.
-            let closed = self.data_path.leases.closed();
-            if reply.closed.mark < closed.mark
-                || reply.closed.open.iter().any(|lease| closed.is_closed(*lease))
-            {
+            if self.has_lost_leases(reply, newest_lease) {
                 quarantine.recount();
+                if reply.witness.is_linearizable {
+                    // New leases soon reuse the lost IDs, so the evidence must be recorded now.
+                    self.membership.witness.set_lost_leases_in(Some(reply.epoch));
+                    self.report.notify_one();
+                }
             }
+        }
+        if reply.witness.released != ClosedLeases::default() {
+            self.membership.witness.set_lost_leases_in(None);
         }
     }
 
+    /// Whether `reply` lacks a lease, or the closure of one, that this vendor has seen. This reveals a rollback that no
+    /// signed position covers. A restore reopens leases too, but those are from an earlier epoch.
+    fn has_lost_leases(&self, reply: &HeartbeatReply, newest_lease: Option<LeaseId>) -> bool {
+        let known = self.data_path.leases.closed();
+        let is_reopened = |lease: &LeaseId| Epoch::of(lease.0) == reply.epoch && known.is_closed(*lease);
+        reply.closed.mark < known.mark
+            || newest_lease.is_some_and(|lease| lease >= reply.closed.mark)
+            || reply.closed.open.iter().any(is_reopened)
+    }
+
     /// Applies a response. Returns false, and ignores it, if a later leader has already responded.
-    fn apply_reply(&self, mut reply: HeartbeatReply) -> bool {
+    fn apply_reply(&self, mut reply: HeartbeatReply, reported: &ReportedItems) -> bool {
         // A leader that was rolled back can have an earlier term, and its verdicts still reach this vendor.
-        self.apply_witness_orders(&mut reply);
+        self.apply_witness_orders(&mut reply, reported.newest_lease);
         let Some(update) = self.maintenance.orders.begin_update(&reply) else {
             return false;
         };

@@ -8,8 +8,9 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{Daemon, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
-use ullage_integration::{metrics, retry, settle};
+use ullage_integration::{metrics, settle};
 
 const REJECTED: &str = "another agent with the same key is registered";
 
@@ -124,8 +125,11 @@ async fn rejected_outbound_only_clone_stays_out_until_the_operator_chooses_it() 
     original.spawn(command(10)?)?;
     original.wait_ready(ready_deadline()).await?;
     store_only_in_cloned_region(&nodes).await?;
-    // This waits for the vendor's connection to the gateway.
-    retry::put(&nodes.s3(0), BUCKET, "first", Body::Content(content("first"))).await?;
+    // The gateway holds this write until the vendor has connected to it.
+    nodes
+        .s3(0)
+        .put(BUCKET, "first", Body::Content(content("first")))
+        .await?;
     snapshot(&original, &directory(10), &directory(11))?;
     clone.spawn(command(11)?)?;
     let mut writer = Writer::default();
@@ -148,7 +152,7 @@ async fn rejected_outbound_only_clone_stays_out_until_the_operator_chooses_it() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn suspended_original_returns_and_reports_the_copies_that_its_clone_took() -> anyhow::Result<()> {
+async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -> anyhow::Result<()> {
     let mut nodes = Nodes::plan(4, None)?;
     nodes.machines[3]
         .arguments
@@ -158,6 +162,9 @@ async fn suspended_original_returns_and_reports_the_copies_that_its_clone_took()
     let mut writer = Writer::default();
     writer.put(&nodes.s3(3)).await?;
     let clone = clone_machine(&mut nodes, 3)?;
+    for _ in 0..2 {
+        writer.put(&nodes.s3(3)).await?;
+    }
     nodes.machines[3].daemon.pause()?;
     nodes.machines[clone].spawn()?;
     nodes.machines[clone].daemon.wait_ready(ready_deadline()).await?;
@@ -167,10 +174,20 @@ async fn suspended_original_returns_and_reports_the_copies_that_its_clone_took()
         Ok(())
     })
     .await?;
-    retry::put(&nodes.s3(clone), BUCKET, "taken", Body::Content(content("taken"))).await?;
+    nodes
+        .s3(clone)
+        .retrying(Fault::Pause)
+        .put(BUCKET, "taken", Body::Content(content("taken")))
+        .await?;
+    settle::until(settle::deadline(), async || {
+        ensure_finding(&nodes, "data_lost", "2 chunks")
+    })
+    .await?;
     nodes.machines[clone].daemon.kill()?;
     nodes.machines[3].daemon.resume()?;
     settle::until(settle::deadline(), async || {
+        let log = nodes.machines[3].daemon.log()?;
+        ensure!(log.contains("verified and reported as found"), "{log}");
         ensure_finding(&nodes, "data_lost", "1 chunk")
     })
     .await?;

@@ -33,6 +33,8 @@ use ullage_protocol::agent::COMPARE_INTERVAL_MS;
 
 /// The delay after startup, which allows closed leases to be reconciled first.
 const INITIAL_DELAY: Duration = Duration::from_secs(30);
+/// How often a possible clone checks whether it is ready for its first comparison.
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between two comparisons, unless the leader extends it.
 const COMPARE_INTERVAL: Duration = Duration::from_millis(COMPARE_INTERVAL_MS);
 /// The delay after a comparison that could not be finished.
@@ -97,6 +99,9 @@ impl Comparer {
     pub(crate) async fn run(&self) {
         let (mut pause, mut reoffer_delay) = (INITIAL_DELAY, REOFFER_DELAY);
         *self.unindexed.lock() = &self.storage.devices.offline() - &self.storage.devices.gone();
+        if let Err(error) = self.compare_early_if_cloned().await {
+            tracing::warn!(%error, "cannot track whether the data directory has been copied");
+        }
         loop {
             tokio::select! {
                 biased;
@@ -129,6 +134,20 @@ impl Comparer {
                 }
             };
         }
+    }
+
+    /// A stale clone lacks copies that the FAT counts as good, so it does not wait for [`INITIAL_DELAY`].
+    async fn compare_early_if_cloned(&self) -> Result<(), AgentError> {
+        let checking = self
+            .storage
+            .blocking(|storage| storage.data_dir.lock().may_be_clone());
+        if checking.await?? {
+            while !self.membership.is_ready() {
+                sleep(READY_POLL_INTERVAL).await;
+            }
+            self.quarantine.recount();
+        }
+        self.storage.save(|data_dir| data_dir.save_lock_id()).await
     }
 
     /// Compares the whole local FAT once. Returns `None` while a device is offline, because its copies are

@@ -8,7 +8,8 @@
 //! missing and delays shutdowns. The copies of a device that was removed from the settings are reported at once.
 //!
 //! The reported devices are recorded in the data directory, so that a device which returns after a restart is also
-//! reported found. A restart repeats the report of a loss, because it may have interrupted that report.
+//! reported found. A restart repeats the report of a loss, because it may have interrupted that report. A
+//! verification continues from its last checkpoint.
 
 use crate::data_path::read::Reader;
 use crate::error::AgentError;
@@ -25,6 +26,10 @@ use ullage_model::ids::{CopyId, DeviceId};
 
 /// The number of copies per listing.
 const PAGE: usize = 256;
+/// The number of verified copies between checkpoints, which is 1 GiB at the default chunk size.
+const CHECKPOINT_COPIES: u64 = 256;
+/// How often a checkpoint checks whether the leader has acknowledged the found copies.
+const ACKNOWLEDGEMENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the devices and the progress of reports are checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The rate at which devices that have returned are verified, in bytes per second.
@@ -80,6 +85,17 @@ impl LostDevices {
         let mut state = self.state.lock();
         state.is_search_due |= state.search_request != request;
         state.search_request = request;
+    }
+
+    /// Durably schedules the verification of all devices, because a clone reports the copies that it lacks as lost.
+    pub(crate) async fn verify_after_clone(&self) {
+        let save = |storage: &Storage| {
+            let devices = storage.fat.devices();
+            storage.data_dir.lock().save_lost(&devices, &BTreeSet::new())
+        };
+        if let Err(error) = self.storage.blocking(save).await.flatten() {
+            tracing::warn!(%error, "cannot schedule the verification of the devices; if chunks stay lost, run `ullage admin vendor scrub`");
+        }
     }
 
     /// Reports the copies of every device that goes offline or returns, until it is dropped.
@@ -184,11 +200,12 @@ impl LostDevices {
         let indexed = self.storage.blocking(|storage| storage.fat.devices()).await?;
         // If the index was rebuilt while a device was offline, the comparison with the FAT reports its copies lost.
         let mut to_verify = &offline - &indexed;
-        if std::mem::take(&mut self.state.lock().is_search_due) {
-            to_verify.extend(indexed);
-        }
         let recorded = self.storage.data_dir.lock().lost_devices();
-        if !to_verify.is_subset(&recorded) {
+        if std::mem::take(&mut self.state.lock().is_search_due) {
+            // The leader repeats its request after a restart, which must not discard a checkpoint.
+            to_verify.extend(&indexed - &recorded);
+        }
+        if !to_verify.is_empty() {
             self.save_lost_devices(&to_verify, &BTreeSet::new()).await?;
         }
         let back = &recorded - &(gone | &offline);
@@ -201,14 +218,14 @@ impl LostDevices {
         self.report_found(&back, is_interrupted).await
     }
 
-    /// If this is interrupted, the devices stay recorded as lost and the next round starts again.
+    /// If this is interrupted, the devices stay recorded as lost and the next round continues from the checkpoint.
     async fn report_found(
         &self,
         back: &BTreeSet<DeviceId>,
         is_interrupted: impl Fn() -> bool,
     ) -> Result<(), AgentError> {
         let mut copies = 0u64;
-        let mut after = None;
+        let mut after = self.storage.data_dir.lock().verified_until(back);
         while let Some(page) = self.page_of(back, &mut after).await? {
             for entry in page {
                 let outcome = loop {
@@ -224,13 +241,14 @@ impl LostDevices {
                     }
                     self.storage.damage.record_recovered(entry.copy);
                     copies += 1;
+                    if copies.is_multiple_of(CHECKPOINT_COPIES) {
+                        self.save_checkpoint(back.clone(), entry.copy).await;
+                    }
                     sleep(Duration::from_secs_f64(entry.bytes() as f64 / VERIFY_RATE)).await;
                 }
             }
         }
-        while self.storage.damage.recovered_count() > 0 {
-            sleep(POLL_INTERVAL).await;
-        }
+        self.wait_for_acknowledgement().await;
         self.save_lost_devices(&BTreeSet::new(), back).await?;
         tracing::info!(
             devices = names(back),
@@ -238,6 +256,23 @@ impl LostDevices {
             "devices are back online; their copies were verified and reported as found"
         );
         Ok(())
+    }
+
+    /// A failure is only logged, so that verification also finishes while the data directory's disk is full.
+    async fn save_checkpoint(&self, devices: BTreeSet<DeviceId>, until: CopyId) {
+        self.wait_for_acknowledgement().await;
+        let saving = self
+            .storage
+            .save(move |data_dir| data_dir.save_verified(&devices, until));
+        if let Err(error) = saving.await {
+            tracing::warn!(%error, "cannot save the progress of verifying the devices that are back online");
+        }
+    }
+
+    async fn wait_for_acknowledgement(&self) {
+        while self.storage.damage.recovered_count() > 0 {
+            sleep(ACKNOWLEDGEMENT_POLL_INTERVAL).await;
+        }
     }
 
     async fn verify(&self, listed: &CopyEntry) -> Result<Verification, AgentError> {

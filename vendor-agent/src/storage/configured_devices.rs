@@ -10,7 +10,8 @@ use crate::config::{Config, DeviceConfig};
 use crate::config_checks::check_devices;
 use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
-use crate::storage::device::data_dir::{self, DataDir};
+use crate::storage::device::data_dir::DataDir;
+use crate::storage::device::marker::check_device;
 use crate::storage::device::monitor::unresponsive;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
@@ -198,7 +199,7 @@ impl ConfiguredDevices {
         let check_marker = move |storage: &Storage| {
             let expected = marker(id, &storage.data_dir.lock());
             let checked = path.clone();
-            mounts.run(&path, move || data_dir::check_device(&checked, &expected))
+            mounts.run(&path, move || check_device(&checked, &expected))
         };
         self.storage.blocking(check_marker).await??;
         self.open_device(known.config.clone(), Vec::new()).await?;

@@ -6,11 +6,12 @@ use crate::error::{AgentError, DeviceError};
 use crate::metrics::Metrics;
 use crate::storage::device::Device;
 use crate::storage::device::data_dir;
-use crate::storage::device::data_dir::{DataDir, DeviceMarker};
+use crate::storage::device::data_dir::DataDir;
 use crate::storage::device::directory::{DirectoryDevice, DirectoryOptions};
 use crate::storage::device::files::hex_of;
 use crate::storage::device::key_copy;
 use crate::storage::device::key_copy::{Identity, KeyCopy};
+use crate::storage::device::marker::{self, DeviceMarker};
 use crate::storage::device::marker_copy;
 use crate::storage::device::mounts::Mounts;
 use crate::storage::devices::DeviceToStart;
@@ -53,7 +54,7 @@ pub(crate) type MarkerResult = Result<Option<DeviceMarker>, AgentError>;
 /// Reads the marker in the directory of `config`, unless its file system hangs.
 pub(crate) fn read_marker(config: &DeviceConfig, mounts: &Mounts) -> MarkerResult {
     let path = config.path.clone();
-    mounts.run(&config.path, move || data_dir::read_marker(&path))
+    mounts.run(&config.path, move || marker::read_marker(&path))
 }
 
 /// Reads all markers in parallel, so that several hung mounts delay startup only once.

@@ -280,3 +280,56 @@ async fn segment_without_readable_records_is_kept() {
     assert!(misnamed.exists());
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_last_record_is_kept_and_reported_only_if_it_was_committed() {
+    let vendor = Vendor::new().await;
+    let tails = vendor.path("device-0/tails");
+    assert!(!tails.exists(), "preallocated space was kept");
+    fs::create_dir(&tails).unwrap();
+    for older in ["0", "00", "000", "0000"] {
+        fs::write(tails.join(older), "an older tail").unwrap();
+    }
+    let segment = vendor.segment(2);
+    edit(&segment, |bytes| bytes[50_000] ^= 1);
+    let damaged = fs::read(&segment).unwrap();
+    vendor.remove_index();
+
+    let running = vendor.start().await;
+    let kept = [segment, tails.join("0000000000000002.tail")].map(|path| fs::read(path).unwrap());
+    let mut kept = kept.concat();
+    kept.resize(damaged.len(), 0);
+    assert!(kept == damaged, "the segment and its tail lack some bytes");
+    assert!(fs::read_dir(&tails).unwrap().count() == 4 && !tails.join("0").exists());
+    for committed in [BTreeSet::new(), [copy(2, 3)].into()] {
+        vendor
+            .metad
+            .with(|state| state.referenced_open.clone_from(&committed));
+        running.agent.compare_once().await.unwrap().unwrap();
+        vendor.metad.exchange(&running.agent).await;
+        vendor
+            .metad
+            .until("only committed copies are reported", |state| {
+                state.damaged == committed
+            })
+            .await;
+    }
+    running.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stale_clone_reports_the_copies_that_it_lacks_before_the_routine_comparison() {
+    let original = Vendor::new().await;
+    let clone = original.duplicate();
+    let newer = copy(2, 9);
+    clone.metad.with(|state| state.referenced_open.insert(newer));
+    let running = clone.start().await;
+    let reported = clone
+        .metad
+        .until("the copy is reported", |state| state.damaged == [newer].into());
+    // The routine comparison starts after 30 s.
+    tokio::time::timeout(std::time::Duration::from_secs(20), reported)
+        .await
+        .unwrap();
+    running.stop().await;
+}

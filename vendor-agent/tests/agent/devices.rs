@@ -351,3 +351,39 @@ async fn agent_with_unwritable_devices_serves_reads_but_confirms_no_lease_close(
     );
     running.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn verification_continues_after_a_restart_unless_the_device_was_lost_again() {
+    let dir = TempDir::new().unwrap();
+    let metad = FakeMetad::new(1);
+    let running = start(dir.path(), &metad, 1, 0).await;
+    // The first checkpoint precedes the last copy.
+    let last = copy(1, 256);
+    for counter in 0..=256 {
+        put_ok(&running.agent, copy(1, counter), 10, 1).await;
+    }
+    let device = dir.path().join("device-0");
+    let unplugged = dir.path().join("unplugged");
+    let has_checkpoint =
+        || std::fs::read_to_string(dir.path().join("agent/verified")).is_ok_and(|text| text != "{}");
+    metad.with(|state| state.fails_on_found = Some(last));
+    running.stop().await;
+    for _ in 0..2 {
+        std::fs::rename(&device, &unplugged).unwrap();
+        let running = start(dir.path(), &metad, 1, 0).await;
+        metad
+            .until("all copies are lost", |state| state.damaged.len() == 257)
+            .await;
+        assert!(!has_checkpoint());
+        std::fs::rename(&unplugged, &device).unwrap();
+        until("a checkpoint is saved", has_checkpoint).await;
+        running.stop().await;
+        metad.with(|state| state.damaged.clear());
+        assert_eq!(metad.with(|state| std::mem::take(&mut state.found)).len(), 256);
+    }
+    metad.with(|state| state.fails_on_found = None);
+    let running = start(dir.path(), &metad, 1, 0).await;
+    until("the verification has ended", || !has_checkpoint()).await;
+    assert_eq!(reported_damaged_and_found(&metad).1, [last].into());
+    running.stop().await;
+}

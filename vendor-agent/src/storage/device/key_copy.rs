@@ -6,8 +6,10 @@
 //! or the cluster's CAs changed.
 
 use super::credentials::{CredentialsFile, StoredCredentials};
-use super::data_dir::{DEVICE_MARKER, DataDir, DeviceMarker, FORMAT, check_format, parse_key};
+use super::data_dir::identity::parse_key;
+use super::data_dir::{DataDir, FORMAT, check_format};
 use super::files::{hex_of, read_json, write_json};
+use super::marker::{DEVICE_MARKER, DeviceMarker};
 use crate::error::AgentError;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use serde::{Deserialize, Serialize};

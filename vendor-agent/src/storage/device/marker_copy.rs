@@ -4,8 +4,9 @@
 //! records would look like duplicates of another device's, and compaction would remove them. If the two files
 //! have different ids, the id that the data directory has for the path decides.
 
-use super::data_dir::{DEVICE_MARKER, DeviceMarker, FORMAT, read_marker};
+use super::data_dir::FORMAT;
 use super::files::{damaged, keep_evidence, read_json, write_json};
+use super::marker::{DEVICE_MARKER, DeviceMarker, read_marker};
 use crate::error::AgentError;
 use std::io;
 use std::path::Path;

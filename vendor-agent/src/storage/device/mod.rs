@@ -17,6 +17,7 @@ pub mod directory;
 mod file_system;
 pub(crate) mod files;
 pub(crate) mod key_copy;
+pub(crate) mod marker;
 pub(crate) mod marker_copy;
 pub mod memory;
 pub(crate) mod monitor;
@@ -28,6 +29,7 @@ pub mod record;
 pub mod scan;
 mod segment;
 mod uncached;
+pub(crate) mod witness_record;
 mod write_rate;
 
 use crate::error::DeviceError;

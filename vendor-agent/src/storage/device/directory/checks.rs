@@ -4,7 +4,7 @@
 use super::DirectoryDevice;
 use crate::storage::device::file_system::{is_out_of_space, is_shortage};
 use crate::storage::device::probe::{self, BlockDevice};
-use crate::storage::device::{Fault, data_dir, marker_copy, segment};
+use crate::storage::device::{Fault, marker, marker_copy, segment};
 use parking_lot::Mutex;
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -49,7 +49,7 @@ impl DirectoryDevice {
         if self.block_device.as_ref().is_some_and(BlockDevice::is_unplugged) {
             return Some("its disk was unplugged, or disabled by the kernel".to_owned());
         }
-        let marker = self.path().join(data_dir::DEVICE_MARKER);
+        let marker = self.path().join(marker::DEVICE_MARKER);
         let is_in_place = std::fs::metadata(&marker).and_then(|found| {
             let has_segments = std::fs::metadata(&self.segments_path)?.is_dir();
             marker_copy::read_either(self.path(), read)?;

@@ -9,6 +9,7 @@
 //! | `ullage-device-copy` | a copy of the marker, from which a damaged marker is restored |
 //! | `ullage-reserve` | zeros; becomes a segment for tombstones when the file system is full |
 //! | `segments/<16 hex digits>.seg` | the segment with that id, a sequence of [`super::record`]s |
+//! | `tails/<16 hex digits>.tail` | the unreadable end of that segment, which was truncated at startup |
 //! | `segments/*.tmp` | a preallocated segment whose predecessor is not sealed yet; removed at startup |
 //!
 //! The active segment is preallocated (64 MiB unless the device is nearly full). It is sealed, which means
@@ -20,6 +21,7 @@ mod checks;
 mod fault;
 mod reserve;
 mod roll;
+mod tails;
 mod wipe;
 
 use super::direct::StagingBuffer;
@@ -34,9 +36,8 @@ use super::write_rate::WriteRate;
 use super::{Device, DurableBatch, Fault, Location, Position, SegmentInfo, Space, Wait, WritePurpose};
 use crate::error::{AgentError, DeviceError};
 use crate::keep_free::KeepFree;
-use crate::storage::device::data_dir;
-use crate::storage::device::data_dir::DeviceMarker;
 use crate::storage::device::files::sync_directory;
+use crate::storage::device::marker::{self, DeviceMarker};
 use bytes::Bytes;
 use checks::LastCheck;
 use parking_lot::Mutex;
@@ -142,9 +143,9 @@ impl DirectoryDevice {
     pub fn open(options: DirectoryOptions) -> Result<Self, AgentError> {
         let path = &options.path;
         if options.is_new {
-            data_dir::create_device(path, &options.marker)?;
+            marker::create_device(path, &options.marker)?;
         } else {
-            data_dir::check_device(path, &options.marker)?;
+            marker::check_device(path, &options.marker)?;
         }
         let segments_path = path.join("segments");
         match std::fs::create_dir(&segments_path) {
@@ -152,7 +153,7 @@ impl DirectoryDevice {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
         }
-        let marker = path.join(data_dir::DEVICE_MARKER);
+        let marker = path.join(marker::DEVICE_MARKER);
         let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
         let id = options.marker.device;
         let size = rustix::fs::statvfs(&segments_path)
@@ -505,6 +506,7 @@ impl Device for DirectoryDevice {
                 // The records that were found may be only in the page cache. Seal the segment, because they
                 // count as durable from now on.
                 let file = self.file(segment)?;
+                self.keep_tail(segment, &file, found.end);
                 self.seal(segment, &file, found.end)?;
                 self.table.lock().unsynced = None;
             }

@@ -2,6 +2,7 @@
 
 use super::super::record::PieceHeader;
 use super::*;
+use crate::storage::device::data_dir;
 use std::os::unix::fs::FileExt as _;
 use std::time::{Duration, Instant};
 use ullage_model::ids::{ChunkId, Digest, Epoch, LeaseId, SessionId};
@@ -159,7 +160,7 @@ fn put_and_read(device: DirectoryDevice, batches: &[&[usize]]) {
         stored.extend(durable.locations.into_iter().zip(contents));
         check(&device, &stored);
     }
-    let direct = crate::storage::device::direct::open(&device.path().join(data_dir::DEVICE_MARKER));
+    let direct = crate::storage::device::direct::open(&device.path().join(marker::DEVICE_MARKER));
     assert!(device.staging.lock().was_used() || direct.unwrap().is_none());
     let mut options = device.options.clone();
     options.is_new = false;
