@@ -13,6 +13,8 @@ use ullage_model::units::count;
 
 const RESTORE_ACCESS: &str = "Bring the offline vendors and devices back (`ullage admin vendor list` shows them), and \
     remove none of them, because they may hold the last copies. `ullage admin fat lost` lists the affected objects.";
+const RESTORE_DEVICES: &str = "Bring the offline devices back (`ullage admin vendor list` shows them), and wipe none \
+    of them. After the agent's `lost_after_s`, `ullage admin fat lost` lists the affected objects.";
 const WATCH_REPAIR: &str = "Repair is automatic. Bring offline vendors and devices back, and take no other vendor \
     offline until it ends.";
 
@@ -54,6 +56,11 @@ impl Wording {
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     let wording = Wording::of(inputs.rows)?;
     let counts = query::chunk_counts(inputs.rows)?;
+    let offline_copies = super::devices::offline_copies(inputs.leadership, inputs.rows)?;
+    let at_risk = inputs.leadership.health.unreadable.lock().at_risk(offline_copies);
+    let has_unreadable = findings
+        .iter()
+        .any(|finding| finding.is(Code::DataUnreadable));
     let mut add = |code, cause: String, next_step: &str| {
         findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
     };
@@ -61,8 +68,17 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         let cause = format!("{} {}", chunks_have(counts.lost), wording.lost);
         add(Code::DataLost, cause, RESTORE_ACCESS);
     }
-    if counts.last > 0 {
-        let cause = format!("{} {}", chunks_have(counts.last), wording.last);
+    if at_risk.unreadable > 0 && !has_unreadable {
+        let cause = format!("up to {} {}", chunks_have(at_risk.unreadable), wording.unreadable);
+        add(Code::DataUnreadable, cause, RESTORE_DEVICES);
+    }
+    if counts.last + at_risk.last > 0 {
+        let bound = if at_risk.last > 0 { "up to " } else { "" };
+        let cause = format!(
+            "{bound}{} {}",
+            chunks_have(counts.last + at_risk.last),
+            wording.last
+        );
         add(Code::DataOnLastCopy, cause, WATCH_REPAIR);
     }
     let missing = counts.last + counts.degraded;

@@ -2,9 +2,30 @@
 //! heartbeat adds the path and the cause.
 
 use super::vendors::vendor_finding;
-use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorRow};
+use crate::leader::leadership::Leadership;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::store::{Read, StoreError};
 use ullage_protocol::device_faults::DeviceFaultReport;
+
+/// Returns the number of copies on the offline devices of online vendors that the FAT still counts as good.
+pub(crate) fn offline_copies(leadership: &Leadership, rows: &impl Read) -> Result<u64, StoreError> {
+    let vendors = with_offline_copies(leadership, rows)?.into_iter();
+    Ok(vendors.map(|(_, copies)| copies).fold(0, u64::saturating_add))
+}
+
+pub(super) fn with_offline_copies(
+    leadership: &Leadership,
+    rows: &impl Read,
+) -> Result<Vec<(VendorRow, u64)>, StoreError> {
+    let mut vendors = Vec::new();
+    for (vendor, copies) in leadership.soft.offline_copies() {
+        let online = query::vendor(rows, vendor)?.filter(|row| row.state == VendorState::Healthy);
+        vendors.extend(online.map(|row| (row, copies)));
+    }
+    Ok(vendors)
+}
 
 pub(super) fn check(row: &VendorRow, faults: &DeviceFaultReport, findings: &mut Vec<Finding>) {
     findings.extend(

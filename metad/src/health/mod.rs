@@ -14,7 +14,7 @@ mod connections;
 mod conversion;
 mod data;
 mod departures;
-mod devices;
+pub(crate) mod devices;
 mod imports;
 mod membership;
 mod metadata;

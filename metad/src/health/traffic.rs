@@ -46,7 +46,11 @@ pub(super) fn unavailable(leadership: &Leadership, rows: &impl Read) -> Result<O
             at_limit.push(vendor);
         }
     }
-    Ok(Offline::read(rows)?.and(at_limit))
+    let mut offline = Offline::read(rows)?.and(at_limit);
+    for (row, _) in super::devices::with_offline_copies(leadership, rows)? {
+        offline.add_offline_devices(&row);
+    }
+    Ok(offline)
 }
 
 /// Whether an online vendor is at its limit.

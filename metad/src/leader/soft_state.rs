@@ -256,6 +256,15 @@ impl SoftState {
             .unwrap_or_default()
     }
 
+    /// Returns the vendors whose last heartbeat reported copies on offline devices, and how many.
+    pub(crate) fn offline_copies(&self) -> Vec<(VendorId, u64)> {
+        let vendors = self.vendors.lock();
+        let counts = vendors
+            .iter()
+            .map(|(vendor, report)| (*vendor, report.faults.offline_copies));
+        counts.filter(|(_, copies)| *copies > 0).collect()
+    }
+
     /// Returns the last scrub report of each vendor whose release sends one.
     #[must_use]
     pub fn scrub_reports(&self) -> Vec<(VendorId, ScrubReport)> {

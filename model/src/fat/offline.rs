@@ -5,9 +5,9 @@
 //! states of vendors and devices, and changes nothing.
 //!
 //! The FAT records a copy's device class but not its device. A copy therefore counts as offline with its
-//! device only if all of the vendor's devices of that class are gone.
+//! device only if all of the vendor's devices of that class are gone. If only some are, its chunk is [`AtRisk`].
 
-use crate::fat::rows::{ChunkRow, CopyRow, DeviceState, VendorState};
+use crate::fat::rows::{ChunkRow, CopyRow, DeviceState, VendorRow, VendorState};
 use crate::fat::{chunks, query};
 use crate::ids::{CopyId, VendorId};
 use crate::store::{Read, StoreError};
@@ -17,8 +17,39 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Outage {
     Vendor,
-    /// The vendor is online, but has no devices of these classes left.
-    DeviceClasses(BTreeSet<String>),
+    Devices(DeviceOutage),
+}
+
+/// The device classes that an outage affects at an online vendor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct DeviceOutage {
+    /// No device of these classes is left.
+    gone: BTreeSet<String>,
+    /// Any copy in these classes may be on an offline device.
+    impaired: BTreeSet<String>,
+}
+
+/// The result of [`Offline::count_unreadable`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub unreadable: u64,
+    pub at_risk: AtRisk,
+}
+
+/// Upper bounds for the chunks that may have a copy on an offline device, and are not known to be unreadable.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AtRisk {
+    pub unreadable: u64,
+    /// Chunks that have a spare copy or shard in the FAT, but may have none online.
+    pub last: u64,
+}
+
+impl std::ops::AddAssign for Counts {
+    fn add_assign(&mut self, other: Self) {
+        self.unreadable += other.unreadable;
+        self.at_risk.unreadable += other.at_risk.unreadable;
+        self.at_risk.last += other.at_risk.last;
+    }
 }
 
 /// The vendors and devices that are offline while the FAT may still count copies there as good.
@@ -42,7 +73,8 @@ impl Offline {
                 let classes = row.devices.iter().map(|device| &device.class);
                 let gone: BTreeSet<String> = classes.filter(|class| !is_present(class)).cloned().collect();
                 if !gone.is_empty() {
-                    outages.insert(row.vendor, Outage::DeviceClasses(gone));
+                    let impaired = BTreeSet::new();
+                    outages.insert(row.vendor, Outage::Devices(DeviceOutage { gone, impaired }));
                 }
                 continue;
             }
@@ -65,6 +97,21 @@ impl Offline {
         self
     }
 
+    /// Adds a vendor that reports copies on its offline devices which the FAT still counts as good.
+    pub fn add_offline_devices(&mut self, row: &VendorRow) {
+        let outage = self
+            .0
+            .entry(row.vendor)
+            .or_insert_with(|| Outage::Devices(DeviceOutage::default()));
+        if let Outage::Devices(outage) = outage {
+            let gone = row
+                .devices
+                .iter()
+                .filter(|device| device.state == DeviceState::Gone);
+            outage.impaired = gone.map(|device| device.class.clone()).collect();
+        }
+    }
+
     /// Returns whether nothing is offline.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -75,8 +122,29 @@ impl Offline {
         match self.0.get(&copy.vendor) {
             None => false,
             Some(Outage::Vendor) => true,
-            Some(Outage::DeviceClasses(classes)) => classes.contains(&copy.device_class),
+            Some(Outage::Devices(outage)) => outage.gone.contains(&copy.device_class),
         }
+    }
+
+    fn is_impaired(&self, copy: &CopyRow) -> bool {
+        matches!(self.0.get(&copy.vendor), Some(Outage::Devices(outage)) if outage.impaired.contains(&copy.device_class))
+    }
+
+    fn may_contain(&self, copy: &CopyRow) -> bool {
+        self.contains(copy) || self.is_impaired(copy)
+    }
+
+    fn count_chunk(&self, chunk: &ChunkRow) -> Counts {
+        let mut counts = Counts::default();
+        if self.is_unreadable(chunk) {
+            counts.unreadable = 1;
+        } else if good_copies(chunk).any(|copy| self.is_impaired(copy)) {
+            let good = chunk.count_distinct(|copy| copy.state.is_readable());
+            let online = chunk.count_distinct(|copy| copy.state.is_readable() && !self.may_contain(copy));
+            counts.at_risk.unreadable = u64::from(online < chunk.needed() && good >= chunk.needed());
+            counts.at_risk.last = u64::from(online <= chunk.needed() && good > chunk.needed());
+        }
+        counts
     }
 
     /// Returns whether `chunk` has enough good copies or shards to be read, but too few of them are online. A
@@ -88,27 +156,29 @@ impl Offline {
     }
 
     /// Counts the unreadable chunks among the next `limit` copies on the offline vendors, and returns where
-    /// to continue. A full scan counts each chunk once, at the first of its good copies that is offline.
+    /// to continue. A full scan counts each chunk once, at the first of its good copies that may be offline.
     pub fn count_unreadable(
         &self,
         rows: &dyn Read,
         from: Position,
         limit: usize,
-    ) -> Result<(u64, Option<Position>), StoreError> {
+    ) -> Result<(Counts, Option<Position>), StoreError> {
         let first = self.0.keys().next().map(|vendor| (*vendor, None));
         let Some((vendor, after)) = from.0.or(first) else {
-            return Ok((0, None));
+            return Ok((Counts::default(), None));
         };
         let (copies, more) = query::copies(rows, vendor, after, limit)?;
-        let mut unreadable = 0;
+        let mut counts = Counts::default();
         for (name, place) in &copies {
             let Some(chunk) = chunks::get(rows, *place)? else {
                 continue;
             };
-            let first = good_copies(&chunk.row).find(|copy| self.contains(copy));
+            let first = good_copies(&chunk.row).find(|copy| self.may_contain(copy));
             let is_first =
                 first.is_some_and(|copy| copy.vendor == vendor && chunk.row.copy_id(copy) == *name);
-            unreadable += u64::from(is_first && self.is_unreadable(&chunk.row));
+            if is_first {
+                counts += self.count_chunk(&chunk.row);
+            }
         }
         let next = match copies.last().filter(|_| more) {
             Some((last, _)) => Some((vendor, Some(*last))),
@@ -118,7 +188,7 @@ impl Offline {
                 .find(|next| **next > vendor)
                 .map(|next| (*next, None)),
         };
-        Ok((unreadable, next.map(|next| Position(Some(next)))))
+        Ok((counts, next.map(|next| Position(Some(next)))))
     }
 }
 

@@ -13,6 +13,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{layout, metrics, seed, settle};
 use ullage_model::limits::SEGMENT_BYTES;
@@ -87,8 +88,12 @@ async fn copies_on_a_failed_or_removed_device_count_as_missing_and_delay_shutdow
         "copies on offline or removed devices",
     )
     .await?;
+    wait_for_finding(&store.admin, "data_on_last_copy", "up to 5 chunks").await?;
     let chunks = store.admin.status()?.chunks.context("no chunk counts")?;
-    ensure!((chunks.full, chunks.degraded) == (0, 5), "{chunks:?}");
+    ensure!(
+        (chunks.full, chunks.degraded, chunks.last) == (0, 0, 5),
+        "{chunks:?}"
+    );
 
     store.cluster.agents[1].daemon.signal(Signal::TERM)?;
     settle::until(TIMEOUT, async || {
@@ -100,15 +105,36 @@ async fn copies_on_a_failed_or_removed_device_count_as_missing_and_delay_shutdow
 
     store.run(&["repair", "pause"]).await?;
     reload_devices(&store, &[&device.with_extension("new")])?;
+    wait_for_finding(
+        &store.admin,
+        "data_under_replicated",
+        "5 chunks have too few copies",
+    )
+    .await?;
     wait_for_finding(&store.admin, "data_on_last_copy", "5 chunks").await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::FailedDisk).await?;
     ensure!(
         !store.cluster.agents[1].daemon.has_exited()?,
         "the vendor with the last copies stopped"
     );
     store.run(&["repair", "resume"]).await?;
     store.cluster.agents[1].daemon.wait_exit(TIMEOUT).await?;
-    store.read_all().await
+    store.read_all_during(Fault::FailedDisk).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_copies_on_an_offline_device_are_unreadable_although_another_device_is_online()
+-> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let [device, empty, unplugged] = ["device", "empty", "unplugged"].map(|name| directory.path().join(name));
+    let mut store = store_on("one_of_two_devices", &device).await?;
+    store.store(3).await?;
+    reload_devices(&store, &[&device, &empty])?;
+    wait_for_devices(&store, &["ready", "ready"]).await?;
+    std::fs::rename(&device, &unplugged)?;
+    wait_for_finding(&store.admin, "data_unreadable", "up to 3 chunks").await?;
+    std::fs::rename(&unplugged, &device)?;
+    store.admin.wait_until_healthy(TIMEOUT).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,11 +161,11 @@ async fn failed_file_system_is_offline_and_its_copies_count_again_when_it_return
         // Unmounting succeeds only when the agent has closed its files.
         settle::until(TIMEOUT, async || disk.remount()).await?;
         store.admin.wait_until_healthy(TIMEOUT).await?;
-        store.read_all().await?;
+        store.read_all_during(Fault::FailedDisk).await?;
     }
     let damaged = metric(&store.cluster.agents[0], "ullage_agent_damaged_copies_total", "").await?;
     ensure!(damaged < 1.0, "{damaged} copies were reported as damaged");
-    store.store(1).await
+    store.store_during(Fault::FailedDisk, 1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -153,7 +179,7 @@ async fn requested_scrub_recovers_copies_that_were_reported_lost() -> anyhow::Re
     // The restart seals the segment.
     store.cluster.agents[0].stop().await?;
     store.cluster.agents[0].restart().await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Restart).await?;
     let content = std::fs::read(&segment)?;
     std::fs::write(&segment, [])?;
     json(&store.admin, &["vendor", "scrub", "vendor-1"])?;
@@ -161,7 +187,7 @@ async fn requested_scrub_recovers_copies_that_were_reported_lost() -> anyhow::Re
     std::fs::write(&segment, content)?;
     json(&store.admin, &["vendor", "scrub", "vendor-1"])?;
     store.admin.wait_until_healthy(DETECTION_TIMEOUT).await?;
-    store.read_all().await
+    store.read_all_during(Fault::FailedDisk).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +198,7 @@ async fn descriptor_shortage_is_reported_and_fails_no_device() -> anyhow::Result
     // The restart seals the segment, and the read opens the gateway's connection.
     store.cluster.agents[0].stop().await?;
     store.cluster.agents[0].restart().await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Restart).await?;
     let pid = Pid::from_raw(store.cluster.agents[0].daemon.pid()?.try_into()?).context("no process")?;
     let exhausted = Rlimit {
         current: Some(3),
@@ -184,8 +210,8 @@ async fn descriptor_shortage_is_reported_and_fails_no_device() -> anyhow::Result
     let status = store.admin.status()?;
     ensure!(status.finding("device_failed").is_none(), "{status:?}");
     prlimit(Some(pid), Resource::Nofile, normal)?;
-    store.store(1).await?;
-    store.read_all().await
+    store.store_during(Fault::FailedDisk, 1).await?;
+    store.read_all_during(Fault::FailedDisk).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -260,6 +286,6 @@ async fn enospc_is_reported_although_statvfs_shows_space() -> anyhow::Result<()>
     wait_for_devices(&store, &["read-only"]).await?;
     std::fs::remove_dir_all(&filler)?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
-    store.store(1).await?;
-    store.read_all().await
+    store.store_during(Fault::FullDisk, 1).await?;
+    store.read_all_during(Fault::FullDisk).await
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
-use ullage_model::fat::offline::{Offline, Position};
+use ullage_model::fat::offline::{AtRisk, Counts, Offline, Position};
 use ullage_model::health::Unreadable;
 use ullage_model::namespace::class_usage::{self, Evidence};
 use ullage_model::store::{Read, StoreError};
@@ -51,9 +51,9 @@ pub(crate) struct UnreadableScan {
     schedule: Schedule,
     position: Position,
     /// The count so far in the running pass.
-    counted: u64,
+    counted: Counts,
     /// The count of the last complete pass.
-    total: Option<u64>,
+    total: Option<Counts>,
 }
 
 impl UnreadableScan {
@@ -80,6 +80,15 @@ impl UnreadableScan {
         Ok(next.is_some())
     }
 
+    /// Estimates the chunks at risk while vendors report `offline_copies`, each of which affects one chunk.
+    pub(crate) fn at_risk(&self, offline_copies: u64) -> AtRisk {
+        let found = self.total.unwrap_or(self.counted).at_risk;
+        AtRisk {
+            unreadable: found.unreadable.min(offline_copies),
+            last: found.last.min(offline_copies),
+        }
+    }
+
     /// Returns the best known result for the vendors and devices that are `offline` now.
     pub(crate) fn result(&self, offline: &Offline) -> Unreadable {
         match self.total {
@@ -89,11 +98,11 @@ impl UnreadableScan {
                 scanning: true,
             },
             None => Unreadable {
-                chunks: self.counted,
+                chunks: self.counted.unreadable,
                 scanning: true,
             },
             Some(total) => Unreadable {
-                chunks: total.max(self.counted),
+                chunks: total.unreadable.max(self.counted.unreadable),
                 scanning: false,
             },
         }

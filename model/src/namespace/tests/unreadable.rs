@@ -19,7 +19,7 @@ fn assert_unreadable(world: &World, chunks: u64, keys: &[&str]) {
         let (mut total, mut position) = (0, Some(Position::default()));
         while let Some(from) = position {
             let (found, next) = offline.count_unreadable(&world.rows, from, limit).unwrap();
-            (total, position) = (total + found, next);
+            (total, position) = (total + found.unreadable, next);
         }
         assert_eq!(total, chunks, "limit {limit}");
         let (mut listed, mut after) = (Vec::new(), None);
