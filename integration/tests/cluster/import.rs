@@ -121,6 +121,7 @@ async fn import_keeps_buckets_that_the_source_has_mostly_lost() -> anyhow::Resul
         ("emptied", 1, 1, 200),
         ("halved", 100, 51, 200),
         ("in-use", 3, 2, 404),
+        ("shrinking", 100, 30, 404),
     ];
     let source = Standalone::start(Options::single()).await?;
     let original = source.s3()?;
@@ -142,7 +143,19 @@ async fn import_keeps_buckets_that_the_source_has_mostly_lost() -> anyhow::Resul
         }
     }
     expect_withheld_deletions(&admin, "lost most of this bucket")?;
+    // This is less than half of what is left, but most of the bucket is now gone.
+    for key in 30..60 {
+        original.delete("shrinking", &key.to_string()).await?;
+    }
+    expect_withheld_deletions(&admin, "lost most of this bucket")?;
     admin.run(&["import", "finish", "old", "--accept-problems"])?;
+    for key in 30..60 {
+        store
+            .s3()?
+            .get("shrinking", &key.to_string())
+            .await?
+            .expect(200)?;
+    }
     for (bucket, _, lost, status) in buckets {
         for key in 0..lost {
             store.s3()?.get(bucket, &key.to_string()).await?.expect(status)?;
