@@ -7,6 +7,7 @@ use crate::content::Content;
 use crate::daemon::ready_deadline;
 use crate::history::{History, Outcome, State};
 use crate::http1::Body;
+use crate::retry::Fault;
 use crate::s3::{Request, Response, S3, elements};
 use crate::seed::generator;
 use crate::settle;
@@ -51,7 +52,7 @@ impl Ledger {
             } else {
                 State::Holds(Content::new(self.random.random(), &key, length))
             };
-            settle::until(ready_deadline(), async || match state {
+            settle::during(Fault::Restart, ready_deadline(), async || match state {
                 State::Absent => s3.delete(BUCKET, &key).await,
                 State::Holds(content) => s3.put(BUCKET, &key, Body::Content(content)).await,
             })
@@ -84,17 +85,24 @@ impl Ledger {
             .keys()
             .filter(|(_, it)| it.confirmed != State::Absent)
         {
-            let request = GetFatObject {
-                bucket: BUCKET.to_owned(),
-                key: key.to_owned(),
-                version: None,
-                at: None,
-            };
-            let object = settle::until(ready_deadline(), async || admin.call(&request).await).await?;
-            let chunks = object.chunks.into_iter().map(|it| it.chunk);
-            self.chunks.insert(key.to_owned(), chunks.collect());
+            let chunks = settle::until(ready_deadline(), async || chunks_of(admin, key).await).await?;
+            self.chunks.insert(key.to_owned(), chunks);
         }
         Ok(())
+    }
+
+    /// Returns the chunks of the objects that were acknowledged after the fault, as far as the damaged store names them.
+    pub(super) async fn later_chunks(&self, admin: &Admin) -> Vec<String> {
+        let mut later = Vec::new();
+        for (key, allowed) in self.history.keys() {
+            if allowed.confirmed != State::Absent
+                && !self.chunks.contains_key(key)
+                && let Ok(Ok(chunks)) = tokio::time::timeout(REQUEST_TIMEOUT, chunks_of(admin, key)).await
+            {
+                later.extend(chunks);
+            }
+        }
+        later
     }
 
     pub(super) fn chunks(&self) -> impl Iterator<Item = &String> {
@@ -126,6 +134,9 @@ impl Ledger {
                 allowed.permits(State::Absent) || listed.iter().any(|it| it == key),
                 Violation::Lost.with(format!("{key} is not listed"))
             );
+        }
+        // This is a separate loop, so that a failed read cannot hide a key that is missing from the listing.
+        for (key, _) in self.history.keys() {
             let may_fail = match self.chunks.get(key) {
                 Some(chunks) => chunks.iter().any(|chunk| survivors.of(chunk) == 0),
                 None => self.has_destroyed_chunk(survivors),
@@ -159,6 +170,17 @@ impl Ledger {
         );
         Ok(())
     }
+}
+
+async fn chunks_of(admin: &Admin, key: &str) -> anyhow::Result<Vec<String>> {
+    let request = GetFatObject {
+        bucket: BUCKET.to_owned(),
+        key: key.to_owned(),
+        version: None,
+        at: None,
+    };
+    let chunks = admin.call(&request).await?.chunks;
+    Ok(chunks.into_iter().map(|it| it.chunk).collect())
 }
 
 async fn send(s3: &S3, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {

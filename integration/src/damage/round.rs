@@ -87,6 +87,8 @@ struct Damage {
     evidence: Option<Vec<(u64, Vec<u8>)>>,
     /// The copies that the fault has left intact.
     survivors: Copies,
+    /// The number of intact copies of each chunk that was acknowledged between the fault and the stop.
+    later_chunks: Vec<(String, usize)>,
 }
 
 impl Round {
@@ -97,7 +99,9 @@ impl Round {
         if outcome == Outcome::Stopped && self.accept_loss().await? {
             outcome = Outcome::LossAccepted;
         }
-        if self.plan.awaits_comparison && outcome != Outcome::Stopped {
+        let has_stopped = outcome == Outcome::Stopped && self.plan.topology == Topology::Standalone;
+        // Metadata that has lost writes is the likeliest cause of an erased chunk.
+        if outcome == Outcome::LossAccepted || (self.plan.awaits_comparison && !has_stopped) {
             sleep(COMPARISON_TIME).await;
             if outcome != Outcome::LossAccepted {
                 outcome = self.wait_for_outcome().await?;
@@ -117,7 +121,7 @@ impl Round {
     async fn fill(&mut self) -> anyhow::Result<()> {
         self.store.start().await?;
         let s3 = self.store.nodes.s3(self.intact);
-        settle::until(ready_deadline(), async || s3.create_bucket(BUCKET).await).await?;
+        s3.create_bucket(BUCKET).await?;
         self.ledger.write_batch(&s3).await?;
         if self.plan.has_tables {
             self.store.stop(&[self.damaged], Stop::Clean).await?;
@@ -134,6 +138,7 @@ impl Round {
         self.ledger
             .record_chunks(&self.store.nodes.admin(self.intact))
             .await?;
+        ensure!(self.ledger.chunks().next().is_some(), "no object has a chunk");
         let copies = self.store.copies()?;
         for chunk in self.ledger.chunks() {
             ensure!(
@@ -162,7 +167,13 @@ impl Round {
             let s3 = self.store.nodes.s3(self.damaged);
             allow_unavailable(self.ledger.write_new(&s3, "during").await)?;
             allow_unavailable(self.check_reads(self.damaged).await)?;
+            let later = self
+                .ledger
+                .later_chunks(&self.store.nodes.admin(self.intact))
+                .await;
             self.store.stop(&restarting, self.plan.stop).await?;
+            let copies = self.store.copies()?;
+            self.damage.later_chunks = later.iter().map(|it| (it.clone(), copies.of(it))).collect();
         }
         if let Some(lagging) = self.lagging {
             self.store.spawn(&[self.damaged, lagging])?;
@@ -187,6 +198,7 @@ impl Round {
             offset,
             evidence: has_evidence.then(|| read_sparse(&path)).transpose()?,
             survivors: self.store.copies()?,
+            later_chunks: Vec::new(),
         })
     }
 
@@ -330,8 +342,14 @@ impl Round {
 
     fn check_nothing_erased(&self) -> anyhow::Result<()> {
         let copies = self.store.copies()?;
-        for chunk in self.ledger.chunks() {
-            let before = self.damage.survivors.of(chunk).min(COPIES);
+        let earlier = self.ledger.chunks().map(|it| (it, self.damage.survivors.of(it)));
+        let later = self
+            .damage
+            .later_chunks
+            .iter()
+            .map(|(chunk, copies)| (chunk, *copies));
+        for (chunk, before) in earlier.chain(later) {
+            let before = before.min(COPIES);
             let now = copies.of(chunk);
             ensure!(
                 now >= before,

@@ -53,12 +53,12 @@ impl Driver<'_, ClusterScenario> {
         let roles = self.roles(plan.victim_offset)?;
         match plan.incident {
             Incident::OneReplica(damage) => {
-                self.damage_replicas(&[roles.victim], damage)?;
-                self.expect_rebuild(roles.victim, damage)
+                let canaries = self.damage_replicas(&[roles.victim], damage)?;
+                self.expect_rebuild(roles.victim, damage, &canaries)
             }
             Incident::LaggingPeer(damage) => {
-                self.damage_beside_lagging_peer(plan, roles, damage)?;
-                self.expect_rebuild(roles.victim, damage)
+                let canaries = self.damage_beside_lagging_peer(plan, roles, damage)?;
+                self.expect_rebuild(roles.victim, damage, &canaries)
             }
             Incident::Majority(damage) => self.damage_majority(roles, damage),
             Incident::CorruptSnapshot => self.corrupt_snapshot(),
@@ -132,12 +132,12 @@ impl Driver<'_, ClusterScenario> {
         self.run_until("the leader's snapshot is corrupt", |scenario| {
             scenario.metads[victim].disk.is_snapshot_corrupt()
         })?;
-        self.damage_replicas(&[second], ReplicaDamage::Wiped)?;
+        let canaries = self.damage_replicas(&[second], ReplicaDamage::Wiped)?;
         // Under another leader, the damage would stay unread until the next day's scrub.
         self.run_until("the damage is reported", |_| {
             monitor::has_error(|error| expected::is_damaged_replica(victim, error))
         })?;
-        self.expect_rebuild(victim, ReplicaDamage::CorruptState)
+        self.expect_rebuild(victim, ReplicaDamage::CorruptState, &canaries)
     }
 
     /// The other two nodes serve their older history until the intact one returns, so it is not linearizable.
@@ -194,6 +194,10 @@ impl Driver<'_, ClusterScenario> {
         })?;
         self.restart(&gateways);
         let canaries = self.store_canaries()?;
+        ensure!(
+            canaries.iter().any(|canary| !first.contains(canary)),
+            "no canary is under an open lease"
+        );
         self.restart_everything_from(&earlier)?;
         self.lose_witnesses()?;
         self.run_random_faults()?;
@@ -212,7 +216,9 @@ impl Driver<'_, ClusterScenario> {
             .iter()
             .map(VendorHost::copy_devices)
             .collect();
-        let ListedCopy { vendor, copy, .. } = self.store_canaries()?[0];
+        let mut canaries = self.store_canaries()?;
+        let ListedCopy { vendor, copy, .. } = canaries[0];
+        canaries.retain(|canary| canary.vendor != vendor);
         self.plan.storage = Some(StoragePlan {
             damaged_vendor: Some(vendor),
             ..plan
@@ -220,20 +226,34 @@ impl Driver<'_, ClusterScenario> {
         self.crash(&[Host::Vendor(vendor)]);
         self.scenario.vendors[vendor].damage(damage, copy, earlier.swap_remove(vendor))?;
         self.restart(&[Host::Vendor(vendor)]);
-        let faults_began = self.run_random_faults()?;
-        self.check_recovery(faults_began)?;
+        self.expect_recovery(&canaries)?;
         monitor::discard_errors(|error| expected::is_damaged_device(vendor, error));
         Ok(())
     }
 
-    fn expect_rebuild(&mut self, victim: usize, damage: ReplicaDamage) -> anyhow::Result<()> {
-        let faults_began = self.run_random_faults()?;
-        self.check_recovery(faults_began)?;
+    fn expect_rebuild(
+        &mut self,
+        victim: usize,
+        damage: ReplicaDamage,
+        canaries: &[ListedCopy],
+    ) -> anyhow::Result<()> {
+        self.expect_recovery(canaries)?;
         if damage == ReplicaDamage::Wiped {
             return Ok(());
         }
         monitor::discard_errors(|error| expected::is_damaged_replica(victim, error));
         self.scenario.metads[victim].check_rebuilt()
+    }
+
+    /// Repair would hide an erased copy, so the original ones must remain, unless random faults give it a reason to move them.
+    fn expect_recovery(&mut self, canaries: &[ListedCopy]) -> anyhow::Result<()> {
+        let may_move = !self.plan.events.is_empty();
+        let faults_began = self.run_random_faults()?;
+        self.check_recovery(faults_began)?;
+        if may_move {
+            return Ok(());
+        }
+        self.scenario.check_stored(canaries)
     }
 
     /// Checks that the store serves no request and erases no canary from now on.
