@@ -12,12 +12,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::codec;
-use ullage_model::fat::lineage::HistoryPosition;
 use ullage_model::ids::{ClusterId, Epoch, SessionId, VendorId};
 use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, TokenAction};
-use ullage_protocol::witness::SignedPosition;
 use ullage_transport::fsync;
 
 /// A cached read token is replaced after this time, which is half of its lifetime.
@@ -106,23 +104,8 @@ impl AccessTokenSigner {
         }
     }
 
-    /// Signs the statement that `position` is committed.
-    #[must_use]
-    pub fn sign_position(
-        &self,
-        cluster: ClusterId,
-        founded: u64,
-        position: HistoryPosition,
-    ) -> SignedPosition {
-        let signature = self
-            .key
-            .sign(&SignedPosition::signed_bytes(cluster, founded, position));
-        SignedPosition {
-            founded,
-            position,
-            issuer: self.issuer(),
-            signature: Signature(Bytes::copy_from_slice(&signature.to_bytes())),
-        }
+    pub(crate) fn key(&self) -> &SigningKey {
+        &self.key
     }
 
     /// Returns a read token. Each token is cached and reused for half of its lifetime.

@@ -167,6 +167,8 @@ codes! {
     MetadataNodeDamaged = "metadata_node_damaged", Critical, unhealthy: true;
     /// A metadata node has rebuilt its replica, and keeps the old one as evidence.
     MetadataNodeRebuilt = "metadata_node_rebuilt", Warning, unhealthy: false;
+    /// A metadata node cannot scrub its replica, so damage in it may go unnoticed.
+    MetadataScrubFailing = "metadata_scrub_failing", Warning, unhealthy: false;
     /// A metadata node that does not vote yet is receiving the metadata.
     MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
     /// The space for inline objects is used up, so new small objects are stored on vendors.
@@ -193,6 +195,8 @@ codes! {
     MetadataRolledBack = "metadata_rolled_back", Critical, unhealthy: true;
     /// A vendor claims to have seen another history of the metadata, but cannot prove it.
     MetadataHistoryDisputed = "metadata_history_disputed", Warning, unhealthy: true;
+    /// A vendor cannot save what it has seen of the metadata, so it may miss a rollback after a restart.
+    WitnessUnsaved = "witness_unsaved", Warning, unhealthy: false;
 
     /// Notifications or replication do not reach a target.
     DeliveryFailing = "delivery_failing", Warning, unhealthy: false;

@@ -121,6 +121,11 @@ pub fn decide_once(
     check_accepts(&row, sequence)?;
     let reply = match inner(step) {
         Ok(reply) => reply,
+        Err(TransitionError::Rejected(Rejection::Invalid(text)))
+            if text == crate::fat::epoch::UNDECIDABLE =>
+        {
+            return Err(Rejection::Invalid(text).into());
+        }
         Err(TransitionError::Rejected(rejection)) => {
             step.discard();
             Reply::Refused(rejection.at_level(step.level))

@@ -18,6 +18,10 @@ pub struct WitnessReport {
     pub unknown_copies: u64,
     /// The size of the uncommitted copies whose deletion the vendor delays.
     pub leftover_bytes: u64,
+    /// A leader of this epoch did not know of a lease, or of its closure, that the vendor had seen before.
+    pub knows_lost_leases: bool,
+    /// The last attempt to write the witness file failed.
+    pub is_unsaved: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,11 +34,16 @@ pub struct WitnessOrders {
     pub position: Option<SignedPosition>,
     /// The operator allows the deletion of those copies under these leases that the FAT does not list.
     pub released: ClosedLeases,
+    /// Some vendor disputes the history, so held leftovers stay until the operator releases them.
+    pub keeps_leftovers: bool,
+    /// The response's closed leases include everything that was committed before the heartbeat was sent.
+    pub is_linearizable: bool,
 }
 
 /// A metadata node's statement that a position was committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SignedPosition {
+    pub cluster: ClusterId,
     /// Identifies the incarnation of the cluster.
     pub founded: u64,
     pub position: HistoryPosition,

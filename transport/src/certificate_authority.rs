@@ -20,6 +20,8 @@ pub use ullage_model::fat::cluster_ca::Fingerprint;
 
 /// The HKDF info string for deriving the CA key.
 const KEY_INFO: &[u8] = b"ullage cluster authority v1";
+/// The HKDF info string for deriving the key that signs positions in the metadata's history.
+const HISTORY_KEY_INFO: &[u8] = b"ullage history key v1";
 /// The CA's common name. It is the same in every cluster; only the key distinguishes clusters.
 const NAME: &str = "Ullage cluster authority";
 /// How far certificates are backdated, to tolerate clocks that are behind.
@@ -56,6 +58,16 @@ impl ClusterSecret {
     /// If the file cannot be read, is readable by other users, or has the wrong format.
     pub fn read(path: &Path) -> Result<Self, TrustError> {
         Self::read_all(path).map(|(first, _)| first)
+    }
+
+    fn derive_seed(&self, info: &[u8]) -> Result<Zeroizing<[u8; 32]>, TrustError> {
+        let mut seed = Zeroizing::new([0; 32]);
+        hkdf::Salt::new(hkdf::HKDF_SHA256, &[])
+            .extract(self.0.as_slice())
+            .expand(&[info], hkdf::HKDF_SHA256)
+            .and_then(|output| output.fill(seed.as_mut_slice()))
+            .map_err(|error| unusable("the cluster secret", error))?;
+        Ok(seed)
     }
 
     /// Like [`ClusterSecret::read`], but also returns the second secret that the file has during a rotation.
@@ -106,6 +118,7 @@ pub(crate) fn fingerprint_of(der: &[u8]) -> Fingerprint {
 pub struct CertificateAuthority {
     issuer: Issuer<'static, CaKey>,
     certificate: Vec<u8>,
+    history_key: Zeroizing<[u8; 32]>,
 }
 
 /// Adapts the CA key to rcgen's traits.
@@ -142,12 +155,7 @@ impl CertificateAuthority {
     /// Ed25519 key derived with HKDF-SHA256).
     pub fn derive(secret: &ClusterSecret) -> Result<Self, TrustError> {
         let what = "the cluster CA";
-        let mut seed = Zeroizing::new([0; 32]);
-        hkdf::Salt::new(hkdf::HKDF_SHA256, &[])
-            .extract(secret.0.as_slice())
-            .expand(&[KEY_INFO], hkdf::HKDF_SHA256)
-            .and_then(|output| output.fill(seed.as_mut_slice()))
-            .map_err(|error| unusable(what, error))?;
+        let seed = secret.derive_seed(KEY_INFO)?;
         let pair =
             Ed25519KeyPair::from_seed_unchecked(seed.as_slice()).map_err(|error| unusable(what, error))?;
         let key = CaKey(pair);
@@ -169,7 +177,14 @@ impl CertificateAuthority {
         Ok(Self {
             issuer: Issuer::new(params, key),
             certificate,
+            history_key: secret.derive_seed(HISTORY_KEY_INFO)?,
         })
+    }
+
+    /// Returns the Ed25519 secret key that signs positions in the metadata's history.
+    #[must_use]
+    pub fn history_key(&self) -> &[u8; 32] {
+        &self.history_key
     }
 
     /// Returns the fingerprint that join tokens pin.

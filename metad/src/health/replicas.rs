@@ -21,6 +21,14 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                  restore a backup.",
             ));
         }
+        if let Some(error) = &condition.scrub_error {
+            findings.push(Finding::new(
+                Code::MetadataScrubFailing,
+                Subject::MetadataNode(address.to_owned()),
+                format!("metadata node {address} cannot scrub its replica, so damage may go unnoticed: {error}"),
+                "Check its disk, its free space and its limit of open files. The scrub is retried every 10 minutes.",
+            ));
+        }
         if !condition.replaced.is_empty() {
             findings.push(Finding::new(
                 Code::MetadataNodeRebuilt,

@@ -1,45 +1,37 @@
 //! Reports a rollback of the metadata, and the copies that vendors keep in case there was one.
 
 use super::Inputs;
+use crate::leader::witnesses::Dispute;
 use ullage_model::fat::lineage::RollbackRow;
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::format_bytes;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
-    if let Some(RollbackRow { witness, index }) = inputs.metad.rollback()? {
-        findings.push(Finding::new(
-            Code::MetadataRolledBack,
-            Subject::Cluster,
-            format!(
-                "the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the \
-                 leader does not have, so no object is served and no copy is deleted"
-            ),
-            "Do not erase any metadata directory. Stop all metadata nodes, and add `--recover-alone` to the command of \
-             the one with the newest data, or restore a backup. A standalone store can continue without those writes \
-             after `ullage standalone --data DIR --accept-loss`. See docs/operating/metadata-rollback.md.",
-        ));
+    if let Some(rollback) = inputs.metad.rollback()? {
+        findings.push(rolled_back(&rollback));
         return Ok(());
     }
     let witnesses = inputs.leadership.witnesses.lock().vendors.clone();
+    let disputing = inputs.leadership.witnesses.lock().disputing.clone();
     let mut leftover_bytes = 0_u64;
     for (row, _) in inputs.vendors {
-        let Some(witness) = witnesses
-            .get(&row.vendor)
-            .filter(|_| row.state != VendorState::Revoked)
-        else {
+        if row.state == VendorState::Revoked {
+            continue;
+        }
+        findings.extend(disputing.get(&row.vendor).map(|dispute| disputed(row, *dispute)));
+        let Some(witness) = witnesses.get(&row.vendor) else {
             continue;
         };
         let name = &row.name;
         leftover_bytes = leftover_bytes.saturating_add(witness.leftover_bytes);
-        if witness.disputes {
+        if witness.is_unsaved {
             findings.push(Finding::new(
-                Code::MetadataHistoryDisputed,
+                Code::WitnessUnsaved,
                 Subject::Vendor(row.vendor, name.clone()),
-                format!("vendor {name} deletes nothing, because it reports newer metadata that an unknown metadata node has signed"),
-                "If an older copy of the metadata was put back, follow docs/operating/metadata-rollback.md. Otherwise \
-                 stop the vendor, delete the file `witness` in its data directory, and start it again.",
+                format!("vendor {name} cannot write the file `witness`, so it may miss a rollback of the metadata after a restart"),
+                "Check that its data directory is writable and has free space. Its log has the cause, and it retries automatically.",
             ));
         }
         if witness.unknown_copies > 0 {
@@ -66,4 +58,65 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         ));
     }
     Ok(())
+}
+
+fn rolled_back(rollback: &RollbackRow) -> Finding {
+    let RollbackRow {
+        witness,
+        index,
+        replaced_cluster,
+    } = rollback;
+    let (cause, next_step) = match replaced_cluster {
+        None => (
+            format!(
+                "the metadata was rolled back: {witness} has seen committed writes up to log index {index} that the \
+                 leader does not have, so no object is served and no copy is deleted"
+            ),
+            "Do not erase any metadata directory. Stop all metadata nodes, and add `--recover-alone` to the command of \
+             the one with the newest data, or restore a backup. A standalone store can continue without those writes \
+             after `ullage standalone --data DIR --accept-loss`. See docs/operating/metadata-rollback.md.",
+        ),
+        Some(cluster) => (
+            format!(
+                "the metadata nodes started empty and founded a new cluster, but the vendors belong to cluster {cluster}, \
+                 so no object is served"
+            ),
+            "Do not empty the vendors. Stop all gateways and metadata nodes, and move the new metadata away. Then mount the \
+             original directories, or restore a backup. To start a new cluster instead, give it a new cluster secret.",
+        ),
+    };
+    Finding::new(Code::MetadataRolledBack, Subject::Cluster, cause, next_step)
+}
+
+fn disputed(row: &VendorRow, dispute: Dispute) -> Finding {
+    let name = &row.name;
+    let (cause, next_step) = match dispute {
+        Dispute::UnknownSigner => (
+            format!(
+                "vendor {name} deletes nothing, because it reports newer metadata that was signed with an unknown key"
+            ),
+            "If an older copy of the metadata was put back, follow docs/operating/metadata-rollback.md. Otherwise \
+             stop the vendor, delete the file `witness` in its data directory, and start it again.",
+        ),
+        Dispute::LaterIncarnation => (
+            format!(
+                "vendor {name} follows metadata that was restored or recovered later, so this metadata is probably stale"
+            ),
+            "If an older copy of the metadata was put back, follow docs/operating/metadata-rollback.md. If the vendor only \
+             took part in a restore drill, remove it.",
+        ),
+        Dispute::LostLeases => (
+            format!(
+                "vendor {name} has seen writes that the metadata has forgotten, so the metadata was probably rolled back"
+            ),
+            "Follow docs/operating/metadata-rollback.md. Vendors keep the copies of those writes until then. If there was \
+             no rollback, run `ullage admin vendor delete-quarantined`.",
+        ),
+    };
+    Finding::new(
+        Code::MetadataHistoryDisputed,
+        Subject::Vendor(row.vendor, name.clone()),
+        cause,
+        next_step,
+    )
 }

@@ -9,7 +9,7 @@ use super::core::Core;
 use super::link::ConnectionKind;
 use super::wire::{Addressed, CONDITION, PeerResponse};
 use crate::space::query_file_system;
-use crate::store::{offload, quarantine};
+use crate::store::{quarantine, run_blocking};
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
@@ -32,6 +32,8 @@ pub(crate) struct Condition {
     /// The address that the responding process advertises.
     pub(crate) address: String,
     pub(crate) damage: Option<String>,
+    /// Why the last scrub could not be completed.
+    pub(crate) scrub_error: Option<String>,
     /// The directories that hold its earlier replicas.
     pub(crate) replaced: Vec<String>,
     /// The replica has stopped or is about to.
@@ -49,12 +51,17 @@ pub(super) struct Conditions(Mutex<Known>);
 #[derive(Debug, Default)]
 struct Known {
     is_leaving: bool,
+    scrub_error: Option<String>,
     replaced: Vec<PathBuf>,
     /// The other members' last reports, while this node is the leader.
     others: BTreeMap<u64, Condition>,
 }
 
 impl Conditions {
+    pub(super) fn set_scrub_error(&self, error: Option<String>) {
+        self.lock().scrub_error = error;
+    }
+
     fn lock(&self) -> MutexGuard<'_, Known> {
         self.0.lock()
     }
@@ -66,7 +73,7 @@ pub(super) async fn run(core: Arc<Core>) {
     loop {
         let path = core.data.path().to_owned();
         if has_replaced
-            && let Ok(replaced) = offload(core.data.blocks(), move || quarantine::kept(&path)).await
+            && let Ok(replaced) = run_blocking(core.data.blocks(), move || quarantine::kept(&path)).await
         {
             has_replaced = !replaced.is_empty();
             core.conditions.lock().replaced = replaced;
@@ -126,6 +133,7 @@ impl Core {
         Condition {
             address: self.config.address.clone(),
             damage: self.health.damage(),
+            scrub_error: known.scrub_error.clone(),
             replaced: known
                 .replaced
                 .iter()
@@ -200,6 +208,9 @@ impl Core {
             query_file_system(states.root()).is_ok_and(|(_, free)| free > bytes)
         };
         let has_slot = self.conditions.lock().replaced.len() < quarantine::KEPT_MAX;
-        has_slot && offload(self.states.blocks(), has_space).await.unwrap_or(false)
+        has_slot
+            && run_blocking(self.states.blocks(), has_space)
+                .await
+                .unwrap_or(false)
     }
 }

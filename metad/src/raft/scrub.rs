@@ -18,13 +18,7 @@ pub(super) async fn run(core: Arc<Core>, log: Weak<LogDatabase>) {
     let mut delay = FIRST_DELAY;
     loop {
         tokio::time::sleep(delay).await;
-        let states = Arc::clone(&core.states);
-        let log = Weak::clone(&log);
-        let scrub = move |pace: &mut Pace| {
-            states.scrub(pace)?;
-            log.upgrade().map_or(Ok(()), |log| scrub_log(&log, pace))
-        };
-        delay = match Pace::background().run(core.states.blocks(), scrub).await {
+        delay = match once(&core, Weak::clone(&log)).await {
             Ok(()) => {
                 tracing::info!("the metadata scrub found no damage");
                 INTERVAL
@@ -36,6 +30,19 @@ pub(super) async fn run(core: Arc<Core>, log: Weak<LogDatabase>) {
             }
         };
     }
+}
+
+/// Runs one scrub, and records for the health findings whether it could run.
+pub(super) async fn once(core: &Core, log: Weak<LogDatabase>) -> Result<(), Error> {
+    let states = Arc::clone(&core.states);
+    let scrub = move |pace: &mut Pace| {
+        states.scrub(pace)?;
+        log.upgrade().map_or(Ok(()), |log| scrub_log(&log, pace))
+    };
+    let result = Pace::background().run(core.states.blocks(), scrub).await;
+    let failure = result.as_ref().err().filter(|error| !error.is_damage());
+    core.conditions.set_scrub_error(failure.map(Error::to_string));
+    result
 }
 
 fn scrub_log(log: &LogDatabase, pace: &mut Pace) -> Result<(), Error> {

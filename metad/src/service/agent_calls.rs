@@ -45,6 +45,7 @@ use ullage_protocol::audit::ORDERS_MAX;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::repair::ShutdownApproval;
 use ullage_protocol::scrub::DAMAGED_PER_ORDER;
+use ullage_protocol::witness::WitnessOrders;
 
 /// Maximum number of lease closures that one reply requests the vendor to confirm.
 const CLOSES_PER_REPLY: usize = 64;
@@ -131,8 +132,11 @@ impl Metad {
     pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply, MetadError> {
         let leadership = self.leading().await?;
         let vendor = heartbeat.vendor;
-        // Check this first: a vendor that joined a later incarnation must not mistake this stale metadata for
-        // the current one.
+        let dispute = self
+            .check_witness(&leadership, vendor, &heartbeat.witness)
+            .await?;
+        // Check this before the registration: a vendor that joined a later incarnation must not mistake this
+        // stale metadata for the current one.
         let ours = query::incarnation(&**self.stale()).map_err(unavailable)?;
         if let Some(theirs) = heartbeat.incarnation {
             Self::reject_if_superseded(vendor, ours, theirs)?;
@@ -220,8 +224,7 @@ impl Metad {
         if heartbeat.quarantined.copies > 0 || reply.scrubs.request > 0 {
             reply.lost_chunks = query::chunk_counts(&**self.stale()).map_err(unavailable)?.lost;
         }
-        self.consult_witness(&leadership, &row, &heartbeat.witness, &mut reply)
-            .await?;
+        self.order_witness(&leadership, vendor, &heartbeat.witness, dispute, &mut reply)?;
         if heartbeat.leaving {
             reply.leave = Some(self.may_leave(&leadership, &row)?);
             if reply.leave == Some(ShutdownApproval::Now) {
@@ -353,7 +356,7 @@ impl Metad {
             let _permit = permit;
             query::compare(&state.snapshot(), &request).map_err(unavailable)
         };
-        self.offload(compare).await?
+        self.run_blocking(compare).await?
     }
 
     /// Records the vendor's software release if it has changed.
@@ -476,6 +479,10 @@ impl Metad {
     ) -> Result<(HeartbeatReply, bool), MetadError> {
         let vendor = row.vendor;
         let shared = self.shared_heartbeat_state(leadership).await?;
+        let witness = WitnessOrders {
+            is_linearizable: shared.is_none(),
+            ..WitnessOrders::default()
+        };
         let state = match shared {
             Some(_) => self.stale(),
             None => self.confirmed(leadership).await?,
@@ -516,7 +523,7 @@ impl Metad {
             send,
             rebuild,
             lost_chunks: 0,
-            witness: Default::default(),
+            witness,
             compare_delay_ms: jittered_ms(common.compare_delay, || self.random()),
             leave: None,
             quarantine_ends: common.quarantine_ends,

@@ -2,7 +2,7 @@
 
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
-use std::time::Duration;
+use crate::node::WITNESS_TIMEOUT;
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::{self, LineageChange};
 use ullage_model::fat::query;
@@ -10,8 +10,6 @@ use ullage_model::fat::rows::VendorState;
 
 /// More than one, because a vendor on a metadata node's machine may have been rolled back with it.
 const WITNESSES_AWAITED: usize = 3;
-/// Vendors that are offline must not keep the store down.
-const WITNESS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Lineage;
 
@@ -37,8 +35,7 @@ impl Task for Lineage {
 
 fn has_waited(context: &TaskContext<'_>) -> Result<bool, Error> {
     let reports = context.leadership.witnesses.lock().vendors.clone();
-    let confirming = reports.values().filter(|it| it.has_position && !it.disputes);
-    let confirmations = confirming.count();
+    let confirmations = reports.values().filter(|it| it.confirms).count();
     if confirmations >= WITNESSES_AWAITED || context.leadership.health.started.elapsed() >= WITNESS_TIMEOUT {
         return Ok(true);
     }

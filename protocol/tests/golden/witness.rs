@@ -4,7 +4,7 @@ use crate::check;
 use ullage_model::command::Command;
 use ullage_model::fat::lineage::{HistoryPosition, LineageChange, LineageRow, RollbackRow};
 use ullage_model::fat::query::ClosedLeases;
-use ullage_model::ids::{LeaseId, VendorId};
+use ullage_model::ids::{ClusterId, LeaseId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::witness::{SignedPosition, WitnessOrders, WitnessReport};
@@ -18,7 +18,10 @@ pub fn orders() -> WitnessOrders {
     WitnessOrders {
         leadership: Some(1 << 50),
         suspends_deletion: true,
+        keeps_leftovers: false,
+        is_linearizable: true,
         position: Some(SignedPosition {
+            cluster: ClusterId(9),
             founded: 1 << 40,
             position: POSITION,
             issuer: PublicKey([1; 32]),
@@ -43,6 +46,7 @@ fn rows_commands_and_report() {
     let rollback = RollbackRow {
         witness: "vendor v1".to_owned(),
         index: 300,
+        replaced_cluster: Some(ClusterId(9)),
     };
     check("sample", &rollback);
     let lead = Command::ChangeLineage(LineageChange::Lead {
@@ -60,6 +64,8 @@ fn rows_commands_and_report() {
         seen: orders().position,
         unknown_copies: 3,
         leftover_bytes: 70_000,
+        knows_lost_leases: true,
+        is_unsaved: false,
     };
     check(
         "witness",

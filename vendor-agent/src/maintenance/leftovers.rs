@@ -3,7 +3,8 @@
 //! If one leadership lasted from a copy's arrival to its verdict, the copy was never committed. Otherwise its
 //! commit may have been lost just before a crash, too late for any witness to know. The leftovers of such a
 //! *doubtful* lease are held for [`HOLD`], unless space is short or the operator releases them. The lease stays
-//! unevaluated in the local FAT meanwhile, so a restart only starts the wait again.
+//! unevaluated in the local FAT meanwhile, so a restart only starts the wait again. Once any vendor has disputed
+//! the history of the metadata, only the operator ends the wait.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub(crate) struct Leftovers {
 
 struct Doubt {
     since: Instant,
+    /// It stays set, because a new leader knows of a dispute only after that vendor has reported.
+    is_disputed: bool,
     /// 0 until the lease has been reconciled with the current leader.
     held_bytes: u64,
 }
@@ -50,6 +53,9 @@ impl Leftovers {
             for lease in unevaluated() {
                 self.hold(lease, 0);
             }
+        }
+        for doubt in self.doubtful.values_mut() {
+            doubt.is_disputed |= orders.keeps_leftovers;
         }
         is_new
     }
@@ -73,8 +79,8 @@ impl Leftovers {
         let is_doubtful = self
             .doubtful
             .get(&lease)
-            .is_some_and(|doubt| doubt.since.elapsed() < HOLD);
-        self.is_suspended || is_doubtful && !self.is_space_short && !self.released.is_closed(lease)
+            .is_some_and(|doubt| doubt.is_disputed || doubt.since.elapsed() < HOLD && !self.is_space_short);
+        self.is_suspended || is_doubtful && !self.released.is_closed(lease)
     }
 
     /// Whether reconciling `lease` again would change nothing.
@@ -93,11 +99,12 @@ impl Leftovers {
     }
 
     pub(super) fn hold(&mut self, lease: LeaseId, held_bytes: u64) {
-        let since = self
-            .doubtful
-            .get(&lease)
-            .map_or_else(Instant::now, |doubt| doubt.since);
-        self.doubtful.insert(lease, Doubt { since, held_bytes });
+        let doubt = self.doubtful.entry(lease).or_insert_with(|| Doubt {
+            since: Instant::now(),
+            is_disputed: false,
+            held_bytes,
+        });
+        doubt.held_bytes = held_bytes;
     }
 
     pub(super) fn forget(&mut self, lease: LeaseId) {
@@ -115,7 +122,7 @@ mod tests {
     use ullage_model::ids::DeviceId;
 
     #[tokio::test(start_paused = true)]
-    async fn wait_ends_with_time_or_short_space_unless_deletion_is_suspended() {
+    async fn wait_ends_with_time_or_short_space_unless_history_is_in_doubt() {
         let mut orders = WitnessOrders {
             leadership: Some(1),
             ..WitnessOrders::default()
@@ -136,6 +143,14 @@ mod tests {
             assert_eq!(leftovers.is_any_due(), is_due);
         }
         tokio::time::advance(HOLD).await;
+        assert!(leftovers.is_any_due());
+        orders.keeps_leftovers = true;
+        leftovers.follow(&orders, Vec::new);
+        orders.keeps_leftovers = false;
+        leftovers.follow(&orders, Vec::new);
+        assert!(!leftovers.is_any_due() && !leftovers.must_wait(LeaseId(2)));
+        orders.released.mark = LeaseId(2);
+        leftovers.follow(&orders, Vec::new);
         assert!(leftovers.is_any_due());
         orders.suspends_deletion = true;
         leftovers.follow(&orders, Vec::new);

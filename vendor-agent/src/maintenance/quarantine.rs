@@ -84,10 +84,9 @@ impl Quarantine {
         let mut leftovers = self.leftovers.lock();
         leftovers.set_space(devices);
         WitnessReport {
-            is_present: true,
-            seen: self.membership.witness.seen(),
             unknown_copies,
             leftover_bytes: leftovers.held_bytes(),
+            ..self.membership.witness.report(self.membership.epoch())
         }
     }
 

@@ -58,7 +58,7 @@ impl Membership {
         let identity = storage.data_dir.lock().identity()?;
         let incarnation = storage.data_dir.lock().incarnation();
         Ok(Self {
-            witness: Witness::load(Arc::clone(&storage)),
+            witness: Witness::load(Arc::clone(&storage), identity.map(|(cluster, _)| cluster)),
             storage,
             name,
             identity: Mutex::new(identity),

@@ -8,16 +8,16 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use ullage_integration::content::Content;
+use ullage_integration::faults;
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::S3;
-use ullage_integration::{faults, retry};
 
 const BUCKET: &str = "damage";
 
 /// The number is repeated, because an SST file omits the prefix that a key shares with its predecessor, and a
 /// write-ahead file may split a key between two blocks.
-fn key(number: u32) -> String {
+pub fn key(number: u32) -> String {
     format!("{number:03}-object-{number:03}-object-{number:03}")
 }
 
@@ -28,7 +28,8 @@ fn content(number: u32) -> Content {
 
 async fn write(s3: &S3, numbers: Range<u32>) -> anyhow::Result<()> {
     for number in numbers {
-        retry::put(s3, BUCKET, &key(number), Body::Content(content(number))).await?;
+        s3.put(BUCKET, &key(number), Body::Content(content(number)))
+            .await?;
     }
     Ok(())
 }
@@ -48,7 +49,7 @@ fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
 }
 
 /// Flips a bit in the record of an object, in the first file with `extension` that has one. Returns that file.
-fn damage_record(directory: &Path, extension: &str, number: u32) -> anyhow::Result<PathBuf> {
+pub fn damage_record(directory: &Path, extension: &str, number: u32) -> anyhow::Result<PathBuf> {
     let name = format!("-object-{number:03}");
     let locate = |path: PathBuf| {
         let bytes = std::fs::read(&path).ok()?;

@@ -3,20 +3,22 @@
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ed25519_dalek::{Signer as _, SigningKey};
+use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 use ullage_integration::admin_json::{Copy, Finding};
 use ullage_integration::cluster::{AgentPlan, Node, Plan};
 use ullage_integration::daemon::output_within;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
-use ullage_model::ids::ClusterId;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::witness::SignedPosition;
 
-use super::fixture::{BUCKET, Fixture, TIMEOUT, json, plan};
+use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() -> anyhow::Result<()> {
@@ -26,7 +28,7 @@ async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() 
     store.cluster.metads[0].kill()?;
     let older = Snapshot::of(&store.cluster.metads[0].data())?;
     store.cluster.metads[0].restart().await?;
-    store.store(4).await?;
+    store.store_during(Fault::Restart, 4).await?;
     wait_for_witnessed_leadership(&store, Some(first)).await?;
     let copies = local_copies(&store).await?;
     for agent in &mut store.cluster.agents {
@@ -34,6 +36,8 @@ async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() 
     }
     store.cluster.kill_all()?;
     older.put_back(&store.cluster.metads[0].data())?;
+    // The older metadata does not know the last leader's key, as if that node had joined later.
+    fs::remove_file(store.cluster.metads[0].data().join("grant-key"))?;
     store.cluster.restart_all().await?;
 
     let lost = store.keys.split_off(2);
@@ -50,8 +54,8 @@ async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() 
     recover_alone(&mut store.cluster.metads[0]).await?;
     wait_for(&store, "copies_quarantined", "").await?;
     assert_eq!(local_copies(&store).await?, copies);
-    store.store(1).await?;
-    store.read_all().await
+    store.store_during(Fault::Restore, 1).await?;
+    store.read_all_during(Fault::Restore).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -61,7 +65,7 @@ async fn rollback_without_witnesses_deletes_nothing_until_the_operator_orders_it
     store.cluster.metads[0].kill()?;
     let older = Snapshot::of(&store.cluster.metads[0].data())?;
     store.cluster.metads[0].restart().await?;
-    store.store(3).await?;
+    store.store_during(Fault::Restart, 3).await?;
     let copies = local_copies(&store).await?;
     // Only the other vendor learns that these copies were committed.
     store.cluster.agents[0].kill()?;
@@ -74,15 +78,26 @@ async fn rollback_without_witnesses_deletes_nothing_until_the_operator_orders_it
     store.cluster.kill_all()?;
     forget_positions(&store)?;
     older.put_back(&store.cluster.metads[0].data())?;
+    // The vendor must see the reopened lease before the gateway's new session closes it again.
+    store.cluster.metads[0].restart().await?;
+    store.cluster.agents[1].restart().await?;
     store.cluster.restart_all().await?;
 
     wait_for(&store, "copies_unknown", &informed).await?;
     wait_for(&store, "leftovers_held", "").await?;
+    wait_for(&store, "metadata_history_disputed", "has forgotten").await?;
+    // The metadata has closed the lease again by now, so only the vendor remembers the evidence.
+    store.cluster.agents[1].stop().await?;
+    store.cluster.metads[0].kill()?;
+    store.cluster.metads[0].restart().await?;
+    store.cluster.agents[1].restart().await?;
+    wait_for(&store, "metadata_history_disputed", "has forgotten").await?;
     assert_eq!(local_copies(&store).await?, copies);
     delete_quarantined(&store)?;
     store.cluster.settle(0).await?;
+    wait_until_gone(&store, "metadata_history_disputed").await?;
     store.keys.truncate(1);
-    store.read_all().await
+    store.read_all_during(Fault::Restore).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -94,7 +109,7 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
     store.cluster.metads[rolled_back].kill()?;
     let older = Snapshot::of(&store.cluster.metads[rolled_back].data())?;
     store.cluster.metads[rolled_back].restart().await?;
-    store.store(6).await?;
+    store.store_during(Fault::Restart, 6).await?;
     store.cluster.kill_all()?;
     forget_positions(&store)?;
     older.put_back(&store.cluster.metads[rolled_back].data())?;
@@ -106,7 +121,7 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
     {
         node.spawn()?;
     }
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::Restore, TIMEOUT, async || {
         store.s3.get(BUCKET, &store.keys[7]).await?.expect(404)
     })
     .await?;
@@ -124,8 +139,8 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
     for node in [rolled_back, lagging] {
         store.cluster.metads[node].restart().await?;
     }
-    store.store(1).await?;
-    store.read_all().await?;
+    store.store_during(Fault::Restore, 1).await?;
+    store.read_all_during(Fault::Restore).await?;
     store.admin.wait_until_healthy(TIMEOUT).await
 }
 
@@ -133,26 +148,115 @@ async fn intact_node_keeps_and_recovers_what_a_rolled_back_majority_lost() -> an
 async fn position_that_no_metadata_node_has_signed_does_not_stop_the_cluster() -> anyhow::Result<()> {
     let mut store = start("unsigned_position", 1).await?;
     store.store(1).await?;
-    let status = json(&store.admin, &["status"])?;
-    let cluster = u128::from_str_radix(status["cluster"].as_str().context("no cluster ID")?, 16)?;
     for (agent, signs) in store.cluster.agents.iter_mut().zip([false, true]) {
         let path = agent.data().join("witness");
         let saved = settle::until(TIMEOUT, async || Ok(fs::read(&path)?)).await?;
         agent.kill()?;
-        let mut seen: SignedPosition = serde_json::from_slice(&saved)?;
+        let WitnessFile { mut seen } = serde_json::from_slice(&saved)?;
         seen.position.index += 1_000_000;
         if signs {
             let key = SigningKey::from_bytes(&[7; 32]);
-            let bytes = SignedPosition::signed_bytes(ClusterId(cluster), seen.founded, seen.position);
+            let bytes = SignedPosition::signed_bytes(seen.cluster, seen.founded, seen.position);
             seen.issuer = PublicKey(key.verifying_key().to_bytes());
             seen.signature = Signature(key.sign(&bytes).to_vec().into());
         }
-        fs::write(path, serde_json::to_vec(&seen)?)?;
+        fs::write(path, serde_json::to_vec(&WitnessFile { seen })?)?;
         agent.restart().await?;
     }
     wait_for(&store, "metadata_history_disputed", &store.cluster.agents[1].name).await?;
+    store.store_during(Fault::Restart, 1).await?;
+    store.read_all_during(Fault::Restart).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn metadata_from_before_a_recovery_stops_once_most_vendors_have_reported() -> anyhow::Result<()> {
+    let mut store = start("before_recovery", 1).await?;
+    let first = wait_for_witnessed_leadership(&store, None).await?;
+    store.cluster.metads[0].kill()?;
+    let older = Snapshot::of(&store.cluster.metads[0].data())?;
+    recover_alone(&mut store.cluster.metads[0]).await?;
+    wait_for_witnessed_leadership(&store, Some(first)).await?;
+    store.cluster.agents[1].kill()?;
+    store.cluster.metads[0].kill()?;
+    older.put_back(&store.cluster.metads[0].data())?;
+    store.cluster.metads[0].restart().await?;
+
+    // One vendor may only have taken part in a restore drill.
+    wait_for(&store, "metadata_history_disputed", "recovered later").await?;
+    settle::during(Fault::Restore, TIMEOUT, async || {
+        store.s3.get(BUCKET, "missing").await?.expect(404)
+    })
+    .await?;
+    store.cluster.agents[1].spawn()?;
+    wait_for(&store, "metadata_rolled_back", "vendor").await?;
+    store.s3.get(BUCKET, "missing").await?.expect(503)?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_that_empty_metadata_nodes_have_founded_serves_and_deletes_nothing() -> anyhow::Result<()> {
+    let mut store = start("empty_metadata", 1).await?;
+    store.store(2).await?;
+    wait_for_witnessed_leadership(&store, None).await?;
+    let copies = local_copies(&store).await?;
+    store.cluster.metads[0].kill()?;
+    let original = Snapshot::of(&store.cluster.metads[0].data())?;
+    fs::remove_dir_all(store.cluster.metads[0].data())?;
+    store.cluster.metads[0].spawn()?;
+
+    store.s3.get(BUCKET, &store.keys[0]).await?.expect(503)?;
+    let gateway = &mut store.cluster.gateways[0];
+    settle::until(TIMEOUT, async || {
+        ensure!(gateway.daemon.log()?.contains("have founded cluster"));
+        Ok(())
+    })
+    .await?;
+    // A restarted gateway does not know the old cluster, so only the vendors do.
+    gateway.kill()?;
+    gateway.restart().await?;
+    wait_for(&store, "metadata_rolled_back", "founded a new cluster").await?;
+    store.s3.get(BUCKET, &store.keys[0]).await?.expect(503)?;
+
+    store.cluster.metads[0].kill()?;
+    store.cluster.gateways[0].kill()?;
+    original.put_back(&store.cluster.metads[0].data())?;
+    store.cluster.restart_all().await?;
+    store.read_all_during(Fault::Restore).await?;
+    assert_eq!(local_copies(&store).await?, copies);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn wait_for_witnesses_ends_when_all_vendors_are_offline() -> anyhow::Result<()> {
+    let mut store = start("offline_witnesses", 1).await?;
+    wait_for_witnessed_leadership(&store, None).await?;
+    for agent in &mut store.cluster.agents {
+        agent.kill()?;
+    }
+    store.cluster.metads[0].kill()?;
+    let started = Instant::now();
+    store.cluster.metads[0].restart().await?;
+    settle::during(Fault::Restart, TIMEOUT, async || {
+        store.s3.get(BUCKET, "missing").await?.expect(404)
+    })
+    .await?;
+    ensure!(
+        started.elapsed() >= Duration::from_secs(5),
+        "the leader did not wait"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn witness_file_that_cannot_be_saved_is_reported_until_it_can() -> anyhow::Result<()> {
+    let mut store = start("unsaved_witness", 1).await?;
+    wait_for_witnessed_leadership(&store, None).await?;
+    let obstacle = store.cluster.agents[0].data().join("witness.tmp");
+    fs::create_dir(&obstacle)?;
     store.store(1).await?;
-    store.read_all().await
+    wait_for(&store, "witness_unsaved", &store.cluster.agents[0].name).await?;
+    fs::remove_dir(obstacle)?;
+    wait_until_gone(&store, "witness_unsaved").await
 }
 
 /// A copy of a directory that no process is using.
@@ -191,16 +295,21 @@ async fn start(test: &str, metads: usize) -> anyhow::Result<Fixture> {
     .await
 }
 
-/// Waits until a vendor has saved a position of a leadership other than `earlier`, which takes a heartbeat.
+#[derive(Serialize, Deserialize)]
+struct WitnessFile {
+    seen: SignedPosition,
+}
+
+/// Waits until all vendors have saved a position of a leadership other than `earlier`, which takes a heartbeat.
 async fn wait_for_witnessed_leadership(store: &Fixture, earlier: Option<u64>) -> anyhow::Result<u64> {
     settle::until(TIMEOUT, async || {
-        let seen: SignedPosition =
-            serde_json::from_slice(&fs::read(store.cluster.agents[0].data().join("witness"))?)?;
-        ensure!(
-            Some(seen.position.leadership) != earlier,
-            "the position is of the earlier leadership"
-        );
-        Ok(seen.position.leadership)
+        let mut leadership = None;
+        for agent in &store.cluster.agents {
+            let WitnessFile { seen } = serde_json::from_slice(&fs::read(agent.data().join("witness"))?)?;
+            leadership = Some(seen.position.leadership);
+            ensure!(leadership != earlier, "the position is of the earlier leadership");
+        }
+        leadership.context("there is no vendor")
     })
     .await
 }
@@ -235,12 +344,25 @@ async fn wait_for(store: &Fixture, code: &str, cause: &str) -> anyhow::Result<Fi
     .await
 }
 
+async fn wait_until_gone(store: &Fixture, code: &str) -> anyhow::Result<()> {
+    settle::until(TIMEOUT, async || {
+        ensure!(
+            store.admin.status()?.finding(code).is_none(),
+            "{code} is still reported"
+        );
+        Ok(())
+    })
+    .await
+}
+
 fn delete_quarantined(store: &Fixture) -> anyhow::Result<String> {
     store.admin.run(&["vendor", "delete-quarantined", "--yes"])
 }
 
 async fn recover_alone(node: &mut Node) -> anyhow::Result<()> {
-    node.stop().await?;
+    if node.daemon.is_started() {
+        node.stop().await?;
+    }
     let mut command = Command::new(&node.binary);
     command
         .args(["metad", "--recover-alone", "--accept-loss", "--config"])

@@ -15,7 +15,7 @@ use ullage_transport::identity::{Identity, Peer};
 use ullage_transport::network::TokioNetwork;
 
 /// Starts a member that has not received any message yet.
-async fn empty_member(data_dir: &Path) -> Group {
+pub(super) async fn empty_member(data_dir: &Path) -> Group {
     let data = DataDirectory::open_member(data_dir, 0, &mut |bytes| bytes.fill(3)).unwrap();
     let authority = CertificateAuthority::derive(&ClusterSecret::new([1; 32])).unwrap();
     let me = Identity::Metad(data.identity().node);

@@ -5,6 +5,7 @@ mod admission;
 mod crash;
 mod flush;
 mod suite;
+mod verification;
 
 use super::digest::DigestPoints;
 use super::log_store::LogStore;

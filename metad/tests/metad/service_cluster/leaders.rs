@@ -107,7 +107,7 @@ async fn node_without_a_quorum_serves_no_requests() {
         .call(address, routes::QUERY, &Query::Bucket("none".to_owned()))
         .await;
     assert!(
-        matches!(queried, Err(CallError::Application(MetadError::Unavailable(_)))),
+        matches!(&queried, Err(CallError::Application(MetadError::Unavailable(reason))) if !reason.contains("just been created")),
         "{queried:?}"
     );
     let renewed: Result<RenewSessionReply, _> = gateway
