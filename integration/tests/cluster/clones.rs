@@ -186,8 +186,8 @@ async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -
     nodes.machines[clone].daemon.kill()?;
     nodes.machines[3].daemon.resume()?;
     settle::until(settle::deadline(), async || {
-        let log = nodes.machines[3].daemon.log()?;
-        ensure!(log.contains("verified and reported as found"), "{log}");
+        let unverified = std::fs::read_to_string(nodes.machines[3].data.join("vendor/lost"))?;
+        ensure!(unverified == "[]", "devices {unverified} are not verified yet");
         ensure_finding(&nodes, "data_lost", "1 chunk")
     })
     .await?;
