@@ -129,7 +129,7 @@ impl From<Error> for AdminError {
         match error {
             Error::Rejected(rejection) => Self::new(status_of(&rejection), "Refused", rejection.to_string()),
             Error::NoSpace(_) => Self::new(StatusCode::INSUFFICIENT_STORAGE, "NoRoom", message),
-            Error::Unavailable(_) | Error::SlowDown(_) | Error::VendorsOffline(_) => {
+            Error::Unavailable(_) | Error::SlowDown(_) | Error::VendorsOffline(_) | Error::SessionLost => {
                 Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
             }
             Error::StaleSettings => Self::new(StatusCode::CONFLICT, "Conflict", message),

@@ -35,8 +35,11 @@ mod tests {
     #[test]
     fn unknown_outcome_is_never_reported_as_failed_precondition() {
         let condition = WriteCondition::if_absent();
-        for error in [Error::SessionLost, Error::OutcomeUnknown(String::new())] {
-            assert_eq!(conditional_error(error, &condition).status().as_u16(), 500);
+        for (error, status) in [
+            (Error::SessionLost, 503),
+            (Error::OutcomeUnknown(String::new()), 500),
+        ] {
+            assert_eq!(conditional_error(error, &condition).status().as_u16(), status);
         }
     }
 
