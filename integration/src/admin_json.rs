@@ -1,6 +1,7 @@
-//! Runs `ullage admin`, and calls the admin API directly.
+//! Runs `ullage admin`, and calls the admin API directly. The queries that tests poll use the API, because a
+//! process for each poll costs far more than the request.
 //!
-//! The structs here deliberately duplicate the schema of the `--json` output. They ignore unknown fields but
+//! The structs here deliberately duplicate the schema of the JSON responses. They ignore unknown fields but
 //! fail on a missing one, so the tests detect a renamed field. [`Admin::call`] shares the gateway's types and
 //! cannot detect one, so use it only for setup and polling.
 
@@ -9,9 +10,10 @@ use std::net::SocketAddr;
 use std::process::{Command, Output};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use ullage_admin_api::moves::GetConversion;
 use ullage_admin_api::vendors::Invitation;
 use ullage_admin_api::{EncodedRequest, JsonRequest};
@@ -20,12 +22,15 @@ use ullage_s3_client::signing::sha256_hex;
 use crate::credentials::Credentials;
 use crate::daemon::binary;
 use crate::http1::Body;
-use crate::s3::{Request, S3};
+use crate::s3::{Request, Response, S3};
 use crate::settle;
 use crate::standalone::Standalone;
 
 /// The placement class of objects that do not specify one.
 pub const DEFAULT_CLASS: &str = "STANDARD";
+
+/// The same as that of `ullage admin`.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An identifier from the admin API, which prints it as a string or a number. The tests treat it as opaque.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -303,7 +308,7 @@ pub struct PathRow {
     pub discarded: Option<String>,
 }
 
-/// Runs `ullage admin` against one cluster.
+/// Administers one cluster through one gateway.
 #[derive(Clone, Debug)]
 pub struct Admin {
     address: SocketAddr,
@@ -326,17 +331,72 @@ impl Admin {
     /// # Errors
     /// If the gateway is unreachable or does not return status 200.
     pub async fn call<R: JsonRequest>(&self, request: &R) -> anyhow::Result<R::Response> {
-        Ok(R::decode_response(&self.send(request.encode()?).await?)?)
+        let response = self.send(request.encode()?).await?;
+        Ok(R::decode_response(&successful_body(response)?)?)
     }
 
-    async fn send(&self, encoded: EncodedRequest) -> anyhow::Result<Vec<u8>> {
+    async fn send(&self, encoded: EncodedRequest) -> anyhow::Result<Response> {
         let query: Vec<_> = encoded.query.iter().map(|it| (it.0, it.1.as_str())).collect();
         let payload_hash = sha256_hex(&encoded.body);
         let mut request = Request::object(encoded.method, &encoded.path[1..], "").query(&query);
         request.payload_hash = &payload_hash;
         let client = S3::for_admin_api(self.address, self.credentials.clone());
-        let response = client.send(&request, Body::Bytes(&encoded.body)).await?;
-        Ok(response.expect(200)?.body)
+        let response = client.send(&request, Body::Bytes(&encoded.body)).await;
+        // Only the text is kept, because tests poll the admin API to find out whether a cluster has recovered.
+        response.map_err(|error| anyhow!("{error:#}"))
+    }
+
+    /// Sends a GET request and blocks until the response arrives, as running a command does.
+    fn fetch(&self, path: &str, query: &[(&'static str, &str)]) -> anyhow::Result<Response> {
+        let request = EncodedRequest {
+            method: "GET",
+            path: path.to_owned(),
+            query: query
+                .iter()
+                .map(|&(name, value)| (name, value.to_owned()))
+                .collect(),
+            body: Vec::new(),
+        };
+        let exchange = || {
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()?;
+            let sent =
+                runtime.block_on(async { tokio::time::timeout(REQUEST_TIMEOUT, self.send(request)).await });
+            sent.with_context(|| format!("GET {path}"))?
+        };
+        // The caller's thread usually belongs to a runtime, and cannot start another.
+        std::thread::scope(|scope| scope.spawn(exchange).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
+    /// Returns the response to a GET request, which is what the corresponding command prints with `--json`.
+    pub fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<T> {
+        self.query(path, &[])
+    }
+
+    fn query<T: DeserializeOwned>(&self, path: &str, query: &[(&'static str, &str)]) -> anyhow::Result<T> {
+        let body = successful_body(self.fetch(path, query)?).with_context(|| format!("GET {path}"))?;
+        serde_json::from_slice(&body)
+            .with_context(|| format!("parse {path}: {}", String::from_utf8_lossy(&body)))
+    }
+
+    /// Returns all pages of a listing of copies, sorted.
+    fn copies(&self, path: &str) -> anyhow::Result<Vec<Copy>> {
+        #[derive(Deserialize)]
+        struct Page {
+            copies: Vec<Copy>,
+            next: Option<String>,
+        }
+        let mut all: Page = self.get(path)?;
+        while let Some(after) = &all.next {
+            let page: Page = self.query(path, &[("after", after)])?;
+            ensure!(page.next != all.next, "the listing of {path} does not advance");
+            all.copies.extend(page.copies);
+            all.next = page.next;
+        }
+        all.copies.sort();
+        Ok(all.copies)
     }
 
     /// Runs a command and returns its standard output.
@@ -368,28 +428,30 @@ impl Admin {
             .with_context(|| format!("run ullage admin {arguments:?}"))
     }
 
-    /// Returns the findings of `status`, even if the command fails because no metadata leader responds.
-    pub fn findings(&self) -> anyhow::Result<Vec<Finding>> {
-        #[derive(Deserialize)]
-        struct Health {
-            findings: Vec<Finding>,
-        }
-        let output = self.output(&["--json", "status"])?;
-        let health: Health =
-            serde_json::from_slice(&output.stdout).with_context(|| format!("status: {output:?}"))?;
-        Ok(health.findings)
+    /// Returns the status. If no metadata leader responds, returns the error, which also has `healthy` and `findings`.
+    pub fn health(&self) -> anyhow::Result<Value> {
+        let response = self.fetch("/v1/status", &[])?;
+        let health: Value = serde_json::from_slice(&response.body).with_context(|| response.text())?;
+        let has_findings = health["findings"].as_array().is_some_and(|it| !it.is_empty());
+        ensure!(response.status() == 200 || has_findings, "{health}");
+        Ok(health)
     }
 
-    fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> anyhow::Result<T> {
+    /// Returns the findings, even if no metadata leader responds.
+    pub fn findings(&self) -> anyhow::Result<Vec<Finding>> {
+        Ok(Vec::deserialize(&self.health()?["findings"])?)
+    }
+
+    /// Runs a command with `--json`, and parses its output.
+    pub fn json<T: DeserializeOwned>(&self, arguments: &[&str]) -> anyhow::Result<T> {
         let mut all = vec!["--json"];
         all.extend_from_slice(arguments);
         let text = self.run(&all)?;
         serde_json::from_str(&text).with_context(|| format!("parse the output of {arguments:?}: {text}"))
     }
 
-    /// Runs `status`.
     pub fn status(&self) -> anyhow::Result<Status> {
-        self.json(&["status"])
+        self.get("/v1/status")
     }
 
     /// Waits until every chunk has the layout of its class. A write gets fewer data shards if a vendor responds late.
@@ -421,14 +483,13 @@ impl Admin {
         .await
     }
 
-    /// Runs `vendor list`.
     pub fn vendors(&self) -> anyhow::Result<Vec<Vendor>> {
-        self.json(&["vendor", "list"])
+        self.get("/v1/vendors")
     }
 
-    /// Runs `vendor list` without making the gateway call the vendors.
+    /// Lists the vendors without making the gateway call the vendors.
     pub fn vendors_without_paths(&self) -> anyhow::Result<Vec<Vendor>> {
-        self.json(&["vendor", "list", "--device-paths=false"])
+        self.query("/v1/vendors", &[("device_paths", "false")])
     }
 
     /// Returns the vendor that stores the most data. Copies are placed at random, so a vendor that the test
@@ -453,9 +514,8 @@ impl Admin {
         .await
     }
 
-    /// Runs `fat show BUCKET/KEY`.
     pub fn fat_show(&self, bucket: &str, key: &str) -> anyhow::Result<FatObject> {
-        self.json(&["fat", "show", &format!("{bucket}/{key}")])
+        self.query("/v1/fat/object", &[("bucket", bucket), ("key", key)])
     }
 
     /// Runs `bucket show BUCKET`.
@@ -463,33 +523,26 @@ impl Admin {
         self.json(&["bucket", "show", bucket])
     }
 
-    /// Runs `lease list`.
     pub fn leases(&self) -> anyhow::Result<Vec<Lease>> {
-        self.json(&["lease", "list"])
+        self.get("/v1/leases")
     }
 
     /// Returns the vendor's copies according to the FAT, sorted.
     pub fn fat_copies(&self, vendor: &Id) -> anyhow::Result<Vec<Copy>> {
-        let mut copies: Vec<Copy> = self.json(&["fat", "copies", &vendor.0])?;
-        copies.sort();
-        Ok(copies)
+        self.copies(&format!("/v1/fat/vendor/{vendor}"))
     }
 
     /// Returns the vendor's copies according to its local FAT, sorted.
     pub fn local_fat(&self, vendor: &Id) -> anyhow::Result<Vec<Copy>> {
-        let mut copies: Vec<Copy> = self.json(&["vendor", "local-fat", &vendor.0])?;
-        copies.sort();
-        Ok(copies)
+        self.copies(&format!("/v1/vendors/{vendor}/copies"))
     }
 
-    /// Runs `metad list`.
     pub fn members(&self) -> anyhow::Result<Members> {
-        self.json(&["metad", "list"])
+        self.get("/v1/metad")
     }
 
-    /// Runs `path`.
     pub fn paths(&self) -> anyhow::Result<Vec<PathRow>> {
-        self.json(&["path"])
+        self.get("/v1/paths")
     }
 
     /// Runs a `reserve` subcommand that prints a single reservation.
@@ -540,6 +593,16 @@ impl Admin {
         }
         Ok(())
     }
+}
+
+fn successful_body(response: Response) -> anyhow::Result<Vec<u8>> {
+    ensure!(
+        response.status() == 200,
+        "got status {}: {}",
+        response.status(),
+        response.text()
+    );
+    Ok(response.body)
 }
 
 #[cfg(test)]

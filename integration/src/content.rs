@@ -169,6 +169,14 @@ impl Content {
     }
 }
 
+/// Returns the offset of `needle` in `bytes`. This loop is here because test files are not optimised.
+#[must_use]
+pub fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
+    bytes
+        .windows(needle.len())
+        .position(|window| window[0] == needle[0] && window == needle)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

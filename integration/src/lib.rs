@@ -20,6 +20,7 @@
 //! - [`admin_json`] runs `ullage admin` and calls the admin API. [`layout`] is the only module that knows the
 //!   layout of the data directory. [`metrics`] parses `/metrics`.
 //! - [`settle`] waits for background work to finish. [`seed`] provides the random seed of a test.
+//! - [`retry`] lists the faults during which a request may be retried.
 //! - [`latencies`] computes quantiles of response times.
 //!
 //! Only the benchmark (`bench/`) depends on this crate.

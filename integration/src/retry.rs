@@ -1,9 +1,12 @@
-//! Retries requests like a standard SDK: a few attempts with exponential backoff after transient errors. An
-//! error that outlasts these retries would reach the SDK's user.
+//! The faults during which a test may retry a request.
+//!
+//! A retry on a healthy cluster would hide an error that users see. So every way to retry names the injected
+//! fault: [`S3::retrying`] makes a few attempts like an SDK, [`crate::settle::during`] waits for a longer
+//! recovery, and [`crate::traffic::Traffic::expect_fault`] lets background writes fail.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 
 use crate::http1::Body;
 use crate::s3::{Request, Response, S3};
@@ -15,58 +18,54 @@ pub(crate) const INITIAL_BACKOFF: Duration = Duration::from_millis(500);
 /// The timeout of one attempt. SDKs wait a minute for the next byte.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Sends a request and retries transient errors as an SDK does. Returns the response and the number of
-/// attempts.
-///
-/// # Errors
-/// If the last attempt also failed.
-pub async fn send(s3: &S3, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<(Response, u32)> {
-    let mut backoff = INITIAL_BACKOFF;
-    let mut last = None;
-    for attempt in 1..=ATTEMPTS {
-        let sent = tokio::time::timeout(ATTEMPT_TIMEOUT, s3.send(request, body)).await;
-        let response = sent
-            .context("no response within a minute")
-            .and_then(|response| response);
-        match response {
-            Ok(response) if !is_retryable(request, &response) => return Ok((response, attempt)),
-            other => last = Some(other),
+/// A fault that the test has injected, and from which the cluster may still be recovering.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    Kill,
+    Restart,
+    Pause,
+    Partition,
+    ClockSkew,
+    FullDisk,
+    FailedDisk,
+    /// The test has exhausted a service's queue or its connections.
+    Overload,
+    /// The metadata was lost or rolled back, and has been restored or recovered.
+    Restore,
+    /// A vendor that is in use was stopped, removed, revoked or made unusable.
+    VendorOutage,
+}
+
+/// Sends a request, and retries transient errors as an SDK does. Returns the result of the last attempt.
+pub(crate) async fn send(
+    fault: Fault,
+    s3: &S3,
+    request: &Request<'_>,
+    body: Body<'_>,
+) -> anyhow::Result<Response> {
+    let attempt = || async move {
+        let sent = tokio::time::timeout(ATTEMPT_TIMEOUT, s3.send_once(request, body)).await;
+        let response = sent.context("no response within a minute")??;
+        // S3 starts to respond to a copy or a completion before it knows the outcome.
+        if response.status() == 200 && request.method != "GET" {
+            let code = response.element("Code");
+            let has_failed = matches!(
+                code.as_deref(),
+                Some("InternalError" | "ServiceUnavailable" | "SlowDown")
+            );
+            anyhow::ensure!(!has_failed, "failed after status 200: {}", response.text());
         }
-        tokio::time::sleep(backoff).await;
+        anyhow::Ok(response)
+    };
+    let mut backoff = INITIAL_BACKOFF;
+    for _ in 1..ATTEMPTS {
+        match attempt().await {
+            Ok(response) if response.ensure_served().is_ok() => return Ok(response),
+            Ok(_) | Err(_) => tokio::time::sleep(backoff).await,
+        }
         backoff *= 2;
     }
-    match last {
-        Some(Ok(response)) => bail!(
-            "{} /{}/{}: {} after {ATTEMPTS} attempts: {}",
-            request.method,
-            request.bucket,
-            request.key,
-            response.status(),
-            response.text()
-        ),
-        Some(Err(error)) => Err(error.context(format!("after {ATTEMPTS} attempts"))),
-        None => bail!("no attempt was made"),
-    }
-}
-
-/// Returns whether a response indicates that the same request may succeed later. The error is either in the
-/// status or, for operations where S3 starts responding before it knows the outcome, in the body of a 200
-/// response.
-fn is_retryable(request: &Request<'_>, response: &Response) -> bool {
-    match response.status() {
-        500 | 502 | 503 | 504 => true,
-        200 if request.method != "GET" => response
-            .element("Code")
-            .is_some_and(|code| ["InternalError", "ServiceUnavailable", "SlowDown"].contains(&code.as_str())),
-        _ => false,
-    }
-}
-
-/// Puts an object, retrying as an SDK does.
-///
-/// # Errors
-/// If the object is not stored after all attempts.
-pub async fn put(s3: &S3, bucket: &str, key: &str, body: Body<'_>) -> anyhow::Result<Response> {
-    let (response, _) = send(s3, &Request::object("PUT", bucket, key), body).await?;
-    response.expect(200)
+    attempt()
+        .await
+        .with_context(|| format!("after {ATTEMPTS} attempts during the fault {fault:?}"))
 }

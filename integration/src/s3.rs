@@ -1,6 +1,7 @@
 //! A small S3 client for tests. It signs requests correctly by default, sends keys unmodified, and returns
 //! every response, including errors, so that a test can inspect the status, error code and headers.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use ullage_s3_protocol::percent::{Slash, encode};
 use crate::content::Content;
 use crate::credentials::Credentials;
 use crate::http1::{Body, Connection, Head};
-use crate::retry::{ATTEMPTS, INITIAL_BACKOFF};
+use crate::retry::{self, Fault};
 
 /// Maximum number of idle connections that one client keeps.
 const MAX_IDLE_CONNECTIONS: usize = 64;
@@ -80,6 +81,22 @@ impl<'a> Request<'a> {
     }
 }
 
+/// The errors that [`crate::settle`] does not simply wait out.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// A server error or a broken connection, which only a fault excuses.
+    NotServed(String),
+    /// No fault excuses this.
+    WrongData(String),
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::NotServed(message) | Self::WrongData(message)) = self;
+        formatter.write_str(message)
+    }
+}
+
 /// A complete response, including its body.
 #[derive(Clone, Debug)]
 pub struct Response {
@@ -115,17 +132,25 @@ impl Response {
             .to_owned()
     }
 
+    /// Checks that the status is not a server error. 501 and 507 are deliberate rejections, like a 4xx status.
+    pub fn ensure_served(&self) -> anyhow::Result<()> {
+        let status = self.status();
+        ensure!(
+            !matches!(status, 500 | 502..=504),
+            Failure::NotServed(format!("got status {status}: {}", self.text()))
+        );
+        Ok(())
+    }
+
     /// Checks that the response has this status.
     ///
     /// # Errors
     /// If it does not. The error includes the actual status and the S3 error.
     pub fn expect(self, status: u16) -> anyhow::Result<Self> {
-        ensure!(
-            self.status() == status,
-            "got status {}, expected {status}: {}",
-            self.status(),
-            self.text()
-        );
+        if self.status() != status {
+            self.ensure_served()?;
+            bail!("got status {}, expected {status}: {}", self.status(), self.text());
+        }
         Ok(self)
     }
 }
@@ -192,6 +217,7 @@ pub struct S3 {
     credentials: Arc<Credentials>,
     signer: Arc<Signer>,
     idle: Arc<Mutex<Vec<Connection>>>,
+    fault: Option<Fault>,
 }
 
 impl S3 {
@@ -210,6 +236,7 @@ impl S3 {
             signer: Arc::new(credentials.signer(region, "s3")),
             credentials: Arc::new(credentials),
             idle: Arc::default(),
+            fault: None,
         }
     }
 
@@ -228,6 +255,16 @@ impl S3 {
         Self {
             signer: Arc::new(credentials.signer("us-east-1", "iam")),
             ..Self::new(address, credentials)
+        }
+    }
+
+    /// Returns a client that retries as an SDK does, for use while `fault` is in effect. The streaming methods,
+    /// [`S3::open`] and [`S3::check`], never retry.
+    #[must_use]
+    pub fn retrying(&self, fault: Fault) -> Self {
+        Self {
+            fault: Some(fault),
+            ..self.clone()
         }
     }
 
@@ -298,7 +335,15 @@ impl S3 {
     /// # Errors
     /// If no complete response was received. The outcome of the request is then unknown.
     pub async fn send(&self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
-        let context = || format!("{} /{}/{}", request.method, request.bucket, request.key);
+        match self.fault {
+            Some(fault) => Box::pin(retry::send(fault, self, request, body)).await,
+            None => self.send_once(request, body).await,
+        }
+    }
+
+    pub(crate) async fn send_once(&self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
+        let context =
+            || Failure::NotServed(format!("{} /{}/{}", request.method, request.bucket, request.key));
         let (mut connection, mut head) = self.open(request, body).await.with_context(context)?;
         let body = connection.read_body(&mut head).await.with_context(context)?;
         self.return_to_pool(connection, &head);
@@ -359,14 +404,12 @@ impl S3 {
     pub async fn check(&self, bucket: &str, key: &str, content: Content) -> anyhow::Result<()> {
         let (mut connection, mut head) = self
             .open(&Request::object("GET", bucket, key), Body::Empty)
-            .await?;
+            .await
+            .with_context(|| Failure::NotServed(format!("GET /{bucket}/{key}")))?;
         if head.status != 200 {
             let body = connection.read_body(&mut head).await?;
-            bail!(
-                "GET /{bucket}/{key}: status {}: {}",
-                head.status,
-                String::from_utf8_lossy(&body)
-            );
+            let rejected = Response { head, body }.expect(200);
+            return rejected.map(drop).with_context(|| format!("GET /{bucket}/{key}"));
         }
         let length = check_body(&mut connection, &mut head, content).await;
         let length = length.with_context(|| format!("GET /{bucket}/{key}"))?;
@@ -448,11 +491,10 @@ impl S3 {
             .context("no UploadId in the response")
     }
 
-    /// Uploads one part and returns its ETag. Like an SDK, it retries a few times after a 503, which a server
-    /// returns when its disk is slower than the network.
+    /// Uploads one part and returns its ETag.
     ///
     /// # Errors
-    /// If the final status is not 200.
+    /// If the status is not 200.
     pub async fn put_part(
         &self,
         bucket: &str,
@@ -464,15 +506,6 @@ impl S3 {
         let number = number.to_string();
         let query = [("partNumber", number.as_str()), ("uploadId", upload)];
         let request = Request::object("PUT", bucket, key).query(&query);
-        let mut backoff = INITIAL_BACKOFF;
-        for _ in 1..ATTEMPTS {
-            let response = self.send(&request, Body::Content(content)).await?;
-            if response.status() != 503 {
-                return Ok(response.expect(200)?.etag());
-            }
-            tokio::time::sleep(backoff).await;
-            backoff *= 2;
-        }
         let response = self.send(&request, Body::Content(content)).await?;
         Ok(response.expect(200)?.etag())
     }
@@ -521,9 +554,13 @@ pub async fn check_body(
     content: Content,
 ) -> anyhow::Result<u64> {
     let mut offset = 0;
-    while let Some(piece) = connection.next_piece(head).await? {
+    let truncated = || Failure::NotServed("the body was truncated".to_owned());
+    while let Some(piece) = connection.next_piece(head).await.with_context(truncated)? {
         if let Err(mismatch) = content.check(offset, piece) {
-            bail!("WRONG BYTE at offset {} of {}", mismatch.offset, content.length);
+            bail!(Failure::WrongData(format!(
+                "WRONG BYTE at offset {} of {}",
+                mismatch.offset, content.length
+            )));
         }
         offset += piece.len() as u64;
     }

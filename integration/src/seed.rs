@@ -44,3 +44,14 @@ pub fn number_from_env(variable: &str, default: u64) -> u64 {
         Err(_) => default,
     }
 }
+
+/// Selects the size of a test: `all` if `ULLAGE_TEST_ALL=1`, and otherwise `ci`, which must still have one case of
+/// each kind.
+#[must_use]
+pub fn ci_or_all<T>(ci: T, all: T) -> T {
+    if number_from_env("ULLAGE_TEST_ALL", 0) == 0 {
+        ci
+    } else {
+        all
+    }
+}

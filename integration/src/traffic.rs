@@ -1,8 +1,8 @@
 //! A seeded load generator. Each writer puts, overwrites and deletes its own keys, and records the outcomes
-//! in a history.
+//! in a history. A failed request fails the test, unless the test has declared a fault.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -13,8 +13,8 @@ use tokio::task::JoinHandle;
 use crate::content::Content;
 use crate::history::{History, Outcome, State};
 use crate::http1::Body;
-use crate::retry::INITIAL_BACKOFF;
-use crate::s3::{Request, S3};
+use crate::retry::{Fault, INITIAL_BACKOFF};
+use crate::s3::S3;
 use crate::seed::generator;
 
 /// The minimum size that S3 allows for each part of a multipart upload except the last.
@@ -34,8 +34,10 @@ pub struct Plan {
     pub lengths: Vec<u64>,
     /// On average, one in this many operations is a delete. 0 disables deletes.
     pub delete_every: u64,
-    /// Number of attempts before an operation's outcome is recorded as unknown. Retries use exponential
-    /// backoff, as in an SDK.
+    /// A fault that is in effect from the start. [`Traffic::expect_fault`] declares a later one.
+    pub fault: Option<Fault>,
+    /// Number of attempts during a fault before an operation's outcome is recorded as unknown. Retries use
+    /// exponential backoff, as in an SDK.
     pub attempts: u32,
     /// How long a writer sleeps after each acknowledged operation, for tests that need elapsed time rather
     /// than load.
@@ -53,6 +55,7 @@ impl Plan {
             keys_per_writer: 20,
             lengths: vec![0, 1, 100, 4096, 4097, 40_000, 300_000, 5_000_000, PART_BYTES + 77],
             delete_every: 6,
+            fault: None,
             attempts: 1,
             pause: Duration::ZERO,
         }
@@ -63,7 +66,8 @@ impl Plan {
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
-    writers: Vec<JoinHandle<History>>,
+    fault: Arc<OnceLock<Fault>>,
+    writers: Vec<JoinHandle<anyhow::Result<History>>>,
 }
 
 impl Traffic {
@@ -73,11 +77,13 @@ impl Traffic {
     pub fn start(s3: &S3, plan: &Plan, round: u64, before: &History) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let done = Arc::new(AtomicU64::new(0));
+        let fault = Arc::new(plan.fault.map_or_else(OnceLock::new, OnceLock::from));
         let writers = (0..plan.writers)
             .map(|index| {
                 let mut writer = Writer {
                     s3: s3.clone(),
                     plan: plan.clone(),
+                    fault: Arc::clone(&fault),
                     index,
                     round,
                     random: generator(plan.seed, round * 1_000 + index),
@@ -87,7 +93,7 @@ impl Traffic {
                 tokio::spawn(async move {
                     let mut step = 0;
                     while !stop.load(Ordering::Relaxed) {
-                        if writer.step(step).await {
+                        if writer.step(step).await? {
                             done.fetch_add(1, Ordering::Relaxed);
                             if !writer.plan.pause.is_zero() {
                                 tokio::time::sleep(writer.plan.pause).await;
@@ -99,11 +105,21 @@ impl Traffic {
                         }
                         step += 1;
                     }
-                    writer.history
+                    Ok(writer.history)
                 })
             })
             .collect();
-        Self { stop, done, writers }
+        Self {
+            stop,
+            done,
+            fault,
+            writers,
+        }
+    }
+
+    /// Allows requests to fail from now on. Call this just before injecting the fault.
+    pub fn expect_fault(&self, fault: Fault) {
+        self.fault.get_or_init(|| fault);
     }
 
     /// Returns the number of operations acknowledged so far.
@@ -115,12 +131,12 @@ impl Traffic {
     /// Lets each writer finish its current request, and returns the merged history.
     ///
     /// # Errors
-    /// If a writer panicked.
+    /// If a request failed before a fault was declared, or a writer panicked.
     pub async fn finish(self) -> anyhow::Result<History> {
         self.stop.store(true, Ordering::Relaxed);
         let mut history = History::default();
         for writer in self.writers {
-            history.merge(writer.await.context("join a writer")?);
+            history.merge(writer.await.context("join a writer")??);
         }
         Ok(history)
     }
@@ -147,6 +163,7 @@ fn writer_history(before: &History, writer: u64) -> History {
 struct Writer {
     s3: S3,
     plan: Plan,
+    fault: Arc<OnceLock<Fault>>,
     index: u64,
     round: u64,
     random: StdRng,
@@ -155,7 +172,7 @@ struct Writer {
 
 impl Writer {
     /// Performs one operation, and returns whether it was acknowledged.
-    async fn step(&mut self, step: u64) -> bool {
+    async fn step(&mut self, step: u64) -> anyhow::Result<bool> {
         let key = writer_key(self.index, self.random.random_range(0..self.plan.keys_per_writer));
         let delete = self.plan.delete_every > 0 && self.random.random_range(0..self.plan.delete_every) == 0;
         let length = self.plan.lengths[self.random.random_range(0..self.plan.lengths.len())];
@@ -168,50 +185,42 @@ impl Writer {
                 length,
             ))
         };
-        let outcome = if self.perform_with_retries(&key, state).await {
+        let outcome = if self.perform_with_retries(&key, state).await? {
             Outcome::Acknowledged
         } else {
             Outcome::Unknown
         };
         self.history.record(&key, state, outcome);
-        outcome == Outcome::Acknowledged
+        Ok(outcome == Outcome::Acknowledged)
     }
 
-    async fn perform_with_retries(&mut self, key: &str, state: State) -> bool {
+    async fn perform_with_retries(&mut self, key: &str, state: State) -> anyhow::Result<bool> {
         let mut backoff = INITIAL_BACKOFF;
         for attempt in 1..=self.plan.attempts {
             match self.perform(key, state).await {
-                Ok(true) => return true,
-                Ok(false) | Err(_) if attempt == self.plan.attempts => {}
-                Ok(false) | Err(_) => tokio::time::sleep(backoff).await,
+                Ok(()) => return Ok(true),
+                Err(error) if self.fault.get().is_none() => {
+                    // The test may time out waiting for progress before it collects this error.
+                    eprintln!("writer {} has stopped: {error:#}", self.index);
+                    return Err(error.context(format!("{key} failed although no fault was injected")));
+                }
+                Err(_) if attempt == self.plan.attempts => {}
+                Err(_) => tokio::time::sleep(backoff).await,
             }
             backoff *= 2;
         }
-        false
+        Ok(false)
     }
 
-    async fn perform(&mut self, key: &str, state: State) -> anyhow::Result<bool> {
-        let bucket = self.plan.bucket.clone();
-        match state {
-            State::Absent => {
-                let response = self
-                    .s3
-                    .send(&Request::object("DELETE", &bucket, key), Body::Empty)
-                    .await?;
-                Ok(response.status() == 204)
+    async fn perform(&self, key: &str, state: State) -> anyhow::Result<()> {
+        let bucket = &self.plan.bucket;
+        let response = match state {
+            State::Absent => self.s3.delete(bucket, key).await,
+            State::Holds(content) if content.length > PART_BYTES => {
+                self.s3.put_multipart(bucket, key, content, PART_BYTES).await
             }
-            State::Holds(content) if content.length > PART_BYTES => self
-                .s3
-                .put_multipart(&bucket, key, content, PART_BYTES)
-                .await
-                .map(|_| true),
-            State::Holds(content) => {
-                let response = self
-                    .s3
-                    .send(&Request::object("PUT", &bucket, key), Body::Content(content))
-                    .await?;
-                Ok(response.status() == 200)
-            }
-        }
+            State::Holds(content) => self.s3.put(bucket, key, Body::Content(content)).await,
+        };
+        response.map(drop)
     }
 }

@@ -15,6 +15,7 @@ use ullage_integration::daemon::{Daemon, ready_deadline};
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::visit_files;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
@@ -109,7 +110,7 @@ impl Product {
             ..
         } = &store.target;
         let s3 = S3::new(*address, credentials.clone());
-        let accepted = settle::until(ready_deadline(), async || {
+        let accepted = settle::during(Fault::Restart, ready_deadline(), async || {
             // The bucket may exist already, so only the object's status counts.
             s3.send(&Request::object("PUT", bucket, ""), Body::Empty).await?;
             s3.put(bucket, "first", Body::Bytes(&vec![1; 1 << 20])).await?;

@@ -17,9 +17,10 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::{self, Client};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{daemon, retry, settle};
+use ullage_integration::{daemon, settle};
 
 const BUCKET: &str = "events";
 const TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,10 +57,7 @@ impl Webhook {
         });
         s3.create_bucket(BUCKET).await?;
         let request = Request::object("PUT", BUCKET, "").query(&[("notification", "")]);
-        retry::send(s3, &request, Body::Bytes(CONFIGURATION))
-            .await?
-            .0
-            .expect(200)?;
+        s3.send(&request, Body::Bytes(CONFIGURATION)).await?.expect(200)?;
         Ok(hook)
     }
 
@@ -98,7 +96,7 @@ impl Webhook {
 
 async fn write(s3: &S3, sizes: impl Iterator<Item = usize>) -> anyhow::Result<()> {
     for size in sizes {
-        retry::put(s3, BUCKET, "key", Body::Bytes(&vec![0; size])).await?;
+        s3.put(BUCKET, "key", Body::Bytes(&vec![0; size])).await?;
     }
     Ok(())
 }
@@ -132,7 +130,7 @@ async fn events_are_delivered_in_order_across_leader_and_gateway_failover() -> a
     hook.accept_up_to(6).await?;
     cluster.gateways[1].restart().await?;
     cluster.gateways[0].stop().await?;
-    write(&cluster.s3(1), 10..=12).await?;
+    write(&cluster.s3(1).retrying(Fault::Kill), 10..=12).await?;
     hook.accept_up_to(12).await
 }
 

@@ -34,7 +34,7 @@ trusted = ssl.create_default_context(cafile="root.pem")
 
 for style in ("path", "virtual"):
     for version in ("s3v4", "s3"):
-        config = Config(signature_version=version, s3={"addressing_style": style}, retries={"max_attempts": 1})
+        config = Config(signature_version=version, s3={"addressing_style": style}, retries={"total_max_attempts": 1})
         s3 = boto3.client("s3", config=config)
         if style == "path" and version == "s3v4":
             s3.create_bucket(Bucket=BUCKET)

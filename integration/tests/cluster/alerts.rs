@@ -9,6 +9,7 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::Body;
 use ullage_integration::metrics::sum;
+use ullage_integration::retry::Fault;
 use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "watched";
@@ -174,7 +175,7 @@ async fn metrics_show_loss_and_recovery_of_metadata_leader() -> anyhow::Result<(
         cluster.metads[index].wait_ready(ready_deadline()).await?;
     }
     wait_until(&cluster, true, &leads).await?;
-    settle::until(METRIC_TIMEOUT, async || {
+    settle::during(Fault::Kill, METRIC_TIMEOUT, async || {
         s3.put(BUCKET, "taken", Body::Bytes(b"x")).await.map(drop)
     })
     .await?;

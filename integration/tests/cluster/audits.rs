@@ -13,14 +13,15 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::corrupt_all_frames;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
-use ullage_integration::{layout, retry, seed, settle};
+use ullage_integration::{layout, seed, settle};
 
 const BUCKET: &str = "cellar";
 /// Slightly more than one chunk.
 const BYTES: u64 = (4 << 20) + 17;
-/// How long the vendors are kept under load while they are audited continuously.
-const LOAD_DURATION: Duration = Duration::from_secs(40);
+/// Keeps the writer from using a whole core.
+const WRITE_INTERVAL: Duration = Duration::from_millis(30);
 
 /// Starts a cluster in which scrubs are disabled and vendors are audited `per_second` times per second.
 async fn start_audited_cluster(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
@@ -46,7 +47,7 @@ async fn start_audited_cluster(agents: usize, per_second: u32) -> anyhow::Result
 
 /// Returns a vendor's row in `vendor audits`.
 fn audit_record(admin: &Admin, name: &str) -> anyhow::Result<Value> {
-    let all: Value = serde_json::from_str(&admin.run(&["--json", "vendor", "audits"])?)?;
+    let all: Value = admin.get("/v1/audits")?;
     let rows = all.as_array().context("rows")?;
     let row = rows.iter().find(|row| row["name"] == name);
     row.cloned()
@@ -115,8 +116,8 @@ async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
 async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
     let seed = seed::announce("vendor_with_intact_copies_never_fails_audit");
     let mut cluster = start_audited_cluster(4, 20).await?;
-    let (s3, admin) = (cluster.s3(0), cluster.admin(0));
-    let end = Instant::now() + LOAD_DURATION;
+    let (s3, admin) = (cluster.s3(0).retrying(Fault::Restart), cluster.admin(0));
+    let end = Instant::now() + Duration::from_secs(seed::ci_or_all(20, 40));
     let writer = tokio::spawn(async move {
         // Small objects are packed, and the packs are compacted as they are overwritten. Large objects are
         // written and deleted.
@@ -125,13 +126,14 @@ async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
             let length = [5000, 20_000, 20_000, 60_000, BYTES][number % 5];
             let key = format!("object-{}", number * 7 % 100);
             let content = Content::new(seed, &format!("{key}#{number}"), length);
-            retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
+            s3.put(BUCKET, &key, Body::Content(content)).await?;
             number += 1;
+            tokio::time::sleep(WRITE_INTERVAL).await;
         }
         anyhow::Ok(number)
     });
     let mut turn = 0;
-    while Instant::now() < end {
+    while turn < 3 || Instant::now() < end {
         let at = turn % 4;
         let name = format!("vendor-{}", at + 1);
         match turn % 3 {
@@ -160,7 +162,7 @@ async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
     let (s3, content) = (cluster.s3(0), Content::new(seed, "everywhere", BYTES));
     let headers = [("x-amz-storage-class", "EVERYWHERE")];
     let request = Request::object("PUT", BUCKET, "everywhere").headers(&headers);
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Restart, settle::deadline(), async || {
         s3.send(&request, Body::Content(content)).await?.expect(200)
     })
     .await?;

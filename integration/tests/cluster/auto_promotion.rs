@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::daemon::output_within;
+use ullage_integration::retry::Fault;
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
 
@@ -95,11 +96,13 @@ async fn metadata_nodes_scale_to_five_and_back_and_survive_disk_loss() -> anyhow
         lengths: vec![0, 700, 40_000],
         // Retry as SDKs do.
         attempts: 6,
+        pause: Duration::from_millis(100),
         ..traffic::Plan::varied(BUCKET, seed)
     };
     let traffic = Traffic::start(&cluster.s3(0), &plan, 0, &Default::default());
     wait_for_progress(&traffic).await?;
 
+    traffic.expect_fault(Fault::Restart);
     for _ in 0..2 {
         cluster.add_metad()?;
     }

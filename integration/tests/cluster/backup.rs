@@ -13,6 +13,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
@@ -96,7 +97,7 @@ async fn lose_and_restore(cluster: &mut Cluster, backup: &Path) -> anyhow::Resul
 
 /// Waits until a write succeeds. The gateway has to open a new session first.
 async fn wait_until_writable(s3: &S3, bucket: &str, key: &str) -> anyhow::Result<()> {
-    settle::until(Duration::from_secs(60), async || {
+    settle::during(Fault::Restore, Duration::from_secs(60), async || {
         s3.put(bucket, key, Body::Content(Content::new(1, key, 100_000)))
             .await
     })
@@ -107,7 +108,7 @@ async fn wait_until_writable(s3: &S3, bucket: &str, key: &str) -> anyhow::Result
 /// Waits until at least `minimum` copies are quarantined, and returns their number.
 async fn wait_for_quarantined(cluster: &Cluster, minimum: u64) -> anyhow::Result<u64> {
     settle::until(COMPARISON_TIMEOUT, async || {
-        let status = json(cluster, &["status"])?;
+        let status = cluster.admin(0).get::<Value>("/v1/status")?;
         let copies = number(&status, "quarantined_copies");
         ensure!(
             copies >= minimum && number(&status, "quarantined_bytes") >= minimum * 100,
@@ -180,7 +181,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         "only the newest backup should remain"
     );
     ensure!(
-        json(&cluster, &["status"])?["last_backup"].is_string(),
+        cluster.admin(0).get::<Value>("/v1/status")?["last_backup"].is_string(),
         "status does not show the last backup"
     );
 
@@ -198,7 +199,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
     let quarantined_copies = wait_for_quarantined(&cluster, 2 * (2 + 2 + 2 * 3)).await?;
     // Chunks that were deleted after the backup are reported as lost, and do not affect other objects.
     settle::until(COMPARISON_TIMEOUT, async || {
-        let status = json(&cluster, &["status"])?;
+        let status = cluster.admin(0).get::<Value>("/v1/status")?;
         let lost = number(&status["chunks"], "lost");
         ensure!(
             lost >= 1 + 1 + 3,
@@ -240,7 +241,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         "deleting quarantined copies must require --yes"
     );
     settle::until(COMPARISON_TIMEOUT, async || {
-        let status = json(&cluster, &["status"])?;
+        let status = cluster.admin(0).get::<Value>("/v1/status")?;
         ensure!(
             number(&status["chunks"], "lost") > 1,
             "the lost chunks are not reported: {status}"
@@ -269,7 +270,7 @@ async fn restore_recovers_backup_and_quarantines_newer_copies() -> anyhow::Resul
         .admin(0)
         .run(&["vendor", "delete-quarantined", "--yes", "--force"])?;
     settle::until(COMPARISON_TIMEOUT, async || {
-        let status = json(&cluster, &["status"])?;
+        let status = cluster.admin(0).get::<Value>("/v1/status")?;
         let left = number(&status, "quarantined_copies");
         ensure!(left == 0, "{left} copies are still quarantined");
         Ok(())
@@ -330,10 +331,10 @@ async fn vendor_that_joined_after_backup_rejoins_automatically() -> anyhow::Resu
         vendor_id(&cluster)? == original_id,
         "the vendor should have its original id"
     );
-    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
+    settle::during(Fault::Restore, COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
     cluster.agents[added].kill()?;
     cluster.agents[added].restart().await?;
-    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await
+    settle::during(Fault::Restart, COMPARISON_TIMEOUT, async || kept.check(&s3).await).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -379,14 +380,17 @@ async fn restore_finds_copies_that_moved_after_backup() -> anyhow::Result<()> {
     cluster.settle(0).await?;
 
     lose_and_restore(&mut cluster, &backup).await?;
-    settle::until(COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
+    settle::during(Fault::Restore, COMPARISON_TIMEOUT, async || kept.check(&s3).await).await?;
     let chunks = cluster.admin(0).wait_until_replicated(COMPARISON_TIMEOUT).await?;
     // A quarter of the objects are inline, half have one chunk, and a quarter have three chunks.
     ensure!(chunks.full == 6 * (1 + 1 + 3), "{chunks:?}");
     // A quarantined copy is not needed if its chunk was re-replicated before the vendor offered the copy.
     settle::until(COMPARISON_TIMEOUT, async || {
         cluster.admin(0).run(&["vendor", "delete-quarantined", "--yes"])?;
-        let left = number(&json(&cluster, &["status"])?, "quarantined_copies");
+        let left = number(
+            &cluster.admin(0).get::<Value>("/v1/status")?,
+            "quarantined_copies",
+        );
         ensure!(left == 0, "{left} copies are still quarantined");
         Ok(())
     })
@@ -422,6 +426,7 @@ async fn recovers_from_last_surviving_metadata_node() -> anyhow::Result<()> {
     .await?;
     // The leader has every acknowledged entry, although it may not yet know that all of them are committed.
     let survivor = cluster.wait_for_leader(0).await?;
+    traffic.expect_fault(Fault::Kill);
     for node in &mut cluster.metads {
         node.kill()?;
     }

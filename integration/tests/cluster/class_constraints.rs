@@ -220,6 +220,7 @@ async fn check_unsatisfiable_constraints(s3: &S3, admin: &Admin, seed: u64) -> a
         // A rejection is cached for half a second, including one that was caused by the previous constraints.
         settle::until(settle::deadline(), async || {
             let response = put(s3, "NOWHERE", "nowhere", Content::new(seed, "nowhere", BYTES)).await?;
+            response.ensure_served()?;
             ensure!(
                 response.status() == 507 && response.text().contains(expected),
                 "{constraints:?}: {}: {}",

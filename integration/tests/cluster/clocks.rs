@@ -10,6 +10,7 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{Plan, Traffic};
 use ullage_integration::{metrics, retry, seed, settle, validate};
@@ -22,6 +23,7 @@ const MAX_STALL: Duration = Duration::from_secs(20);
 
 /// Runs traffic for a while, and checks that no session ends in that time and that no write is lost.
 async fn check_writes_continue(
+    fault: Fault,
     cluster: &Cluster,
     s3: &S3,
     seed: u64,
@@ -29,8 +31,9 @@ async fn check_writes_continue(
     round: u64,
 ) -> anyhow::Result<()> {
     let before = sessions(cluster).await?;
-    // If a disk stalls, a write may get a retryable error. The retry must succeed.
     let plan = Plan {
+        fault: Some(fault),
+        writers: seed::ci_or_all(2, 8),
         attempts: retry::ATTEMPTS,
         pause: Duration::from_millis(750),
         ..Plan::varied(BUCKET, seed)
@@ -117,7 +120,7 @@ async fn leader_clock_skew_does_not_expire_leases_early() -> anyhow::Result<()> 
         elect_leader_with_skewed_clock(&mut cluster, &library, offset)
             .await
             .with_context(|| offset.to_owned())?;
-        check_writes_continue(&cluster, &s3, seed, &mut history, round)
+        check_writes_continue(Fault::ClockSkew, &cluster, &s3, seed, &mut history, round)
             .await
             .with_context(|| format!("with the leader's clock skewed by {offset} s"))?;
     }
@@ -138,7 +141,7 @@ async fn paused_leader_does_not_expire_leases_early() -> anyhow::Result<()> {
     while stopped.elapsed() < Duration::from_secs(60) {
         let key = format!("meanwhile/{:03}", stored.len());
         let content = Content::new(seed, &key, 20_000);
-        settle::until(MAX_STALL, async || {
+        settle::during(Fault::Pause, MAX_STALL, async || {
             s3.put(BUCKET, &key, Body::Content(content)).await
         })
         .await
@@ -157,5 +160,5 @@ async fn paused_leader_does_not_expire_leases_early() -> anyhow::Result<()> {
         sessions(&cluster).await? == before,
         "a session ended while the leader was paused"
     );
-    check_writes_continue(&cluster, &s3, seed, &mut history, 0).await
+    check_writes_continue(Fault::Pause, &cluster, &s3, seed, &mut history, 0).await
 }

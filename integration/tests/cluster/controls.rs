@@ -9,7 +9,7 @@ use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, Response, S3};
-use ullage_integration::{retry, settle};
+use ullage_integration::settle;
 
 const WITHIN: Duration = Duration::from_secs(90);
 const BUCKET: &str = "cellar";
@@ -51,13 +51,14 @@ pub fn has_line(log: &str, parts: &[&str]) -> anyhow::Result<()> {
 }
 
 async fn send(s3: &S3, request: &Request<'_>) -> anyhow::Result<Response> {
-    Ok(retry::send(s3, request, Body::Empty).await?.0)
+    s3.send(request, Body::Empty).await
 }
 
 /// Waits until the request fails with the S3 error `code`.
 async fn fails_with(s3: &S3, request: &Request<'_>, code: &str) -> anyhow::Result<()> {
     settle::until(WITHIN, async || {
-        let response = s3.send(request, Body::Empty).await?;
+        let response = send(s3, request).await?;
+        response.ensure_served()?;
         ensure!(
             response.element("Code").as_deref() == Some(code),
             "{}",

@@ -10,8 +10,9 @@ use rustix::process::{Pid, Signal};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
-use ullage_integration::{clients, layout, metrics, retry, seed, settle};
+use ullage_integration::{clients, layout, metrics, seed, settle};
 
 const BUCKET: &str = "mounts";
 const OBJECT_BYTES: u64 = 300_000;
@@ -90,21 +91,26 @@ async fn wait_for_state(cluster: &Cluster, device: u32, state: &str) -> anyhow::
 
 async fn wait_for_finding(cluster: &Cluster, expected: bool) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
-        let status = cluster.admin(0).run(&["status", "--json"])?;
-        let found = status.contains("device_failed");
-        ensure!(found == expected, "{status}");
+        let status = cluster.admin(0).status()?;
+        let found = status.finding("device_failed").is_some();
+        ensure!(found == expected, "{status:?}");
         Ok(())
     })
     .await
 }
 
-async fn store(s3: &S3, seed: u64, prefix: &str) -> anyhow::Result<Vec<(String, Content)>> {
+async fn store(
+    fault: Option<Fault>,
+    s3: &S3,
+    seed: u64,
+    prefix: &str,
+) -> anyhow::Result<Vec<(String, Content)>> {
     let mut stored = Vec::new();
     for number in 0..8 {
         let key = format!("{prefix}-{number}");
         let content = Content::new(seed, &key, OBJECT_BYTES);
-        settle::until(TIMEOUT, async || {
-            retry::put(s3, BUCKET, &key, Body::Content(content)).await
+        settle::during(fault, TIMEOUT, async || {
+            s3.put(BUCKET, &key, Body::Content(content)).await
         })
         .await?;
         stored.push((key, content));
@@ -114,7 +120,10 @@ async fn store(s3: &S3, seed: u64, prefix: &str) -> anyhow::Result<Vec<(String, 
 
 async fn check(s3: &S3, stored: &[(String, Content)]) -> anyhow::Result<()> {
     for (key, content) in stored {
-        settle::until(TIMEOUT, async || s3.check(BUCKET, key, *content).await).await?;
+        settle::during(Fault::FailedDisk, TIMEOUT, async || {
+            s3.check(BUCKET, key, *content).await
+        })
+        .await?;
     }
     Ok(())
 }
@@ -155,7 +164,7 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
     cluster.start_all().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    let before = store(&s3, seed, "before").await?;
+    let before = store(None, &s3, seed, "before").await?;
     ensure!(
         !layout::segment_files(backing.path()).is_empty(),
         "nothing is stored on the mount"
@@ -165,7 +174,7 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
     mount.hang().await?;
     let reads = before.iter().map(|(key, _)| s3.get(BUCKET, key));
     let during = tokio::select! {
-        stored = store(&s3, seed, "during") => stored?,
+        stored = store(Some(Fault::FailedDisk), &s3, seed, "during") => stored?,
         never = async {
             futures::future::join_all(reads).await;
             std::future::pending().await

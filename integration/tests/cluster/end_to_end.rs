@@ -4,9 +4,9 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use futures::{StreamExt as _, TryStreamExt as _};
-use ullage_integration::admin_json::Status;
+use ullage_integration::admin_json::{Copy, FatObject, Lease, Members, PathRow, Status, Vendor};
 use ullage_integration::clients::{repository, skip};
 use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
@@ -21,17 +21,22 @@ const SEGMENT_BYTES: u64 = 64 * MIB;
 /// An additional allowance per device for garbage and bookkeeping.
 const GARBAGE_BYTES: u64 = 64 * MIB;
 
-/// Returns sizes around every boundary (inline, frame, chunk, and the AWS CLI's part size), plus 300 MiB.
+/// More chunks than one slice commits.
+fn largest_bytes() -> u64 {
+    seed::number_from_env("ULLAGE_TEST_CLUSTER_LARGE_MIB", 300) * MIB
+}
+
+/// Returns sizes around every boundary (inline, frame, chunk, and the AWS CLI's part size), and of several parts.
 fn sizes() -> Vec<u64> {
     let around = [4 * KIB, 32 * KIB, 64 * KIB, 4 * MIB, 8 * MIB];
     let around = around
         .into_iter()
         .flat_map(|boundary| [boundary - 1, boundary, boundary + 1]);
-    let largest = seed::number_from_env("ULLAGE_TEST_CLUSTER_LARGE_MIB", 300) * MIB;
     [0, 1, 100]
         .into_iter()
         .chain(around)
-        .chain([33 * MIB + 7, largest])
+        .chain([33 * MIB + 7])
+        .chain(seed::ci_or_all(None, Some(largest_bytes())))
         .collect()
 }
 
@@ -103,8 +108,8 @@ async fn files_of_all_sizes_round_trip_across_gateways() -> anyhow::Result<()> {
     for (key, content) in &contents {
         content.check_file(&work.path().join("down").join(key))?;
     }
-    // Also upload the largest file in a single PUT, and read it through the other gateway.
-    let (_, largest) = *contents.last().context("sizes")?;
+    // Also upload a large object in a single PUT, and read it through the other gateway.
+    let largest = Content::new(seed, "whole", largest_bytes());
     cluster.s3(1).put(BUCKET, "whole", Body::Content(largest)).await?;
     cluster.s3(0).check(BUCKET, "whole", largest).await?;
 
@@ -202,7 +207,7 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
     }
     let script = |name: &str| repository().join("integration/tests/scripts").join(name);
     let endpoints = [0, 1].map(|gateway: usize| format!("http://{}", cluster.gateways[gateway].address));
-    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", 10_000);
+    let keys = seed::number_from_env("ULLAGE_TEST_CLUSTER_KEYS", seed::ci_or_all(2_100, 10_000));
     put_most_keys(&cluster, keys).await?;
     let keys = keys.to_string();
     let two = script("boto3_two_gateways.py");
@@ -215,6 +220,39 @@ async fn writes_through_one_gateway_are_visible_through_the_other() -> anyhow::R
     let printed = python.run(work.path(), &[&basics.to_string_lossy()])?;
     assert!(printed.trim_end().ends_with("all checks passed"), "{printed}");
     cluster.settle(0).await
+}
+
+/// Other tests read these through the admin API, so this checks that the commands print the same.
+async fn check_json_output(cluster: &Cluster) -> anyhow::Result<()> {
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    s3.put(BUCKET, "key", Body::Content(Content::new(1, "key", MIB)))
+        .await?;
+    let admin = cluster.admin(0);
+    let object: FatObject = admin.json(&["fat", "show", &format!("{BUCKET}/key")])?;
+    let vendor = &object.chunks[0].copies[0].vendor;
+    for [group, command] in [["fat", "copies"], ["vendor", "local-fat"]] {
+        let copies: Vec<Copy> = admin.json(&[group, command, &vendor.0])?;
+        assert!(
+            copies.iter().any(|copy| copy.chunk == object.chunks[0].chunk),
+            "{command}: {copies:?}"
+        );
+    }
+    assert!(admin.json::<Status>(&["status"])?.room.used >= MIB);
+    assert!(!admin.json::<Vec<Lease>>(&["lease", "list"])?.is_empty());
+    assert_eq!(admin.json::<Members>(&["metad", "list"])?.members.len(), 3);
+    assert_eq!(admin.json::<Vec<PathRow>>(&["path"])?.len(), 4);
+    assert_eq!(
+        admin
+            .json::<Vec<Vendor>>(&["vendor", "list", "--device-paths=false"])?
+            .len(),
+        4
+    );
+    assert_eq!(
+        admin.json::<Vec<serde_json::Value>>(&["vendor", "audits"])?.len(),
+        4
+    );
+    Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -266,5 +304,5 @@ async fn admin_commands_and_metrics_describe_cluster() -> anyhow::Result<()> {
         let page = node.daemon.metrics().await?;
         assert!(page.contains("# TYPE ullage_"), "{}: {page}", node.name);
     }
-    Ok(())
+    check_json_output(&cluster).await
 }

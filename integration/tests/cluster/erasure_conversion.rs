@@ -7,8 +7,9 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::s3::{Request, content_md5};
-use ullage_integration::{metrics, retry, seed, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::s3::{Request, S3, content_md5};
+use ullage_integration::{metrics, seed, settle};
 
 const BUCKET: &str = "cellar";
 const KIB: u64 = 1 << 10;
@@ -59,16 +60,13 @@ async fn start(vendors: usize, gateways: usize) -> anyhow::Result<Cluster> {
     })
     .await?;
     let create = Request::object("PUT", BUCKET, "");
-    retry::send(&cluster.s3(0), &create, Body::Empty)
-        .await?
-        .0
-        .expect(200)?;
+    cluster.s3(0).send(&create, Body::Empty).await?.expect(200)?;
     Ok(cluster)
 }
 
-async fn put(cluster: &Cluster, seed: u64, key: &str, bytes: u64) -> anyhow::Result<Content> {
+async fn put(s3: &S3, seed: u64, key: &str, bytes: u64) -> anyhow::Result<Content> {
     let content = Content::new(seed, key, bytes);
-    retry::put(&cluster.s3(0), BUCKET, key, Body::Content(content)).await?;
+    s3.put(BUCKET, key, Body::Content(content)).await?;
     Ok(content)
 }
 
@@ -149,7 +147,7 @@ async fn aws_cli_stores_objects_as_shards_that_survive_two_lost_vendors() -> any
         (4 * MIB + 1, vec![(4, 6), (1, 3)]),
     ] {
         let key = bytes.to_string();
-        objects.push((put(&cluster, seed, &key, bytes).await?, key.clone()));
+        objects.push((put(&cluster.s3(0), seed, &key, bytes).await?, key.clone()));
         wait_for_layout(&admin, &key, &expected).await?;
     }
     cluster.agents[0].kill()?;
@@ -175,7 +173,10 @@ async fn writes_continue_while_vendors_are_offline_and_are_completed_later() -> 
     for (vendor, allowed) in layouts.into_iter().enumerate() {
         cluster.agents[vendor].kill()?;
         let key = format!("without-{}", vendor + 1);
-        objects.push((put(&cluster, seed, &key, MIB).await?, key.clone()));
+        objects.push((
+            put(&cluster.s3(0).retrying(Fault::Kill), seed, &key, MIB).await?,
+            key.clone(),
+        ));
         let found = layout(&admin, &key).await?;
         ensure!(allowed.contains(&found[0]), "{key} is stored as {found:?}");
     }
@@ -200,7 +201,7 @@ async fn class_changes_convert_stored_data_within_the_limit_and_across_a_gateway
     let admin = cluster.admin(0);
     let mut objects = Vec::new();
     for key in (0..OBJECTS).map(|number| number.to_string()) {
-        objects.push((put(&cluster, seed, &key, MIB).await?, key));
+        objects.push((put(&cluster.s3(0), seed, &key, MIB).await?, key));
     }
     run(&admin, "conversion pause").await?;
     run(&admin, "class set STANDARD --data-shards 4 --parity-shards 2").await?;
@@ -250,16 +251,17 @@ async fn lifecycle_transition_converts_an_object_to_shards() -> anyhow::Result<(
     let cluster = start(4, 2).await?;
     let admin = cluster.admin(0);
     run(&admin, "class set GLACIER --data-shards 3 --parity-shards 1").await?;
-    let content = put(&cluster, seed, "old", 5 * MIB).await?;
+    let content = put(&cluster.s3(0), seed, "old", 5 * MIB).await?;
     wait_for_layout(&admin, "old", &[(1, 3); 2]).await?;
     let rules = b"<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter></Filter><Transition>\
         <Date>2020-01-01T00:00:00Z</Date><StorageClass>GLACIER</StorageClass></Transition></Rule></LifecycleConfiguration>";
     let md5 = content_md5(rules);
     let (query, headers) = ([("lifecycle", "")], [("content-md5", md5.as_str())]);
     let request = Request::object("PUT", BUCKET, "").query(&query).headers(&headers);
-    retry::send(&cluster.s3(0), &request, Body::Bytes(rules))
+    cluster
+        .s3(0)
+        .send(&request, Body::Bytes(rules))
         .await?
-        .0
         .expect(200)?;
     wait_for_layout(&admin, "old", &[(3, 4); 2]).await?;
     cluster.s3(1).check(BUCKET, "old", content).await?;
@@ -270,7 +272,7 @@ async fn lifecycle_transition_converts_an_object_to_shards() -> anyhow::Result<(
 async fn one_gateway_converts_and_another_takes_over_when_it_dies() -> anyhow::Result<()> {
     let seed = seed::announce("one_gateway_converts_and_another_takes_over_when_it_dies");
     let mut cluster = start(3, 2).await?;
-    let content = put(&cluster, seed, "object", 9 * MIB).await?;
+    let content = put(&cluster.s3(0), seed, "object", 9 * MIB).await?;
     run(&cluster.admin(0), "conversion limit 64KiB/s").await?;
     run(
         &cluster.admin(0),

@@ -15,8 +15,9 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::faults::{flip_bit, written_blocks};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
-use ullage_integration::{layout, retry, seed, settle};
+use ullage_integration::{layout, seed, settle};
 use ullage_model::units::stored_bytes;
 use ullage_s3_protocol::time::UnixMs;
 
@@ -330,7 +331,7 @@ async fn restore_adopts_a_shard_that_moved_after_the_backup() -> anyhow::Result<
     fixture.cluster.agents.remove(unmoved).kill()?;
 
     fixture.restore(backup).await?;
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Restore, settle::deadline(), async || {
         let events = fixture.rows(&["fat", "history", OBJECT])?;
         ensure!(
             events
@@ -348,7 +349,7 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
     let test = "restore_recovers_objects_that_were_converted_after_the_backup";
     let mut fixture = Fixture::start(test, 5, 0).await?;
     let (s3, content) = (fixture.cluster.s3(0), fixture.content);
-    retry::put(&s3, BUCKET, "copied", Body::Content(content)).await?;
+    s3.put(BUCKET, "copied", Body::Content(content)).await?;
     let backup = fixture.backup()?;
     for (class, key, layout, copies) in [
         (CLASS, KEY, "--data-shards 3 --parity-shards 1", 4),
@@ -363,7 +364,7 @@ async fn restore_recovers_objects_that_were_converted_after_the_backup() -> anyh
         s3.check(BUCKET, KEY, content).await?;
         s3.check(BUCKET, "copied", content).await
     };
-    settle::until(settle::deadline(), &check).await?;
+    settle::during(Fault::Restore, settle::deadline(), &check).await?;
     settle::until(settle::deadline(), async || {
         fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
         for vendor in fixture.rows(&["vendor", "list"])? {
@@ -407,7 +408,7 @@ async fn quarantined_shards_are_protected_while_a_former_vendor_hides_the_loss_o
 
     fixture.admin.run(&["vendor", "remove", &holders[0], "--force"])?;
     let s3 = fixture.cluster.s3(0);
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Restore, settle::deadline(), async || {
         fixture.admin.run(&["vendor", "delete-quarantined", "--yes"])?;
         s3.check(BUCKET, KEY, fixture.content).await
     })

@@ -132,6 +132,7 @@ async fn reports_offline_vendors_before_and_after_stripes_become_unreadable() ->
         listed[0]["key"] == "object" && listed[0]["state"] == "unreadable",
         "{listed}"
     );
+    cluster.s3(0).get(BUCKET, "object").await?.expect(503)?;
 
     cluster.agents[3].kill()?;
     cluster.agents[4].kill()?;

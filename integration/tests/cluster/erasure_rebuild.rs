@@ -10,9 +10,10 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::corrupt_all_frames;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::traffic::{self, Traffic};
-use ullage_integration::{layout, metrics, retry, seed, settle, validate};
+use ullage_integration::{layout, metrics, seed, settle, validate};
 
 const BUCKET: &str = "coded";
 const MIB: u64 = 1 << 20;
@@ -56,7 +57,7 @@ async fn store(cluster: &Cluster, seed: u64, count: usize) -> anyhow::Result<Vec
     for number in 0..count {
         let key = format!("object-{number}");
         let content = Content::new(seed, &key, BYTES);
-        retry::put(&cluster.s3(0), BUCKET, &key, Body::Content(content)).await?;
+        cluster.s3(0).put(BUCKET, &key, Body::Content(content)).await?;
         objects.push((key, content));
     }
     cluster.admin(0).wait_until_converted(settle::deadline()).await?;
@@ -128,6 +129,7 @@ async fn objects_survive_loss_of_two_vendors_twice() -> anyhow::Result<()> {
     let traffic = Traffic::start(&s3, &writers, 0, &History::default());
     wait_for_operations(&traffic, 16).await?;
 
+    traffic.expect_fault(Fault::Kill);
     cluster.agents[0].kill()?;
     cluster.agents[1].kill()?;
     settle::until(settle::deadline(), async || {

@@ -12,6 +12,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{metrics, seed, settle};
 
@@ -38,22 +39,30 @@ fn content(test: &str) -> Content {
 
 /// Repeats an S3 request until it returns `status`.
 async fn send(
+    fault: Option<Fault>,
     cluster: &Cluster,
     request: Request<'_>,
     content: Option<Content>,
     status: u16,
 ) -> anyhow::Result<()> {
     let s3 = cluster.s3(0);
-    settle::until(TIMEOUT, async || {
+    settle::during(fault, TIMEOUT, async || {
         let body = content.map_or(Body::Empty, Body::Content);
         s3.send(&request, body).await?.expect(status).map(drop)
     })
     .await
 }
 
-async fn put(cluster: &Cluster, key: &str, class: &str, content: Content) -> anyhow::Result<()> {
+async fn put(
+    fault: Option<Fault>,
+    cluster: &Cluster,
+    key: &str,
+    class: &str,
+    content: Content,
+) -> anyhow::Result<()> {
     let headers = [("x-amz-storage-class", class)];
     send(
+        fault,
         cluster,
         Request::object("PUT", BUCKET, key).headers(&headers),
         Some(content),
@@ -113,7 +122,7 @@ async fn counts_and_lists_exactly_the_objects_at_two_offline_vendors() -> anyhow
     cluster.s3(0).create_bucket(BUCKET).await?;
     let keys: Vec<String> = (0..12).map(|number| format!("object-{number}")).collect();
     for key in &keys {
-        put(&cluster, key, "STANDARD", content).await?;
+        put(None, &cluster, key, "STANDARD", content).await?;
     }
     let offline = settle::until(TIMEOUT, async || holders(&admin, &keys[0])).await?;
     for name in &offline {
@@ -163,7 +172,14 @@ async fn counts_and_lists_exactly_the_objects_at_two_offline_vendors() -> anyhow
     })
     .await?;
 
-    send(&cluster, Request::object("DELETE", BUCKET, &keys[0]), None, 204).await?;
+    send(
+        None,
+        &cluster,
+        Request::object("DELETE", BUCKET, &keys[0]),
+        None,
+        204,
+    )
+    .await?;
     affected.remove(&keys[0]);
     wait_for(&affected).await?;
 
@@ -180,7 +196,7 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     cluster.s3(0).create_bucket(BUCKET).await?;
     run(&admin, &["class", "set", "UNUSED", "--copies", "5"]).await?;
     run(&admin, &["class", "set", "WIDE", "--copies", "4"]).await?;
-    put(&cluster, "wide", "WIDE", content).await?;
+    put(None, &cluster, "wide", "WIDE", content).await?;
     run(&admin, &["class", "set", "WIDE", "--copies", "5"]).await?;
     expect(&admin, "class_", &["class_unwritable WIDE".to_owned()]).await?;
     expect(&admin, "data_", &["data_under_replicated ".to_owned()]).await?;
@@ -198,7 +214,14 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
     expect(&admin, "vendor_", &["vendor_in_maintenance vendor-1".to_owned()]).await?;
     expect(&admin, "class_", &["class_degraded WIDE".to_owned()]).await?;
 
-    send(&cluster, Request::object("DELETE", BUCKET, "wide"), None, 204).await?;
+    send(
+        None,
+        &cluster,
+        Request::object("DELETE", BUCKET, "wide"),
+        None,
+        204,
+    )
+    .await?;
     expect(&admin, "class_", &[]).await?;
 
     // A class is also in use while a lifecycle rule moves objects to it.
@@ -232,6 +255,7 @@ async fn only_classes_in_use_affect_health_and_planned_work_is_named() -> anyhow
         "{findings:?}"
     );
     send(
+        None,
         &cluster,
         Request::object("DELETE", BUCKET, "").query(&query),
         None,
@@ -276,7 +300,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     cluster.start_all().await?;
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
-    put(&cluster, "before", "STANDARD", content).await?;
+    put(None, &cluster, "before", "STANDARD", content).await?;
 
     // A node counts as full below about 240 MiB here, and releases its ballast below a quarter of that.
     let filler = disk.fill(120 << 20)?;
@@ -291,6 +315,7 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     })
     .await?;
     send(
+        Some(Fault::FullDisk),
         &cluster,
         Request::object("PUT", BUCKET, "during"),
         Some(content),
@@ -301,11 +326,21 @@ async fn full_disks_on_a_majority_of_metadata_nodes_stop_writes_but_not_reads() 
     // If the only node with free space is down, a full node must be elected after all.
     cluster.metads[2].kill()?;
     let s3 = cluster.s3(0);
-    settle::until(TIMEOUT, async || s3.check(BUCKET, "before", content).await).await?;
-    send(&cluster, Request::object("DELETE", BUCKET, "before"), None, 204).await?;
+    settle::during(Fault::Kill, TIMEOUT, async || {
+        s3.check(BUCKET, "before", content).await
+    })
+    .await?;
+    send(
+        Some(Fault::Kill),
+        &cluster,
+        Request::object("DELETE", BUCKET, "before"),
+        None,
+        204,
+    )
+    .await?;
 
     std::fs::remove_file(filler)?;
     cluster.restart_all().await?;
-    put(&cluster, "after", "STANDARD", content).await?;
+    put(Some(Fault::Restart), &cluster, "after", "STANDARD", content).await?;
     admin.wait_until_healthy(TIMEOUT).await
 }

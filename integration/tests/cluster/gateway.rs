@@ -8,6 +8,7 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{Plan, Traffic};
 use ullage_integration::{seed, settle, validate};
@@ -151,6 +152,7 @@ async fn gateway_paused_past_session_expiry_responds_correctly() -> anyhow::Resu
         .collect();
     // Some of the writes are now in progress. It does not matter which.
     tokio::time::sleep(Duration::from_millis(30)).await;
+    traffic.expect_fault(Fault::Pause);
     cluster.gateways[1].pause()?;
     wait_for_sessions(&cluster, 1).await?;
     cluster.gateways[1].resume()?;
@@ -175,7 +177,7 @@ async fn gateway_paused_past_session_expiry_responds_correctly() -> anyhow::Resu
     println!("{unacknowledged} of 32 conditional writes ended without an acknowledgement");
     // The gateway automatically opens a new session and serves requests again.
     let content = Content::new(seed, "awake", 100_000);
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Pause, settle::deadline(), async || {
         paused.put(BUCKET, "awake", Body::Content(content)).await
     })
     .await?;

@@ -10,7 +10,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{retry, settle};
+use ullage_integration::settle;
 
 const BUCKET: &str = "vault";
 /// The test creates a user because user secrets are also wrapped with the key.
@@ -28,10 +28,7 @@ async fn write(cluster: &Cluster, gateway: usize, objects: &mut Vec<Content>) ->
             let content = Content::new(0, &key, length);
             let headers = [("x-amz-server-side-encryption", kind)];
             let put = Request::object("PUT", BUCKET, &key).headers(&headers);
-            retry::send(&writer, &put, Body::Content(content))
-                .await?
-                .0
-                .expect(200)?;
+            writer.send(&put, Body::Content(content)).await?.expect(200)?;
             read(&reader, &key, content).await?;
             objects.push(content);
         }
@@ -40,7 +37,7 @@ async fn write(cluster: &Cluster, gateway: usize, objects: &mut Vec<Content>) ->
 }
 
 async fn read(s3: &S3, key: &str, content: Content) -> anyhow::Result<()> {
-    let (response, _) = retry::send(s3, &Request::object("GET", BUCKET, key), Body::Empty).await?;
+    let response = s3.send(&Request::object("GET", BUCKET, key), Body::Empty).await?;
     ensure!(
         response.expect(200)?.body == content.to_vec(),
         "{key} has the wrong content"

@@ -11,6 +11,7 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{Plan, Traffic};
 use ullage_integration::{seed, settle, validate};
@@ -75,7 +76,7 @@ async fn conditional_put(s3: &S3, key: &str, content: Content) -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow::Result<()> {
     let seed = seed::announce("writes_resume_and_nothing_is_lost_when_the_leader_is_killed");
-    let rounds = seed::number_from_env("ULLAGE_TEST_LEADER_KILLS", 20);
+    let rounds = seed::number_from_env("ULLAGE_TEST_LEADER_KILLS", seed::ci_or_all(4, 20));
     let mut cluster = Cluster::start_default().await?;
     let clients = [cluster.s3(0), cluster.s3(1)];
     clients[0].create_bucket(BUCKET).await?;
@@ -102,11 +103,12 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
         })
         .await?;
         let leader = cluster.wait_for_leader(0).await?;
+        traffic.expect_fault(Fault::Kill);
         cluster.metads[leader].kill()?;
         let killed = Instant::now();
         let key = format!("resumed/{round}");
         let content = Content::new(seed, &key, 100);
-        settle::until(RESUME_TIMEOUT, async || {
+        settle::during(Fault::Kill, RESUME_TIMEOUT, async || {
             clients[1]
                 .put(CONDITIONAL_BUCKET, &key, Body::Content(content))
                 .await

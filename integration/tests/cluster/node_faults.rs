@@ -9,6 +9,7 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{Machine, NODE_PORT, Nodes};
+use ullage_integration::retry::Fault;
 use ullage_integration::{clients, settle};
 
 fn set_flag(machine: &mut Machine, flag: &str, value: impl std::fmt::Display) {
@@ -123,7 +124,7 @@ async fn nodes_recover_from_lost_quorum_and_restore_a_backup() -> anyhow::Result
 
     // A write that needs the survivor's vote proves that its log has the earlier ones.
     nodes.machines[2].daemon.kill()?;
-    write(&nodes.s3(0), "second").await?;
+    write(&nodes.s3(0).retrying(Fault::Kill), "second").await?;
     for machine in &mut nodes.machines[..2] {
         machine.daemon.kill()?;
     }
@@ -146,7 +147,7 @@ async fn nodes_recover_from_lost_quorum_and_restore_a_backup() -> anyhow::Result
     let output = output_within(&mut recover, ready_deadline())?;
     ensure!(output.status.success(), "{output:?}");
     nodes.start(3).await?;
-    write(&nodes.s3(1), "recovered").await?;
+    write(&nodes.s3(1).retrying(Fault::Restore), "recovered").await?;
 
     let backup = nodes.directory().join("metadata.backup").display().to_string();
     nodes.admin(1).run(&["backup", &backup])?;
@@ -156,7 +157,7 @@ async fn nodes_recover_from_lost_quorum_and_restore_a_backup() -> anyhow::Result
     }
     set_flag(&mut nodes.machines[0], "--restore-from", backup);
     nodes.start(3).await?;
-    write(&nodes.s3(2), "restored").await?;
+    write(&nodes.s3(2).retrying(Fault::Restore), "restored").await?;
     for prefix in ["first", "second", "recovered", "restored"] {
         read(&nodes.s3(2), prefix).await?;
     }

@@ -10,9 +10,10 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::{Daemon, output_within, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{faults, layout, metrics, retry, seed, settle};
+use ullage_integration::{faults, layout, metrics, seed, settle};
 
 pub(super) const BUCKET: &str = "nodes";
 /// An inline object, a single chunk, and several chunks.
@@ -21,7 +22,7 @@ const SIZES: [u64; 3] = [1000, 700_000, 9_000_000];
 pub(super) async fn write(s3: &S3, prefix: &str) -> anyhow::Result<()> {
     for size in SIZES {
         let (key, content) = (format!("{prefix}/{size}"), Content::new(1, prefix, size));
-        let response = retry::put(s3, BUCKET, &key, Body::Content(content)).await?;
+        let response = s3.put(BUCKET, &key, Body::Content(content)).await?;
         ensure!(response.etag() == content.md5_hex(), "{key} has the wrong ETag");
     }
     Ok(())
@@ -90,7 +91,7 @@ async fn three_nodes_replace_a_lost_machine_and_rotate_their_key_in_a_rolling_re
     );
 
     nodes.machines[0].daemon.kill()?;
-    write(&nodes.s3(1), "during").await?;
+    write(&nodes.s3(1).retrying(Fault::Kill), "during").await?;
     read(&nodes.s3(2), "before").await?;
 
     append(&nodes.secret_file, &format!("kek = {}", "5a".repeat(32)))?;
@@ -278,7 +279,10 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
     let admin = nodes.admin(1);
     let with_old_keys = S3::new(nodes.s3(1).address(), store.credentials()?);
     // The old vendors count as alive from before the restart, even if they are still enrolling.
-    settle::until(ready_deadline(), async || read(&with_old_keys, "old").await).await?;
+    settle::during(Fault::Restart, ready_deadline(), async || {
+        read(&with_old_keys, "old").await
+    })
+    .await?;
     settle::until(settle::deadline(), async || {
         let members = admin.members()?;
         ensure!(
@@ -298,7 +302,7 @@ async fn standalone_store_becomes_a_cluster_that_survives_its_machine() -> anyho
             admin.run(&[&["vendor"], step, &[vendor]].concat())?;
         }
     }
-    write(&nodes.s3(0), "new").await?;
+    write(&nodes.s3(0).retrying(Fault::VendorOutage), "new").await?;
     admin.wait_until_replicated(settle::deadline()).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
 

@@ -8,6 +8,7 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{Cluster, Direction, Host, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 
@@ -104,7 +105,7 @@ async fn minority_partition_serves_no_stale_reads_and_no_writes() -> anyhow::Res
                 .cut(&host(&cluster, other), Direction::Both)?;
         }
         let new = Content::new(seed, &format!("{key}#new"), 2000);
-        settle::until(RECOVERY_TIMEOUT, async || {
+        settle::during(Fault::Partition, RECOVERY_TIMEOUT, async || {
             connected.put(BUCKET, &key, Body::Content(new)).await
         })
         .await
@@ -122,7 +123,7 @@ async fn minority_partition_serves_no_stale_reads_and_no_writes() -> anyhow::Res
         }
         host(&cluster, isolated).heal()?;
         cluster.gateways[1].host.heal()?;
-        settle::until(settle::deadline(), async || {
+        settle::during(Fault::Partition, settle::deadline(), async || {
             cut_off.check(BUCKET, &key, new).await
         })
         .await

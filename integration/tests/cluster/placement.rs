@@ -8,6 +8,7 @@ use ullage_integration::admin_json::{FatChunk, Id};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 
@@ -157,7 +158,7 @@ async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<
     for at in [2, 3] {
         cluster.agents[at].kill()?;
     }
-    let rejected = settle::until(settle::deadline(), async || {
+    let rejected = settle::during(Fault::Kill, settle::deadline(), async || {
         let headers = [("x-amz-storage-class", "SPREAD")];
         let request = Request::object("PUT", BUCKET, "during").headers(&headers);
         let response = s3.send(&request, Body::Content(content("during"))).await?;
@@ -179,7 +180,7 @@ async fn writes_are_rejected_while_required_zone_is_offline() -> anyhow::Result<
     for at in [2, 3] {
         cluster.agents[at].restart().await?;
     }
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Restart, settle::deadline(), async || {
         put(&s3, "SPREAD", "after", content("after")).await
     })
     .await?;

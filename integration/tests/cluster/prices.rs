@@ -8,6 +8,7 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -91,7 +92,7 @@ async fn price_increase_waits_for_approval() -> anyhow::Result<()> {
     has_line(&admin.run(&["vendor", "list"])?, &[name, "10 (requests 20)"])?;
     // The class allows the old price only.
     let content = Content::new(1, "key", 100_000);
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::Restart, TIMEOUT, async || {
         s3.put("cellar", "key", Body::Content(content)).await
     })
     .await?;

@@ -7,6 +7,7 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{seed, settle};
 
@@ -31,7 +32,7 @@ async fn conditional_put(
 #[tokio::test(flavor = "multi_thread")]
 async fn conditional_write_has_exactly_one_winner() -> anyhow::Result<()> {
     let seed = seed::announce("conditional_write_has_exactly_one_winner");
-    let rounds = seed::number_from_env("ULLAGE_TEST_RACES", 1000);
+    let rounds = seed::number_from_env("ULLAGE_TEST_RACES", seed::ci_or_all(200, 1000));
     let cluster = Cluster::start_default().await?;
     cluster.s3(0).create_bucket(BUCKET).await?;
     for round in 0..rounds {
@@ -211,7 +212,7 @@ async fn concurrent_gateways_fill_store_without_overcommitting() -> anyhow::Resu
     let again = Content::new(seed, "again", bytes);
     for gateway in 0..2 {
         let s3 = cluster.s3(gateway);
-        settle::until(settle::deadline(), async || {
+        settle::during(Fault::FullDisk, settle::deadline(), async || {
             s3.put(BUCKET, "again", Body::Content(again)).await
         })
         .await?;

@@ -9,6 +9,7 @@ use ullage_integration::faults::{FileSystem, LoopFileSystem, flip_bit};
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
+use ullage_integration::retry;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{layout, seed, settle, validate};
@@ -110,7 +111,7 @@ async fn cluster_recovers_from_power_cut_of_all_nodes() -> anyhow::Result<()> {
         machine.data = disk.path().join(machine.daemon.name());
     }
     nodes.start(3).await?;
-    let plan = traffic::Plan {
+    let mut plan = traffic::Plan {
         lengths: vec![100, 4096, 4097, 300_000],
         ..traffic::Plan::varied("power", seed::announce(name))
     };
@@ -134,11 +135,14 @@ async fn cluster_recovers_from_power_cut_of_all_nodes() -> anyhow::Result<()> {
             Ok(())
         })
         .await?;
+        traffic.expect_fault(retry::Fault::Kill);
         disk.cut_power()?;
         for machine in &mut nodes.machines {
             machine.daemon.kill()?;
         }
         history = traffic.finish().await?;
+        // The next round begins during the recovery from this one.
+        plan.fault = Some(retry::Fault::Restart);
         disk.remount()?;
         nodes.start(3).await?;
         validate::check(&nodes.s3(1), &plan.bucket, &mut history).await?;

@@ -10,8 +10,9 @@ use ullage_integration::admin_json::{Admin, Id};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "cellar";
 const MIB: u64 = 1 << 20;
@@ -73,10 +74,7 @@ async fn store(
         let key = format!("{class}/{number}");
         let content = Content::new(seed, &key, MIB);
         let request = Request::object("PUT", BUCKET, &key).headers(&headers);
-        retry::send(&s3, &request, Body::Content(content))
-            .await?
-            .0
-            .expect(200)?;
+        s3.send(&request, Body::Content(content)).await?.expect(200)?;
         objects.push((key, content));
     }
     Ok(objects)
@@ -234,7 +232,10 @@ async fn rebalancing_fills_new_vendor_within_class_rules_and_rate_limit() -> any
     // Only two metadata nodes run, so reads fail while either of them is slow.
     let s3 = cluster.s3(0);
     for (key, content) in &movable {
-        settle::until(settle::deadline(), async || s3.check(BUCKET, key, *content).await).await?;
+        settle::during(Fault::Kill, settle::deadline(), async || {
+            s3.check(BUCKET, key, *content).await
+        })
+        .await?;
     }
     Ok(())
 }

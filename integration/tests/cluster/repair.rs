@@ -9,6 +9,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUT
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{self, Traffic};
 use ullage_integration::{seed, settle, validate};
@@ -236,7 +237,7 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
     let admin = cluster.admin(0);
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    let writers = traffic::Plan {
+    let mut writers = traffic::Plan {
         writers: 3,
         keys_per_writer: 12,
         attempts: 4,
@@ -252,6 +253,7 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
             Ok(())
         })
         .await?;
+        traffic.expect_fault(Fault::Kill);
         cluster.agents[victim].kill()?;
         wait_for_state(&admin, &format!("vendor-{}", victim + 1), "dead").await?;
         let before = traffic.acknowledged();
@@ -265,6 +267,8 @@ async fn data_survives_sequential_loss_of_a_third_of_the_vendors() -> anyhow::Re
         .await?;
         // Objects written in the meantime must also be fully replicated once the writers stop.
         history = traffic.finish().await?;
+        // The next round begins during the recovery from this one.
+        writers.fault = Some(Fault::Kill);
         settle::until(REPAIR_TIMEOUT, async || {
             let vendors = admin.vendors()?;
             let dead = vendors

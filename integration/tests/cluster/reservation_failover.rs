@@ -9,6 +9,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, S3};
 use ullage_integration::{metrics, settle};
 
@@ -22,17 +23,21 @@ const FAILING: &str = "vendor-1";
 /// The smallest vendor, so it holds none at first.
 const SPARE: &str = "vendor-3";
 
-/// Stores one chunk, retrying while the response is a retryable error.
+/// Stores one chunk.
 pub(super) async fn put(s3: &S3, key: &str, headers: &[(&str, &str)]) -> anyhow::Result<Response> {
     let request = Request::object("PUT", BUCKET, key).headers(headers);
-    settle::until(settle::deadline(), async || {
-        let response = s3
-            .send(&request, Body::Content(Content::new(1, key, MIB)))
-            .await?;
-        ensure!(!matches!(response.status(), 500 | 503), "{}", response.text());
-        Ok(response)
-    })
-    .await
+    let response = s3
+        .send(&request, Body::Content(Content::new(1, key, MIB)))
+        .await?;
+    response.ensure_served()?;
+    Ok(response)
+}
+
+/// Stores one chunk under a reservation while one of its vendors fails or recovers.
+async fn put_during_outage(s3: &S3, key: &str, reservation: &str) -> anyhow::Result<()> {
+    let attempt = async || put(s3, key, &[(HEADER, reservation)]).await;
+    let response = settle::during(Fault::VendorOutage, settle::deadline(), attempt).await?;
+    response.expect(200).map(drop)
 }
 
 pub(super) fn holds(reservation: &Reservation, vendor: &str) -> bool {
@@ -45,7 +50,7 @@ pub(super) async fn wait_until(
     predicate: impl Fn(&Reservation) -> bool,
 ) -> anyhow::Result<Reservation> {
     settle::until(settle::deadline(), async || {
-        let reservation = admin.reservation(&["reserve", "show", name])?;
+        let reservation = admin.get::<Reservation>(&format!("/v1/reservations/{name}"))?;
         ensure!(predicate(&reservation), "{reservation:?}");
         Ok(reservation)
     })
@@ -89,7 +94,7 @@ impl TestReservation {
     async fn store_up_to(&mut self, chunks: u64) -> anyhow::Result<()> {
         while self.stored < chunks {
             let key = format!("{}/{}", self.name, self.stored);
-            put(&self.s3, &key, &[(HEADER, &self.name)]).await?.expect(200)?;
+            put_during_outage(&self.s3, &key, &self.name).await?;
             self.stored += 1;
         }
         Ok(())
@@ -116,7 +121,7 @@ impl TestReservation {
         ensure!(short.used + short.short == short.bytes, "{short:?}");
         let headers = [(HEADER, self.name.as_str())];
         let request = Request::object("PUT", BUCKET, "short").headers(&headers);
-        let response = settle::until(settle::deadline(), async || {
+        let response = settle::during(Fault::VendorOutage, settle::deadline(), async || {
             let response = self
                 .s3
                 .send(&request, Body::Content(Content::new(1, "short", MIB)))
@@ -296,7 +301,7 @@ async fn reserved_space_moves_off_failed_device_while_another_works() -> anyhow:
 
     disk.0.cut_power()?;
     // The vendor notices the failure when it writes.
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::FailedDisk, settle::deadline(), async || {
         put(&cluster.s3(0), "probe", &[]).await?;
         let reservation = admin.reservation(&["reserve", "show", &name])?;
         // The working device has 64 MiB of usable space.
@@ -311,8 +316,5 @@ async fn reserved_space_moves_off_failed_device_while_another_works() -> anyhow:
     .await?;
     admin.run(&["vendor", "cancel", SPARE])?;
     wait_until(&admin, &name, |it| it.state == "active" && holds(it, SPARE)).await?;
-    put(&cluster.s3(0), "after", &[(HEADER, &name)])
-        .await?
-        .expect(200)
-        .map(drop)
+    put_during_outage(&cluster.s3(0), "after", &name).await
 }

@@ -193,13 +193,7 @@ async fn check_upload_uses_reservation_until_it_ends(admin: &Admin, anna: &S3) -
         let query = [("partNumber", number), ("uploadId", upload.as_str())];
         let request = Request::object("PUT", BUCKET, "parts").query(&query);
         let body = Body::Content(content.part(offset, 5 * MIB));
-        anyhow::Ok(
-            ullage_integration::retry::send(anna, &request, body)
-                .await?
-                .0
-                .expect(200)?
-                .etag(),
-        )
+        anyhow::Ok(anna.send(&request, body).await?.expect(200)?.etag())
     };
     let first = put_part("1", 0).await?;
     wait_until(admin, &name, |it| it.used > 4 * MIB).await?;

@@ -11,8 +11,9 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, S3};
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "cellar";
 const MIB: u64 = 1 << 20;
@@ -49,7 +50,7 @@ impl Writer {
         }
     }
 
-    /// Stores one more chunk, under `reservation` if one is given. Retries on retryable errors, as SDKs do.
+    /// Stores one more chunk, under `reservation` if one is given. The store may be full.
     async fn put(&mut self, s3: &S3, reservation: Option<&str>) -> anyhow::Result<Response> {
         self.attempts += 1;
         let key = format!("{}/{}", self.name, self.attempts);
@@ -57,20 +58,10 @@ impl Writer {
         let mut headers = vec![("x-amz-storage-class", self.class)];
         headers.extend(reservation.map(|name| (HEADER, name)));
         let request = Request::object("PUT", BUCKET, &key).headers(&headers);
-        let mut pause = Duration::from_millis(500);
-        for _ in 1..retry::ATTEMPTS {
-            let response = s3.send(&request, Body::Content(content)).await?;
-            match response.status() {
-                500 | 503 => tokio::time::sleep(pause).await,
-                200 => {
-                    self.stored.push((key, content));
-                    return Ok(response);
-                }
-                _ => return Ok(response),
-            }
-            pause *= 2;
-        }
-        let response = s3.send(&request, Body::Content(content)).await?;
+        let response = s3
+            .retrying(Fault::FullDisk)
+            .send(&request, Body::Content(content))
+            .await?;
         if response.status() == 200 {
             self.stored.push((key, content));
         }
@@ -91,7 +82,10 @@ impl Writer {
     /// Like `fill`, but first waits until a write succeeds, because a gateway caches an out-of-space
     /// rejection for half a second.
     async fn fill_again(&mut self, s3: &S3) -> anyhow::Result<(u64, Response)> {
-        settle::until(settle::deadline(), async || self.put(s3, None).await?.expect(200)).await?;
+        settle::during(Fault::FullDisk, settle::deadline(), async || {
+            self.put(s3, None).await?.expect(200)
+        })
+        .await?;
         let (more, full) = self.fill(s3, None).await?;
         Ok((more + 1, full))
     }
@@ -121,14 +115,14 @@ async fn fill_each_vendor(admin: &Admin, s3: &S3, seed: u64) -> anyhow::Result<(
         ..Writer::new("single", seed)
     };
     // The gateway may not know the class yet.
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::FullDisk, settle::deadline(), async || {
         expect_error(&single.fill(s3, None).await?.1, 507, "InsufficientStorage")
     })
     .await
 }
 
 fn show_reservation(admin: &Admin, name: &str) -> anyhow::Result<Reservation> {
-    admin.reservation(&["reserve", "show", name])
+    admin.get::<Reservation>(&format!("/v1/reservations/{name}"))
 }
 
 /// Waits until a reservation is in `state`.
@@ -249,7 +243,7 @@ async fn reserved_space_survives_full_store_and_node_failures() -> anyhow::Resul
     own.put(&first, Some(name)).await?.expect(200)?;
     own.put(&second, Some(name)).await?.expect(200)?;
     let parts = Content::new(seed, "parts", 2 * CHUNK + MIB);
-    put_parts(&second, name, "anna/parts", parts).await?;
+    put_parts(&second.retrying(Fault::FullDisk), name, "anna/parts", parts).await?;
 
     // A gateway dies while it holds a lease on part of the reservation and has an upload in flight. Then the
     // leader dies.
@@ -351,7 +345,7 @@ async fn put_parts(s3: &S3, reservation: &str, key: &str, content: Content) -> a
         let request = Request::object("PUT", BUCKET, key)
             .query(&query)
             .headers(&headers);
-        let (response, _) = retry::send(s3, &request, Body::Content(part)).await?;
+        let response = s3.send(&request, Body::Content(part)).await?;
         etags.push(response.expect(200)?.etag());
         offset += part.length;
     }

@@ -9,20 +9,23 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::traffic::{Plan, Traffic};
-use ullage_integration::{retry, seed, settle, validate};
+use ullage_integration::{seed, settle, validate};
 
 const BUCKET: &str = "restarts";
+/// Keeps the workers from saturating the machine while the test waits for a restart.
+const WORKER_PAUSE: Duration = Duration::from_millis(100);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive_killing_all_processes() -> anyhow::Result<()> {
     let seed = seed::announce("acknowledged_writes_survive_killing_all_processes");
-    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ALL_ROUNDS", 5);
+    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ALL_ROUNDS", seed::ci_or_all(2, 5));
     let mut cluster = Cluster::start_default().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
-    let plan = Plan::varied(BUCKET, seed);
+    let mut plan = Plan::varied(BUCKET, seed);
     let mut history = History::default();
     for round in 0..rounds {
         let traffic = Traffic::start(&s3, &plan, round, &history);
@@ -35,8 +38,11 @@ async fn acknowledged_writes_survive_killing_all_processes() -> anyhow::Result<(
             Ok(())
         })
         .await?;
+        traffic.expect_fault(Fault::Kill);
         cluster.kill_all()?;
         history = traffic.finish().await?;
+        // The next round begins during the recovery from this one.
+        plan.fault = Some(Fault::Restart);
         cluster.restart_all().await?;
         cluster.wait_for_vendors(cluster.agents.len()).await?;
         let summary = validate::check(&cluster.s3(1), BUCKET, &mut history).await;
@@ -62,19 +68,23 @@ async fn run_worker(
         let key = format!("worker-{name}/{:05}", done % 50);
         let length = [100, 5000, 300_000, 5 << 20][usize::try_from(done % 4)?];
         let content = Content::new(seed, &format!("{key}#{done}"), length);
-        retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
-        let (response, _) = retry::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
+        s3.put(BUCKET, &key, Body::Content(content)).await?;
+        let response = s3
+            .send(&Request::object("GET", BUCKET, &key), Body::Empty)
+            .await?;
         let response = response.expect(200)?;
         ensure!(
             response.body.len() as u64 == length && content.check(0, &response.body).is_ok(),
             "{key}: the data read differs from the data written"
         );
         if done % 7 == 0 {
-            let (response, _) =
-                retry::send(&s3, &Request::object("DELETE", BUCKET, &key), Body::Empty).await?;
+            let response = s3
+                .send(&Request::object("DELETE", BUCKET, &key), Body::Empty)
+                .await?;
             response.expect(204)?;
         }
         done += 1;
+        tokio::time::sleep(WORKER_PAUSE).await;
         total_done.fetch_add(1, Ordering::Relaxed);
     }
     Ok(())
@@ -103,7 +113,7 @@ async fn client_retries_cover_rolling_restart() -> anyhow::Result<()> {
     let workers: Vec<_> = (0..6)
         .map(|name| {
             tokio::spawn(run_worker(
-                cluster.s3(name % 2),
+                cluster.s3(name % 2).retrying(Fault::Restart),
                 seed,
                 name,
                 Arc::clone(&stop),

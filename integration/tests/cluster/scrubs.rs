@@ -14,7 +14,8 @@ use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit, written_blocks};
 use ullage_integration::http1::Body;
 use ullage_integration::process::read_sparse;
-use ullage_integration::{layout, metrics, retry, seed, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::{layout, metrics, seed, settle};
 use ullage_model::health::Code;
 
 const BUCKET: &str = "scrubbed";
@@ -46,7 +47,8 @@ async fn store(cluster: &Cluster, seed: u64) -> anyhow::Result<()> {
     s3.create_bucket(BUCKET).await?;
     for number in 0..OBJECTS {
         let key = format!("object-{number}");
-        retry::put(&s3, BUCKET, &key, Body::Content(Content::new(seed, &key, 60_000))).await?;
+        s3.put(BUCKET, &key, Body::Content(Content::new(seed, &key, 60_000)))
+            .await?;
     }
     cluster.admin(0).wait_until_healthy(settle::deadline()).await
 }
@@ -279,7 +281,10 @@ async fn damaged_records_found_at_startup_are_repaired_before_store_is_healthy()
     for number in 0..OBJECTS {
         let key = format!("object-{number}");
         let content = Content::new(seed, &key, 60_000);
-        settle::until(settle::deadline(), async || s3.check(BUCKET, &key, content).await).await?;
+        settle::during(Fault::Kill, settle::deadline(), async || {
+            s3.check(BUCKET, &key, content).await
+        })
+        .await?;
     }
     Ok(())
 }

@@ -14,9 +14,10 @@ use ullage_integration::daemon::{Daemon, ready_deadline, ullage};
 use ullage_integration::history::History;
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::traffic::{self, Traffic};
-use ullage_integration::{metrics, retry, settle, validate};
+use ullage_integration::{metrics, settle, validate};
 use ullage_model::ids::VendorId;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::JoinToken;
@@ -48,24 +49,25 @@ fn small_plan() -> Plan {
 }
 
 async fn write(s3: &S3, key: &str) -> anyhow::Result<()> {
-    retry::put(s3, BUCKET, key, Body::Content(Content::new(1, key, 100_000)))
+    s3.put(BUCKET, key, Body::Content(Content::new(1, key, 100_000)))
         .await
         .map(drop)
 }
 
 async fn wait_until_readable(s3: &S3, key: &str) -> anyhow::Result<()> {
-    settle::until(ready_deadline(), async || {
+    settle::during(Fault::Restart, ready_deadline(), async || {
         s3.check(BUCKET, key, Content::new(1, key, 100_000)).await
     })
     .await
 }
 
-fn start_traffic(s3: &S3, attempts: u32, round: u64, history: &History) -> Traffic {
+fn start_traffic(s3: &S3, fault: Option<Fault>, round: u64, history: &History) -> Traffic {
     let plan = traffic::Plan {
         writers: 2,
         keys_per_writer: 5,
         lengths: vec![40_000, 300_000],
-        attempts,
+        fault,
+        attempts: 8,
         pause: Duration::from_millis(20),
         ..traffic::Plan::varied(BUCKET, 1)
     };
@@ -260,7 +262,7 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
     let s3 = cluster.s3(0);
     write(&s3, "first").await?;
     s3.delete(BUCKET, "first").await?;
-    let traffic = start_traffic(&s3, 8, 0, &History::default());
+    let traffic = start_traffic(&s3, Some(Fault::Restart), 0, &History::default());
     restart(&mut cluster.metads).await?;
     ensure_step_rejected(
         &admin,
@@ -272,7 +274,7 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
     wait_for_finding(&admin, "second cluster secret").await?;
     let history = finish_traffic(traffic, &s3).await?;
 
-    let traffic = start_traffic(&s3, 1, 1, &history);
+    let traffic = start_traffic(&s3, None, 1, &history);
     let rotating = step(&admin, &["rotate"]).await?;
     wait_for_finding(&admin, "no service needs it").await?;
     let invited = cluster.add_agent(&AgentPlan::default())?;
@@ -304,7 +306,7 @@ async fn rotates_under_load_and_closes_connections_of_the_old_secret() -> anyhow
     cluster.restart_all().await?;
     wait_until_finished(&admin).await?;
     validate::check(&cluster.s3(1), BUCKET, &mut history).await?;
-    write(&cluster.s3(1), "last").await
+    write(&cluster.s3(1).retrying(Fault::Restart), "last").await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -477,7 +479,7 @@ async fn rotation_survives_mistakes_and_is_restored_from_a_continuous_backup() -
     fs::remove_dir(obstacle)?;
     let retired = step(&admin, &["retire"]).await?;
 
-    write(&cluster.s3(0), "after").await?;
+    write(&cluster.s3(0).retrying(Fault::Restart), "after").await?;
     wait_until_backed_up(&cluster.metads[0]).await?;
     follower.kill()?;
     let names = fs::read_dir(&place)?.flatten().map(|entry| entry.file_name());

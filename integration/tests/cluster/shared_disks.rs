@@ -14,6 +14,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
 
@@ -120,16 +121,13 @@ async fn owner_can_fill_disk_while_copies_are_offloaded() -> anyhow::Result<()> 
     let content = |number: u64| Content::new(seed, &number.to_string(), OBJECT_BYTES);
     for number in 0..OBJECTS {
         let key = number.to_string();
-        settle::until(TIMEOUT, async || {
-            s3.put(BUCKET, &key, Body::Content(content(number))).await
-        })
-        .await?;
+        s3.put(BUCKET, &key, Body::Content(content(number))).await?;
     }
     admin.wait_until_replicated(TIMEOUT).await?;
 
     // Both vendors have a copy of everything, so nothing can move yet and the finding persists.
     disk.owner_appends(disk.free()? - KEEP_FREE + STEP)?;
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::FullDisk, TIMEOUT, async || {
         let status = admin.status()?;
         let finding = status.finding(BELOW_KEEP_FREE).context("no finding")?;
         ensure!(finding.subject.name == cluster.agents[0].name, "{finding:?}");
@@ -185,10 +183,13 @@ async fn owner_can_fill_disk_while_copies_are_offloaded() -> anyhow::Result<()> 
     cluster.agents[1].kill()?;
     for number in 0..OBJECTS {
         let key = number.to_string();
-        settle::until(TIMEOUT, async || s3.check(BUCKET, &key, content(number)).await).await?;
+        settle::during(Fault::Kill, TIMEOUT, async || {
+            s3.check(BUCKET, &key, content(number)).await
+        })
+        .await?;
     }
     disk.owner_deletes_all()?;
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::FullDisk, TIMEOUT, async || {
         let status = admin.status()?;
         ensure!(status.finding(BELOW_KEEP_FREE).is_none(), "{status:?}");
         s3.put(BUCKET, "accepted", Body::Content(content(0))).await
@@ -205,13 +206,13 @@ async fn expect_free_space_of(disk: &SharedDisk, cluster: &Cluster) -> anyhow::R
         // Each device keeps two segments for compaction.
         let max_free = disk.free()? - KEEP_FREE;
         let expected = max_free - 320 * MIB..=max_free;
-        let status = json(&admin, &["status"])?;
+        let status = admin.get::<Value>("/v1/status")?;
         let free = status["room"]["free"]
             .as_u64()
             .context("status does not report free space")?;
         ensure!(expected.contains(&free), "expected {expected:?}: {status}");
         ensure!(status["room"]["capacity"].as_u64() <= Some(max_free), "{status}");
-        let vendors = json(&admin, &["vendor", "list"])?;
+        let vendors = admin.get::<Value>("/v1/vendors")?;
         let devices = vendors
             .as_array()
             .into_iter()

@@ -7,6 +7,7 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::{Body, Connection};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, S3, elements};
 use ullage_integration::{seed, settle};
 use ullage_s3_client::signing::ToSign;
@@ -170,12 +171,8 @@ async fn tenant_cannot_take_all_space() -> anyhow::Result<()> {
     cluster.kill_all()?;
     cluster.restart_all().await?;
     for gateway in gateways {
-        ensure!(
-            settle::until(settle::deadline(), async || last_use(gateway, &owner, "ann")
-                .await)
-            .await?
-                == used
-        );
+        let read = async || last_use(gateway, &owner, "ann").await;
+        ensure!(settle::during(Fault::Restart, settle::deadline(), read).await? == used);
     }
     ensure_rejected(&put(&clients[0], 8).await?, "QuotaExceeded")?;
     ensure!(admin.run(&["reserve", "limit"])?.contains("90 %"));
@@ -195,7 +192,7 @@ async fn tenant_cannot_take_all_space() -> anyhow::Result<()> {
     ensure!(admin.run(&["account", "list"])?.contains("1048576"));
     admin.run(&["account", "quota", "acme", "--none"])?;
     ensure!(!admin.run(&["account", "list"])?.contains("1048576"));
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Restart, settle::deadline(), async || {
         put(&clients[1], 8).await?.expect(200)
     })
     .await?;

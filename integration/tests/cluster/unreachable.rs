@@ -7,7 +7,8 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Direction, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::{seed, settle};
 use ullage_model::health::Code;
 
 const BUCKET: &str = "filtered";
@@ -22,7 +23,7 @@ fn unreachable(admin: &Admin) -> anyhow::Result<Vec<String>> {
 }
 
 fn is_declared_lost(admin: &Admin, name: &str) -> anyhow::Result<bool> {
-    let status: Value = serde_json::from_str(&admin.run(&["--json", "status"])?)?;
+    let status: Value = admin.get("/v1/status")?;
     let mut vendors = status["vendors"].as_array().context("no vendors")?.iter();
     let vendor = vendors.find(|vendor| vendor["name"] == name);
     Ok(vendor.context("no such vendor")?["plan"] == "given up")
@@ -71,7 +72,7 @@ async fn firewalled_vendor_is_offline_until_a_gateway_reaches_it() -> anyhow::Re
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     s3.create_bucket(BUCKET).await?;
     let content = Content::new(seed, "object", 60_000);
-    retry::put(&s3, BUCKET, "object", Body::Content(content)).await?;
+    s3.put(BUCKET, "object", Body::Content(content)).await?;
     let name = settle::until(settle::deadline(), async || admin.fullest_vendor())
         .await?
         .name;
@@ -138,7 +139,7 @@ async fn firewalled_vendor_is_offline_until_a_gateway_reaches_it() -> anyhow::Re
     cluster.agents[filtered].host.heal()?;
     cluster.wait_for_vendors(3).await?;
     admin.wait_until_healthy(settle::deadline()).await?;
-    settle::until(settle::deadline(), async || {
+    settle::during(Fault::Partition, settle::deadline(), async || {
         s3.check(BUCKET, "object", content).await
     })
     .await

@@ -17,7 +17,7 @@ use ullage_integration::{seed, settle};
 const BUCKET: &str = "vendors";
 const MIB: u64 = 1 << 20;
 /// Large enough that the upload is still in progress when the vendor fails.
-const OBJECT_BYTES: u64 = 96 * MIB;
+const OBJECT_BYTES: u64 = 64 * MIB;
 /// The number of concurrent uploads.
 const UPLOADS: usize = 3;
 /// The allowance for garbage and index data, in addition to two segments per device.

@@ -12,10 +12,13 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUT
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "returns";
+/// Keeps the workers from saturating the machine while the test waits for a restart.
+const WORKER_PAUSE: Duration = Duration::from_millis(100);
 /// Slightly more than one chunk.
 const BYTES: u64 = (4 << 20) + 17;
 /// How long chunks may take to be fully replicated again.
@@ -198,13 +201,16 @@ async fn run_worker(s3: S3, seed: u64, name: usize, stop: Arc<AtomicBool>) -> an
             &format!("{key}#{done}"),
             [5000, 300_000, BYTES][(done % 3) as usize],
         );
-        retry::put(&s3, BUCKET, &key, Body::Content(content)).await?;
-        let (response, _) = retry::send(&s3, &Request::object("GET", BUCKET, &key), Body::Empty).await?;
+        s3.put(BUCKET, &key, Body::Content(content)).await?;
+        let response = s3
+            .send(&Request::object("GET", BUCKET, &key), Body::Empty)
+            .await?;
         ensure!(
             content.check(0, &response.expect(200)?.body).is_ok(),
             "{key}: the data read differs from the data written"
         );
         done += 1;
+        tokio::time::sleep(WORKER_PAUSE).await;
     }
     Ok(done)
 }
@@ -221,7 +227,14 @@ async fn vendors_stop_one_at_a_time_after_simultaneous_sigterm() -> anyhow::Resu
     let stored = store(&cluster.s3(0), seed, 6).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let workers: Vec<_> = (0..4)
-        .map(|name| tokio::spawn(run_worker(cluster.s3(0), seed, name, Arc::clone(&stop))))
+        .map(|name| {
+            tokio::spawn(run_worker(
+                cluster.s3(0).retrying(Fault::Restart),
+                seed,
+                name,
+                Arc::clone(&stop),
+            ))
+        })
         .collect();
 
     for agent in &cluster.agents[..2] {

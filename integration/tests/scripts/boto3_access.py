@@ -20,7 +20,7 @@ BUCKET = "boto3-access"
 
 def client(user=None, **config):
     keys = {"aws_access_key_id": user, "aws_secret_access_key": "long enough"} if user else {}
-    settings = Config(retries={"max_attempts": 1}, signature_version=config.get("signature", "s3v4"))
+    settings = Config(retries={"total_max_attempts": 1}, signature_version=config.get("signature", "s3v4"))
     return boto3.client("s3", config=settings, **keys)
 
 

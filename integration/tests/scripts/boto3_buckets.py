@@ -6,7 +6,7 @@ import urllib3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-s3 = boto3.client("s3", config=Config(retries={"max_attempts": 1}, signature_version="s3v4"))
+s3 = boto3.client("s3", config=Config(retries={"total_max_attempts": 1}, signature_version="s3v4"))
 http = urllib3.PoolManager(retries=False)
 BUCKET = "boto3-buckets"
 OTHER = "boto3-others"

@@ -5,7 +5,7 @@ import boto3
 from botocore.config import Config
 from botocore.exceptions import ClientError
 
-s3 = boto3.client("s3", config=Config(retries={"max_attempts": 1}))
+s3 = boto3.client("s3", config=Config(retries={"total_max_attempts": 1}))
 BUCKET = "boto3-objects"
 
 

@@ -13,7 +13,7 @@ from botocore.exceptions import ClientError
 
 *endpoints, keys = sys.argv[1:]
 KEYS = int(keys)
-config = Config(retries={"max_attempts": 1}, max_pool_connections=32)
+config = Config(retries={"total_max_attempts": 1}, max_pool_connections=32)
 one, other = (boto3.client("s3", endpoint_url=endpoint, config=config) for endpoint in endpoints)
 BUCKET = "two-gateways"
 MANY = "many-keys"  # The caller has created this bucket and stored every key except each 25th.

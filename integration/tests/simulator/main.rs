@@ -52,16 +52,17 @@ use plan::storage::{INCIDENTS, Incident, ReplicaDamage};
 use plan::{Defect, Plan, Shape};
 use progress::Progress;
 use raft::RaftScenario;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::path::Path;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 use tracing::Level;
+use ullage_integration::seed::ci_or_all;
 
-/// The default number of seeds for the Raft-only simulation. The environment can override it.
-const RAFT_SEEDS: u64 = 300;
-/// The default number of seeds for the whole-cluster simulation. The environment can override it.
-const CLUSTER_SEEDS: u64 = 120;
+/// The number of seeds for the Raft-only simulation in CI. The environment can override it.
+const RAFT_SEEDS: u64 = 50;
+/// The number of seeds for the whole-cluster simulation in CI. The environment can override it.
+const CLUSTER_SEEDS: u64 = 20;
 /// The default number of seeds for the simulation of erasure coding. The environment can override it.
 const ERASURE_SEEDS: u64 = 9;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
@@ -197,13 +198,13 @@ fn assert_seeds_pass(shape: Shape, count: u64, replayed: u64) {
 /// A Raft group loses no acknowledged write, whichever faults occur.
 #[test]
 fn raft_seeds() {
-    assert_seeds_pass(Shape::Raft, RAFT_SEEDS, REPLAYED_SEEDS);
+    assert_seeds_pass(Shape::Raft, ci_or_all(RAFT_SEEDS, 300), REPLAYED_SEEDS);
 }
 
 /// A cluster loses no acknowledged write, whichever faults occur, and accepts writes again afterwards.
 #[test]
 fn cluster_seeds() {
-    assert_seeds_pass(Shape::Cluster, CLUSTER_SEEDS, REPLAYED_SEEDS);
+    assert_seeds_pass(Shape::Cluster, ci_or_all(CLUSTER_SEEDS, 120), REPLAYED_SEEDS);
 }
 
 /// Rebuilds and conversions finish, lose nothing and blame no honest vendor, wherever a crash interrupts them.
@@ -216,6 +217,16 @@ fn erasure_seeds() {
 #[test]
 fn storage_seeds() {
     assert_seeds_pass(Shape::Storage, INCIDENTS.len() as u64, REPLAYED_STORAGE_SEEDS);
+}
+
+#[test]
+fn ci_seeds_inject_every_kind_of_fault() {
+    // A cluster also loses vendors and devices.
+    for (shape, seeds, kinds) in [(Shape::Raft, RAFT_SEEDS, 6), (Shape::Cluster, CLUSTER_SEEDS, 8)] {
+        let events = (1..=seeds).flat_map(|seed| Plan::generate(shape, seed, None).events);
+        let covered: HashSet<_> = events.map(|event| std::mem::discriminant(&event.fault)).collect();
+        assert_eq!(covered.len(), kinds, "{shape:?}");
+    }
 }
 
 #[test]

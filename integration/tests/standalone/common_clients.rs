@@ -1,5 +1,5 @@
 //! Tests the main use case with common clients: the AWS CLI, boto3 and rclone, on this repository's own
-//! sources and on a 1 GiB file.
+//! sources and on a large file.
 
 use std::path::Path;
 
@@ -19,7 +19,7 @@ const EXCLUDED_DIRECTORIES: [&str; 4] = ["target", ".cargo", ".git", "ullage-dat
 const FILES: usize = 1050;
 
 /// Copies the repository's sources, so that editing them during the test does not make it fail.
-fn copy_sources(to: &Path) -> anyhow::Result<usize> {
+fn copy_sources(to: &Path, count: usize) -> anyhow::Result<usize> {
     let root = repository();
     let mut files = Vec::new();
     for entry in std::fs::read_dir(root).context("read the repository")?.flatten() {
@@ -33,7 +33,7 @@ fn copy_sources(to: &Path) -> anyhow::Result<usize> {
     // Skip symlinks to directories, which would duplicate their files.
     files.retain(|file| file.is_file());
     files.sort_by_cached_key(|file| (file.components().count(), file.clone()));
-    files.truncate(FILES);
+    files.truncate(count);
     for file in &files {
         let copy = to.join(
             file.strip_prefix(root)
@@ -60,8 +60,15 @@ async fn aws_cli_round_trips_source_tree() -> anyhow::Result<()> {
         work.path().join("back"),
         work.path().join("synced"),
     );
-    let files = copy_sources(&sources)?;
-    let run = |arguments: &[&str]| aws.run(work.path(), arguments);
+    // The CLI needs much CPU time for each file, so CI lists fewer files in smaller pages.
+    let files = copy_sources(&sources, seed::ci_or_all(120, FILES))?;
+    let run = |arguments: &[&str]| {
+        let mut arguments = arguments.to_vec();
+        if arguments.contains(&"--recursive") || arguments.contains(&"sync") {
+            arguments.extend(seed::ci_or_all(Some("--page-size=50"), None));
+        }
+        aws.run(work.path(), &arguments)
+    };
 
     run(&["s3", "mb", "s3://cellar"])?;
     assert!(run(&["s3", "ls"])?.contains("cellar"));
@@ -128,7 +135,7 @@ async fn large_file_round_trips_and_fat_shows_its_placement() -> anyhow::Result<
         return Ok(());
     };
     let work = tempfile::tempdir()?;
-    let length = seed::number_from_env("ULLAGE_TEST_LARGE_MIB", 1024) << 20;
+    let length = seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(128, 1024)) << 20;
     let content = Content::new(seed, "large", length);
     content.write_file(&work.path().join("large"))?;
     aws.run(work.path(), &["s3", "mb", "s3://cellar"])?;
@@ -216,7 +223,7 @@ async fn rclone_copies_checks_and_purges() -> anyhow::Result<()> {
     };
     let work = tempfile::tempdir()?;
     let sources = work.path().join("sources");
-    copy_sources(&sources)?;
+    copy_sources(&sources, FILES)?;
     Content::new(1, "larger", 30_000_000).write_file(&sources.join("larger"))?;
     let run = |arguments: &[&str]| rclone.run(work.path(), arguments);
     run(&["mkdir", "ullage:cellar"])?;

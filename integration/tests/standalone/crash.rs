@@ -7,6 +7,7 @@ use rand::Rng as _;
 use ullage_integration::clients::skip;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::history::History;
+use ullage_integration::retry::Fault;
 use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::traffic::{Plan, Traffic};
@@ -37,13 +38,14 @@ async fn load_for_a_while(
 #[tokio::test(flavor = "multi_thread")]
 async fn sigkill_at_random_times_loses_no_acknowledged_write() -> anyhow::Result<()> {
     let seed = seed::announce("sigkill_at_random_times_loses_no_acknowledged_write");
-    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 8);
+    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", seed::ci_or_all(3, 8));
     let mut standalone = Standalone::start_default().await?;
     standalone.s3()?.create_bucket(BUCKET).await?;
     let plan = Plan::varied(BUCKET, seed);
     let mut history = History::default();
     for round in 0..rounds {
         let traffic = load_for_a_while(&standalone, &plan, round, &history).await?;
+        traffic.expect_fault(Fault::Kill);
         standalone.kill()?;
         history = traffic.finish().await?;
         let (acknowledged, unknown) = (history.acknowledged, history.unknown);
@@ -57,12 +59,13 @@ async fn sigkill_at_random_times_loses_no_acknowledged_write() -> anyhow::Result
 #[tokio::test(flavor = "multi_thread")]
 async fn sigkill_during_crash_recovery_loses_no_data() -> anyhow::Result<()> {
     let seed = seed::announce("sigkill_during_crash_recovery_loses_no_data");
-    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", 8);
+    let rounds = seed::number_from_env("ULLAGE_TEST_KILL_ROUNDS", seed::ci_or_all(3, 8));
     let mut standalone = Standalone::start_default().await?;
     standalone.s3()?.create_bucket(BUCKET).await?;
     let plan = Plan::varied(BUCKET, seed);
     let mut random = seed::generator(seed, 1);
     let traffic = load_for_a_while(&standalone, &plan, 0, &History::default()).await?;
+    traffic.expect_fault(Fault::Kill);
     standalone.kill()?;
     let mut history = traffic.finish().await?;
     for _ in 0..rounds {
@@ -83,7 +86,7 @@ async fn power_cut_loses_no_acknowledged_write() -> anyhow::Result<()> {
         skip(name, &reason);
         return Ok(());
     }
-    let rounds = seed::number_from_env("ULLAGE_TEST_POWER_CUT_ROUNDS", 3);
+    let rounds = seed::number_from_env("ULLAGE_TEST_POWER_CUT_ROUNDS", seed::ci_or_all(2, 3));
     let directory = tempfile::tempdir()?;
     // The image is sparse, so it uses only as much real disk space as is written to it.
     let mut disk = LoopFileSystem::create(FileSystem::Ext4, directory.path(), 16 << 30)?;
@@ -98,6 +101,7 @@ async fn power_cut_loses_no_acknowledged_write() -> anyhow::Result<()> {
     let mut history = History::default();
     for round in 0..rounds {
         let traffic = load_for_a_while(&standalone, &plan, round, &history).await?;
+        traffic.expect_fault(Fault::Kill);
         disk.cut_power()?;
         // Let the process run without its disk for a moment. Anything that it acknowledged now would be lost.
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -6,9 +6,10 @@ use ullage_integration::clients::skip;
 use ullage_integration::content::Content;
 use ullage_integration::faults::{FileSystem, LoopFileSystem};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{retry, seed, settle};
+use ullage_integration::{seed, settle};
 
 const BUCKET: &str = "full";
 const MIB: u64 = 1 << 20;
@@ -22,7 +23,10 @@ async fn fill(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<(Vec<(String, 
         let content = Content::new(seed, &key, OBJECT_BYTES);
         // A write that a full disk interrupts may first get a retryable error, so retry as the SDKs do.
         let request = Request::object("PUT", BUCKET, &key);
-        let (response, _) = retry::send(s3, &request, Body::Content(content)).await?;
+        let response = s3
+            .retrying(Fault::FullDisk)
+            .send(&request, Body::Content(content))
+            .await?;
         if response.status() != 200 {
             return Ok((stored, response));
         }
@@ -69,7 +73,7 @@ async fn check_full_store(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<()
     let again = Content::new(seed, "again", OBJECT_BYTES);
     for index in 0..stored.len() / 2 {
         let key = format!("again/{index}");
-        settle::until(settle::deadline(), async || {
+        settle::during(Fault::FullDisk, settle::deadline(), async || {
             s3.put(BUCKET, &key, Body::Content(again)).await?;
             Ok(())
         })
@@ -85,7 +89,7 @@ async fn check_full_store(s3: &S3, seed: u64, at_most: u64) -> anyhow::Result<()
 async fn full_store_returns_507_and_recovers() -> anyhow::Result<()> {
     let seed = seed::announce("full_store_returns_507_and_recovers");
     let options = Options {
-        device_capacity: Some(512 * MIB),
+        device_capacity: Some(seed::ci_or_all(320, 512) * MIB),
         ..Options::single()
     };
     let standalone = Standalone::start(options).await?;
@@ -100,7 +104,7 @@ async fn rejects_write_when_only_one_of_two_copies_fits() -> anyhow::Result<()> 
     let options = Options {
         vendors: 2,
         devices_per_vendor: 1,
-        device_capacity: Some(512 * MIB),
+        device_capacity: Some(seed::ci_or_all(320, 512) * MIB),
         ..Options::default()
     };
     let standalone = Standalone::start(options).await?;

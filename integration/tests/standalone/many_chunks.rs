@@ -66,7 +66,7 @@ async fn measure_puts_during(
 async fn deleting_object_with_many_chunks_is_fast_and_blocks_no_writes() -> anyhow::Result<()> {
     let seed = seed::announce("deleting_object_with_many_chunks_is_fast_and_blocks_no_writes");
     // Use 10,000 before a release. Fewer chunks show the same behaviour in less time.
-    let chunks = seed::number_from_env("ULLAGE_TEST_CHUNKS", 1_000);
+    let chunks = seed::number_from_env("ULLAGE_TEST_CHUNKS", seed::ci_or_all(300, 1_000));
     let standalone = Standalone::start(Options::single()).await?;
     let (s3, admin) = (standalone.s3()?, Admin::for_standalone(&standalone)?);
     admin.run(&[
@@ -150,7 +150,7 @@ async fn delete_many(s3: &S3, keys: impl Iterator<Item = String>) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn listing_ten_keys_is_fast_after_masses_were_deleted() -> anyhow::Result<()> {
     // Use a million for the long test run.
-    let keys = seed::number_from_env("ULLAGE_TEST_KEYS", 20_000);
+    let keys = seed::number_from_env("ULLAGE_TEST_KEYS", seed::ci_or_all(5_000, 20_000));
     let writers = 32;
     let standalone = Standalone::start(Options::single()).await?;
     let s3 = standalone.s3()?;

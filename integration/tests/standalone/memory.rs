@@ -38,7 +38,7 @@ fn track_peak_memory(pid: u32) -> (Arc<AtomicBool>, tokio::task::JoinHandle<u64>
 async fn concurrent_large_uploads_stay_within_memory_limit() -> anyhow::Result<()> {
     let seed = seed::announce("concurrent_large_uploads_stay_within_memory_limit");
     // Use 256 for the long test run. The memory in use at any one time does not depend on the upload size.
-    let upload_mib = seed::number_from_env("ULLAGE_TEST_UPLOAD_MIB", 32);
+    let upload_mib = seed::number_from_env("ULLAGE_TEST_UPLOAD_MIB", seed::ci_or_all(16, 32));
     let capacity = (64 * upload_mib * MIB * 5 / 4).max(4 << 30);
     let options = Options {
         device_capacity: Some(capacity),

@@ -7,8 +7,8 @@ use ullage_integration::admin_json::{Admin, DEFAULT_CLASS};
 use ullage_integration::content::Content;
 use ullage_integration::http1::{Body, Connection, Head};
 use ullage_integration::s3::{Request, S3};
+use ullage_integration::seed;
 use ullage_integration::standalone::Standalone;
-use ullage_integration::{retry, seed};
 
 const BUCKET: &str = "slow";
 /// The slow reader's receive buffer, which limits how much the kernel accepts from the server before the test
@@ -77,9 +77,8 @@ impl SlowReader {
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
     let seed = seed::announce("slow_get_survives_delete_and_overwrite");
-    // Use as many chunks as the large file has, with a quarter of the bytes, so that their locations span
-    // several pages.
-    let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", 1024) << 20) / 4;
+    // The chunks are small, so that their locations span several pages.
+    let length = (seed::number_from_env("ULLAGE_TEST_LARGE_MIB", seed::ci_or_all(512, 1024)) << 20) / 4;
     let standalone = Standalone::start_default().await?;
     Admin::for_standalone(&standalone)?.run(&[
         "class",
@@ -108,7 +107,7 @@ async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
 
     s3.delete(BUCKET, "deleted").await?;
     let new = Content::new(seed, "new", 5 << 20);
-    retry::put(&s3, BUCKET, "overwritten", Body::Content(new)).await?;
+    s3.put(BUCKET, "overwritten", Body::Content(new)).await?;
     assert_eq!(
         s3.get(BUCKET, "deleted").await?.status(),
         404,
@@ -118,7 +117,8 @@ async fn slow_get_survives_delete_and_overwrite() -> anyhow::Result<()> {
     // Run other requests in the meantime, so that the log advances and garbage collection runs.
     for index in 0..50 {
         let content = Content::new(seed, &format!("{index}"), 200_000);
-        retry::put(&s3, BUCKET, &format!("other/{index}"), Body::Content(content)).await?;
+        s3.put(BUCKET, &format!("other/{index}"), Body::Content(content))
+            .await?;
         s3.delete(BUCKET, &format!("other/{index}")).await?;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }

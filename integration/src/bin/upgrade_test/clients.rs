@@ -13,9 +13,10 @@ use ullage_integration::cluster::Cluster;
 use ullage_integration::content::Content;
 use ullage_integration::history::{History, Outcome, State};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, S3, elements};
 use ullage_integration::seed::generator;
-use ullage_integration::{retry, settle};
+use ullage_integration::settle;
 
 pub const BUCKET: &str = "upgrade";
 /// Number of concurrent clients.
@@ -60,7 +61,7 @@ impl Clients {
         for number in 0..CLIENTS {
             let client = Client {
                 gateways: (0..cluster.gateways.len())
-                    .map(|gateway| cluster.s3(gateway))
+                    .map(|gateway| cluster.s3(gateway).retrying(Fault::Restart))
                     .collect(),
                 directory: format!("pass-{pass}/client-{number}/"),
                 seed,
@@ -154,7 +155,7 @@ impl Client {
                 if length > PART_BYTES {
                     self.put_multipart(&key, content).await?;
                 } else {
-                    retry::put(&self.gateway(), BUCKET, &key, Body::Content(content)).await?;
+                    self.gateway().put(BUCKET, &key, Body::Content(content)).await?;
                 }
                 self.record_acknowledged(&key, State::Holds(content));
             }
@@ -262,9 +263,7 @@ impl Client {
 
     /// Sends a request to a random gateway, retrying as an SDK does.
     async fn send(&mut self, request: &Request<'_>, body: Body<'_>) -> anyhow::Result<Response> {
-        let gateway = self.gateway();
-        let (response, _) = retry::send(&gateway, request, body).await?;
-        Ok(response)
+        self.gateway().send(request, body).await
     }
 
     fn gateway(&mut self) -> S3 {

@@ -8,7 +8,8 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
-use ullage_integration::{retry, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::settle;
 
 /// Checks that a wrong secret is refused and not recorded, and that a released vendor works with services that have two secrets.
 pub(crate) async fn check(released: &Path, current: &Path) -> anyhow::Result<()> {
@@ -46,7 +47,11 @@ pub(crate) async fn check(released: &Path, current: &Path) -> anyhow::Result<()>
     cluster.restart_all().await?;
     cluster.wait_for_vendors(1).await?;
     let (admin, content) = (cluster.admin(0), Content::new(1, "key", 100_000));
-    retry::put(&cluster.s3(0), "vault", "key", Body::Content(content)).await?;
+    cluster
+        .s3(0)
+        .retrying(Fault::Restart)
+        .put("vault", "key", Body::Content(content))
+        .await?;
     cluster.agents[0].kill()?;
     current.clone_into(&mut cluster.agents[0].binary);
     cluster.agents[0].restart().await?;

@@ -7,6 +7,7 @@ use std::fs;
 use ullage_integration::admin_json::Member;
 use ullage_integration::daemon::{output_within, ready_deadline};
 use ullage_integration::nodes::{NODE_PORT, Nodes};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 async fn start() -> anyhow::Result<Nodes> {
@@ -54,7 +55,7 @@ async fn node_with_a_damaged_log_does_not_elect_a_lagging_one() -> anyhow::Resul
     let mut nodes = start().await?;
     let old = member(&nodes, damaged)?;
     nodes.machines[lagging].daemon.kill()?;
-    write(&nodes.s3(intact), 0..40).await?;
+    write(&nodes.s3(intact).retrying(Fault::Kill), 0..40).await?;
     nodes.machines[intact].daemon.kill()?;
     nodes.machines[damaged].daemon.kill()?;
     let metad = nodes.machines[damaged].data.join("metad");
@@ -101,7 +102,7 @@ async fn replica_with_a_damaged_row_votes_until_a_lost_one_is_replaced() -> anyh
 async fn nodes_without_metadata_found_no_cluster_and_recover_from_a_damaged_replica() -> anyhow::Result<()> {
     let mut nodes = start().await?;
     nodes.machines[0].daemon.kill()?;
-    write(&nodes.s3(1), 0..10).await?;
+    write(&nodes.s3(1).retrying(Fault::Kill), 0..10).await?;
     nodes.machines[1].daemon.kill()?;
     nodes.machines[2].daemon.kill()?;
     for machine in &nodes.machines {
@@ -144,7 +145,7 @@ async fn node_rejoins_after_one_start_without_its_disk() -> anyhow::Result<()> {
     fs::rename(&data, &unmounted)?;
     nodes.machines[2].spawn()?;
     let temporary = wait_until_replaced(&nodes, 2, &old).await?;
-    write(&nodes.s3(0), 10..20).await?;
+    write(&nodes.s3(0).retrying(Fault::Kill), 10..20).await?;
 
     nodes.machines[2].daemon.kill()?;
     put_back(&unmounted, &data)?;

@@ -9,10 +9,11 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_integration::clients::find;
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
+use ullage_integration::retry::Fault;
 use ullage_integration::{metrics, settle};
 use ullage_model::health::Code;
 
-use super::drill::{self, Drill, Row};
+use super::drill::{Drill, Row};
 use super::{BUCKET, plan, put, row};
 
 const BEHIND: Row = row(Code::MetadataNodeBehind, "UllageHealthFinding");
@@ -29,7 +30,13 @@ async fn metric(node: &Node, name: &str) -> anyhow::Result<f64> {
 
 async fn write(cluster: &Cluster, number: usize) -> anyhow::Result<()> {
     let key = (number % OBJECTS).to_string();
-    put(cluster, &key, Content::new(1, &key, OBJECT_BYTES)).await
+    put(
+        Some(Fault::Kill),
+        cluster,
+        &key,
+        Content::new(1, &key, OBJECT_BYTES),
+    )
+    .await
 }
 
 /// Starts `node` under strace. `path` is the value of the last option.
@@ -60,7 +67,9 @@ async fn snapshot_is_synced_while_it_arrives() -> anyhow::Result<()> {
     let keys: Vec<String> = (0..2200).map(|number| number.to_string()).collect();
     futures::stream::iter(&keys)
         .map(Ok)
-        .try_for_each_concurrent(32, |key| put(&cluster, key, Content::new(1, key, OBJECT_BYTES)))
+        .try_for_each_concurrent(32, |key| {
+            put(None, &cluster, key, Content::new(1, key, OBJECT_BYTES))
+        })
         .await?;
     settle::until(settle::deadline(), async || {
         ensure!(
@@ -142,7 +151,7 @@ async fn slow_nodes_are_reported_and_catch_up_under_write_load() -> anyhow::Resu
     };
     let checks = async {
         settle::until(settle::deadline(), async || {
-            let status = drill::status(&cluster)?.to_string();
+            let status = cluster.admin(0).health()?.to_string();
             for code in [Code::MetadataNodeBehind, Code::MetadataNodeJoining] {
                 ensure!(status.contains(code.name()), "{status}");
             }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::Output;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use serde_json::Value;
 use ullage_integration::clients::{find, skip};
 use ullage_integration::cluster::Cluster;
@@ -55,7 +55,7 @@ impl Drill {
         let is_unhealthy = rows.iter().any(|row| row.code.is_unhealthy());
         let started = Instant::now();
         settle::until(APPEARS_WITHIN, async || {
-            let status = status(cluster)?;
+            let status = cluster.admin(0).health()?;
             for (row, subjects) in expected {
                 let mut subjects = subjects.to_vec();
                 subjects.sort_unstable();
@@ -70,9 +70,10 @@ impl Drill {
         })
         .await?;
         println!("{rows:?} appeared after {:.1?}", started.elapsed());
-        for command in ["status", "doctor"] {
+        for arguments in [&["status"][..], &["status", "--json"], &["doctor"]] {
+            let command = arguments[0];
             settle::until(ready_deadline(), async || {
-                let output = admin(cluster, &[command])?;
+                let output = admin(cluster, arguments)?;
                 let text = String::from_utf8_lossy(&output.stdout);
                 for row in &rows {
                     ensure!(
@@ -130,7 +131,7 @@ impl Drill {
 async fn wait_until_healthy(cluster: &Cluster) -> anyhow::Result<Scrape> {
     settle::until(settle::deadline(), async || {
         let check_healthy = || {
-            let status = status(cluster)?;
+            let status = cluster.admin(0).health()?;
             let is_quiet = findings(&status).all(|finding| finding["severity"] == "info");
             ensure!(status["healthy"] == true && is_quiet, "{status}");
             Ok(())
@@ -163,11 +164,6 @@ pub fn admin(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<Output> {
         .args(["admin", "--endpoint", &cluster.admin_address(0).to_string()])
         .args(arguments);
     output_within(&mut command, 2 * ready_deadline())
-}
-
-pub fn status(cluster: &Cluster) -> anyhow::Result<Value> {
-    let output = admin(cluster, &["--json", "status"])?;
-    serde_json::from_slice(&output.stdout).with_context(|| format!("`status` printed no JSON: {output:?}"))
 }
 
 fn findings(status: &Value) -> impl Iterator<Item = &Value> {

@@ -13,6 +13,7 @@ use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::{layout, seed, settle};
 use ullage_model::health::Code;
 
@@ -64,24 +65,27 @@ async fn store(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<(String, C
     for number in 0..count {
         let key = format!("object-{number}");
         let content = Content::new(seed, &key, 60_000);
-        put(cluster, &key, content).await?;
+        put(None, cluster, &key, content).await?;
         objects.push((key, content));
     }
     Ok(objects)
 }
 
-async fn put(cluster: &Cluster, key: &str, content: Content) -> anyhow::Result<()> {
+async fn put(fault: Option<Fault>, cluster: &Cluster, key: &str, content: Content) -> anyhow::Result<()> {
     let s3 = cluster.s3(0);
-    settle::until(ready_deadline(), async || {
+    settle::during(fault, ready_deadline(), async || {
         s3.put(BUCKET, key, Body::Content(content)).await.map(drop)
     })
     .await
 }
 
-async fn check_all(cluster: &Cluster, objects: &[(String, Content)]) -> anyhow::Result<()> {
+async fn check_all(fault: Fault, cluster: &Cluster, objects: &[(String, Content)]) -> anyhow::Result<()> {
     let s3 = cluster.s3(0);
     for (key, content) in objects {
-        settle::until(ready_deadline(), async || s3.check(BUCKET, key, *content).await).await?;
+        settle::during(fault, ready_deadline(), async || {
+            s3.check(BUCKET, key, *content).await
+        })
+        .await?;
     }
     Ok(())
 }
@@ -143,7 +147,7 @@ async fn reports_file_system_filled_by_other_files() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    check_all(&cluster, &objects).await?;
+    check_all(Fault::FullDisk, &cluster, &objects).await?;
 
     std::fs::remove_file(file)?;
     drill.end(&cluster).await
@@ -174,7 +178,7 @@ async fn reports_damage_found_by_read() -> anyhow::Result<()> {
     drill.end(&cluster).await?;
     // The copies that no client has read were repaired too.
     cluster.agents[1].kill()?;
-    check_all(&cluster, &objects).await
+    check_all(Fault::Kill, &cluster, &objects).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,7 +204,7 @@ async fn reports_offline_vendors_and_unreadable_data() -> anyhow::Result<()> {
         .expect(&cluster, &[(OFFLINE, &names), (UNREADABLE, CLUSTER)])
         .await?;
     settle::until(ready_deadline(), async || {
-        let status = drill::status(&cluster)?;
+        let status = cluster.admin(0).health()?;
         ensure!(status["chunks"]["unreadable"].as_u64() > Some(0), "{status}");
         let listed = admin.run(&["fat", "lost"])?;
         ensure!(listed.contains(key), "{listed}");
@@ -210,7 +214,7 @@ async fn reports_offline_vendors_and_unreadable_data() -> anyhow::Result<()> {
 
     cluster.restart_all().await?;
     drill.end(&cluster).await?;
-    check_all(&cluster, &objects).await
+    check_all(Fault::Restart, &cluster, &objects).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -296,7 +300,7 @@ async fn reports_full_disk_on_leader() -> anyhow::Result<()> {
 
     let file = disk.0.fill(24 << 20)?;
     drill.expect(&cluster, &[(DISK_FULL, &[&address])]).await?;
-    put(&cluster, "later", objects[0].1).await?;
+    put(Some(Fault::FullDisk), &cluster, "later", objects[0].1).await?;
     settle::until(ready_deadline(), async || {
         ensure!(cluster.leader(0)? != 0, "the full node is still the leader");
         Ok(())
@@ -345,7 +349,7 @@ async fn reports_lost_vendors_offline_metadata_node_and_lost_quorum() -> anyhow:
 
     cluster.restart_all().await?;
     drill.end(&cluster).await?;
-    check_all(&cluster, &objects).await
+    check_all(Fault::Restart, &cluster, &objects).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use anyhow::{Context as _, ensure};
 use serde_json::Value;
 use ullage_integration::cluster::AgentPlan;
 use ullage_integration::faults::corrupt_all_frames;
+use ullage_integration::retry::Fault;
 use ullage_integration::{layout, seed, settle};
 
 use super::fixture::{Fixture, TIMEOUT, plan};
@@ -50,7 +51,7 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
         Ok(())
     })
     .await?;
-    let key = store.store_in("STANDARD").await?;
+    let key = store.store_in_during(Fault::FailedDisk, "STANDARD").await?;
     let (vendor, holders) = (store.vendor(VENDOR)?, store.holders(&key)?);
     ensure!(
         vendor.plan == "stay" && holders.contains(VENDOR),
@@ -66,7 +67,7 @@ async fn outages_are_excused_and_a_distrusted_vendor_stays_until_it_is_replaced(
     let row = store.audits(VENDOR)?;
     ensure!(row["distrusted"] == false, "{row}");
     store.admin.wait_until_healthy(TIMEOUT).await?;
-    store.read_all().await
+    store.read_all_during(Fault::FailedDisk).await
 }
 
 /// Waits for five more audits with this outcome. Three wrong ones would make the vendor distrusted.

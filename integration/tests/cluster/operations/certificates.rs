@@ -10,6 +10,7 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::daemon::{output_within, ullage};
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment, switched_fault};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 use super::fixture::{Fixture, TIMEOUT, metric, plan};
@@ -65,8 +66,8 @@ async fn vendors_renew_certificates_that_are_due_or_have_expired() -> anyhow::Re
     cluster.wait_for_vendors(2).await?;
     let mut store = Fixture::of("certificates", cluster).await?;
     store.run(&["class", "set", "STANDARD", "--copies", "2"]).await?;
-    store.store(2).await?;
-    store.read_all().await
+    store.store_during(Fault::Restart, 2).await?;
+    store.read_all_during(Fault::Restart).await
 }
 
 /// Returns the days from the real time until a service's certificate expires.

@@ -10,7 +10,7 @@ use ullage_integration::daemon::{output_within, ullage};
 use ullage_integration::faults::flip_bit;
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{retry, settle};
+use ullage_integration::settle;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
 
@@ -79,7 +79,7 @@ async fn proof_of_a_range_counts_the_bytes_that_were_not_compared(
     let begin = Request::object("POST", BUCKET, "range")
         .query(&[("uploads", "")])
         .headers(&CLASS);
-    let (response, _) = retry::send(&store.s3, &begin, Body::Empty).await?;
+    let response = store.s3.send(&begin, Body::Empty).await?;
     let upload = response.expect(200)?.element("UploadId").context("no upload")?;
     let (from, range) = (
         format!("/{BUCKET}/source"),
@@ -93,13 +93,10 @@ async fn proof_of_a_range_counts_the_bytes_that_were_not_compared(
     let copy = Request::object("PUT", BUCKET, "range")
         .query(&query)
         .headers(&headers);
-    let (response, _) = retry::send(&store.s3, &copy, Body::Empty).await?;
+    let response = store.s3.send(&copy, Body::Empty).await?;
     let etag = response.expect(200)?.element("ETag").context("no ETag")?;
     let etags = [etag.trim_matches('"').to_owned()];
-    settle::until(TIMEOUT, async || {
-        store.s3.complete_upload(BUCKET, "range", &upload, &etags).await
-    })
-    .await?;
+    store.s3.complete_upload(BUCKET, "range", &upload, &etags).await?;
 
     let directory = tempfile::tempdir()?;
     let [file, proof] = ["file", "proof.json"].map(|name| directory.path().join(name));

@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::AgentPlan;
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 use super::fixture::{Fixture, TIMEOUT, json, plan};
@@ -99,5 +100,5 @@ async fn copies_move_after_a_class_change_as_what_if_predicts() -> anyhow::Resul
     store
         .wait_for_holders(|holders| holders.iter().eq(["vendor-1", "vendor-4"]))
         .await?;
-    store.read_all().await
+    store.read_all_during(Fault::Restart).await
 }

@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node};
 use ullage_integration::faults::{FileSystem, LoopFileSystem, written_blocks};
+use ullage_integration::retry::Fault;
 use ullage_integration::{layout, settle};
 
 use super::fixture::{Fixture, OBJECT_BYTES, TIMEOUT, plan};
@@ -47,7 +48,7 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
     disk.unmount()?;
     wait_for_devices(&store, &["gone"]).await?;
     store.wait_until_unhealthy().await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::FailedDisk).await?;
     disk.mount()?;
     wait_for_devices(&store, &["ready"]).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
@@ -55,7 +56,7 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
     reload_devices(&store, &[&first, &added])?;
     wait_for_devices(&store, &["ready", "ready"]).await?;
     settle::until(TIMEOUT, async || {
-        store.store(1).await?;
+        store.store_during(Fault::FailedDisk, 1).await?;
         ensure!(written_bytes(&added)? >= OBJECT_BYTES, "the new disk is not used");
         Ok(())
     })
@@ -66,7 +67,7 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
 
     store.cluster.agents[1].kill()?;
     store
-        .read_all()
+        .read_all_during(Fault::FailedDisk)
         .await
         .context("reading from the replacement disk alone")
 }
@@ -75,7 +76,7 @@ async fn disks_are_added_remounted_and_replaced_without_losing_data() -> anyhow:
 /// again after a restart.
 async fn fail_and_recover(store: &mut Fixture, disk: &mut LoopFileSystem) -> anyhow::Result<()> {
     disk.cut_power()?;
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::FailedDisk, TIMEOUT, async || {
         store.store(1).await?;
         let devices = store.vendor(VENDOR)?.devices;
         ensure!(
@@ -86,8 +87,8 @@ async fn fail_and_recover(store: &mut Fixture, disk: &mut LoopFileSystem) -> any
     })
     .await?;
     store.wait_until_unhealthy().await?;
-    store.store(2).await?;
-    store.read_all().await?;
+    store.store_during(Fault::FailedDisk, 2).await?;
+    store.read_all_during(Fault::FailedDisk).await?;
 
     store.cluster.agents[0].kill()?;
     disk.unmount()?;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Plan};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 use super::fixture::{Fixture, TIMEOUT, plan};
@@ -33,8 +34,11 @@ async fn five_metadata_nodes_serve_reads_and_writes_after_losing_the_leader_and_
         node.kill()?;
         lost.insert(node.address.to_string());
     }
-    store.store(3).await.context("with three of five nodes")?;
-    store.read_all().await?;
+    store
+        .store_during(Fault::Kill, 3)
+        .await
+        .context("with three of five nodes")?;
+    store.read_all_during(Fault::Kill).await?;
     settle::until(TIMEOUT, async || {
         let findings = store.admin.status()?.findings;
         let offline = findings.iter().filter(|it| it.code == "metadata_node_offline");

@@ -9,6 +9,7 @@ use ullage_integration::admin_json::{Admin, DEFAULT_CLASS, Vendor};
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::{metrics, seed, settle};
 
@@ -74,7 +75,7 @@ impl Fixture {
     /// Creates the bucket in a cluster that is running.
     pub async fn of(test: &str, cluster: Cluster) -> anyhow::Result<Self> {
         let (admin, s3) = (cluster.admin(0), cluster.s3(0));
-        settle::until(TIMEOUT, async || s3.create_bucket(BUCKET).await).await?;
+        s3.create_bucket(BUCKET).await?;
         Ok(Self {
             cluster,
             admin,
@@ -96,13 +97,32 @@ impl Fixture {
         Ok(())
     }
 
-    /// Stores one more object, retrying until the write succeeds, and returns its key.
+    /// As [`Fixture::store`], but waits until the cluster has recovered from `fault`.
+    pub async fn store_during(&mut self, fault: Fault, count: usize) -> anyhow::Result<()> {
+        for _ in 0..count {
+            self.store_in_during(fault, DEFAULT_CLASS).await?;
+        }
+        Ok(())
+    }
+
+    /// Stores one more object and returns its key.
     pub async fn store_in(&mut self, class: &str) -> anyhow::Result<String> {
+        self.store_in_during(None, class).await
+    }
+
+    pub async fn store_in_during(
+        &mut self,
+        fault: impl Into<Option<Fault>>,
+        class: &str,
+    ) -> anyhow::Result<String> {
         let key = format!("{class}-{}", self.keys.len());
         let headers = [("x-amz-storage-class", class)];
         let request = Request::object("PUT", BUCKET, &key).headers(&headers);
         let body = Body::Content(self.content(&key));
-        settle::until(TIMEOUT, async || self.s3.send(&request, body).await?.expect(200)).await?;
+        settle::during(fault, TIMEOUT, async || {
+            self.s3.send(&request, body).await?.expect(200)
+        })
+        .await?;
         self.keys.push(key.clone());
         Ok(key)
     }
@@ -110,8 +130,17 @@ impl Fixture {
     /// Reads every object and compares its bytes.
     pub async fn read_all(&self) -> anyhow::Result<()> {
         for key in &self.keys {
+            self.s3.check(BUCKET, key, self.content(key)).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn read_all_during(&self, fault: Fault) -> anyhow::Result<()> {
+        for key in &self.keys {
             let read = async || self.s3.check(BUCKET, key, self.content(key)).await;
-            settle::until(TIMEOUT, read).await.with_context(|| key.clone())?;
+            settle::during(fault, TIMEOUT, read)
+                .await
+                .with_context(|| key.clone())?;
         }
         Ok(())
     }
@@ -123,7 +152,7 @@ impl Fixture {
 
     /// Returns a vendor's row in `vendor audits`.
     pub fn audits(&self, name: &str) -> anyhow::Result<Value> {
-        let all = json(&self.admin, &["vendor", "audits"])?;
+        let all = self.admin.get::<Value>("/v1/audits")?;
         let mut rows = all.as_array().into_iter().flatten();
         let found = rows.find(|row| row["name"] == name);
         found.cloned().with_context(|| format!("{name} is not in {all}"))

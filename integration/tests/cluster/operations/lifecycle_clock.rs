@@ -7,12 +7,13 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::Node;
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
 use ullage_integration::http1::{Body, Connection};
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, content_md5};
 use ullage_integration::settle;
 use ullage_s3_client::signing::{ToSign, system_time};
 use ullage_s3_protocol::time::UnixMs;
 
-use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
+use super::fixture::{BUCKET, Fixture, TIMEOUT, metric, plan};
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Less than a day, so that the services still accept each other's certificates.
@@ -33,10 +34,7 @@ async fn lifecycle_rules_lag_a_clock_that_jumps_until_it_is_corrected_or_confirm
     let rules = expiration_rules([("soon", 1), ("late", 12)]);
     put_rules_signed_ahead(&store, &rules, Duration::ZERO).await?;
     for key in ["soon", "late"] {
-        settle::until(TIMEOUT, async || {
-            store.s3.put(BUCKET, key, Body::Bytes(b"x")).await
-        })
-        .await?;
+        store.s3.put(BUCKET, key, Body::Bytes(b"x")).await?;
     }
     wait_for_lifecycle(&store, 0, &["late", "soon"]).await?;
 
@@ -114,8 +112,8 @@ async fn put_rules_signed_ahead(store: &Fixture, rules: &str, ahead: Duration) -
 /// of about `hours`. The rules catch up by nine minutes each minute.
 async fn wait_for_lifecycle(store: &Fixture, hours: u32, keys: &[&str]) -> anyhow::Result<()> {
     let expected = (HOUR * hours.saturating_sub(2))..=(HOUR * hours).mul_f64(1.01);
-    settle::until(TIMEOUT, async || {
-        let status = json(&store.admin, &["status"])?;
+    settle::during(Fault::ClockSkew, TIMEOUT, async || {
+        let status = store.admin.get::<serde_json::Value>("/v1/status")?;
         let lifecycle = &status["lifecycle"];
         ensure!(lifecycle["due"] == 0 && lifecycle["walks"] == 0, "{lifecycle}");
         let lag = lifecycle["clock_behind_ms"].as_u64().map(Duration::from_millis);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, SHORT_VENDOR_TIMEOUTS};
+use ullage_integration::retry::Fault;
 
 use super::fixture::{Fixture, TIMEOUT, plan};
 
@@ -37,7 +38,7 @@ async fn maintenance_delays_repair_until_it_is_cancelled_or_expires() -> anyhow:
             holders.contains(&name),
             "repaired during maintenance: {holders:?}"
         );
-        store.read_all().await?;
+        store.read_all_during(Fault::Kill).await?;
 
         store
             .run(&[&["vendor", command, &name], options].concat())
@@ -54,5 +55,5 @@ async fn maintenance_delays_repair_until_it_is_cancelled_or_expires() -> anyhow:
         store.wait_for_holders(|holders| holders.len() == 2).await?;
         store.admin.wait_until_healthy(TIMEOUT).await?;
     }
-    store.read_all().await
+    store.read_all_during(Fault::Kill).await
 }

@@ -9,6 +9,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::faults::{FileSystem, LoopFileSystem, corrupt_all_frames, flip_bit};
 use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::Request;
 use ullage_integration::{seed, settle};
 
@@ -40,17 +41,20 @@ async fn full_metadata_disk_refuses_writes_but_serves_reads_and_deletes() -> any
     let other_file = disk.fill(LEFT_FREE_BYTES)?;
     let request = Request::object("PUT", BUCKET, "refused");
     let body = Body::Content(store.content("refused"));
-    settle::until(TIMEOUT, async || store.s3.send(&request, body).await?.expect(507)).await?;
+    settle::during(Fault::FullDisk, TIMEOUT, async || {
+        store.s3.send(&request, body).await?.expect(507)
+    })
+    .await?;
     let deleted = store.keys.remove(0);
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::FullDisk, TIMEOUT, async || {
         store.s3.delete(BUCKET, &deleted).await?;
         store.s3.get(BUCKET, &deleted).await?.expect(404)
     })
     .await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::FullDisk).await?;
 
     std::fs::remove_file(other_file)?;
-    store.store_in("STANDARD").await?;
+    store.store_in_during(Fault::FullDisk, "STANDARD").await?;
     store.admin.wait_until_healthy(TIMEOUT).await
 }
 
@@ -64,7 +68,10 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
     store.store(3).await?;
     let damaged = wait_for_member(&store, 1, |member| member.voter).await?;
     damage_log(&mut store, 1).await?;
-    store.store(1).await.context("with two of three nodes")?;
+    store
+        .store_during(Fault::Kill, 1)
+        .await
+        .context("with two of three nodes")?;
 
     // The new node is not in `peers`, so it has no vote until the operator adds it.
     let new = store.cluster.add_metad()?;
@@ -93,14 +100,14 @@ async fn node_with_a_damaged_log_stops_and_is_replaced_at_another_address() -> a
         Ok(())
     })
     .await?;
-    store.store(1).await?;
+    store.store_during(Fault::Kill, 1).await?;
     store.cluster.metads[0].kill()?;
     store
-        .store(1)
+        .store_during(Fault::Kill, 1)
         .await
         .context("with the new node in the majority")?;
     store.cluster.wait_for_vendors(2).await?;
-    store.read_all().await
+    store.read_all_during(Fault::Kill).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,7 +126,7 @@ async fn follower_is_rebuilt_after_damage_to_its_write_ahead_file() -> anyhow::R
     let newest = log_files(node, "log").pop().context("no write-ahead file")?;
     flip_bit(&newest, newest.metadata()?.len() / 4 * 3, 0)?;
     node.spawn()?;
-    store.store(1).await?;
+    store.store_during(Fault::Kill, 1).await?;
     wait_until_caught_up(&store).await?;
     let node = &mut store.cluster.metads[follower];
     node.wait_ready(TIMEOUT).await?;
@@ -127,7 +134,7 @@ async fn follower_is_rebuilt_after_damage_to_its_write_ahead_file() -> anyhow::R
         node.data().join("replaced-1/raft-log").exists(),
         "the damage was not noticed"
     );
-    store.read_all().await
+    store.read_all_during(Fault::Kill).await
 }
 
 /// Waits until every node has the entries that the leader has now.

@@ -7,6 +7,7 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::Cluster;
 use ullage_integration::faults::switched_fault;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, Response, content_md5};
 use ullage_integration::{metrics, settle};
 
@@ -40,7 +41,7 @@ async fn overloaded_metadata_node_causes_slow_down_and_recovers_with_its_disk() 
         Ok(())
     };
     let mut clients: FuturesUnordered<_> = (0..150)
-        .map(|_| settle::until(TIMEOUT, &until_slow_down))
+        .map(|_| settle::during(Fault::Overload, TIMEOUT, &until_slow_down))
         .collect();
     clients.next().await.context("no clients")??;
     wait_for_metric(metad, "ullage_metad_proposals_refused_total", "").await?;
@@ -51,7 +52,7 @@ async fn overloaded_metadata_node_causes_slow_down_and_recovers_with_its_disk() 
     drop(clients);
 
     std::fs::remove_file(&stall)?;
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::Overload, TIMEOUT, async || {
         put().await?.expect(200)?;
         let page = metad.daemon.metrics().await?;
         let slow_syncs = metrics::above(&page, "ullage_metad_raft_sync_seconds", "1.6384");
@@ -71,12 +72,9 @@ async fn largest_rules(store: &Fixture) -> anyhow::Result<String> {
     let (mut accepted, mut refused) = (128 << 10, 256 << 10);
     while refused - accepted > 1 {
         let bytes = usize::midpoint(accepted, refused);
-        let response = settle::until(TIMEOUT, async || {
-            let response = put_rules(store, &rules_of(bytes)).await?;
-            ensure!(response.status() < 500, "{}", response.text());
-            Ok(response)
-        });
-        if response.await?.status() == 200 {
+        let response = put_rules(store, &rules_of(bytes)).await?;
+        ensure!(response.status() < 500, "{}", response.text());
+        if response.status() == 200 {
             accepted = bytes;
         } else {
             refused = bytes;

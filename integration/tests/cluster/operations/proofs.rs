@@ -10,7 +10,7 @@ use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{output_within, ullage};
 use ullage_integration::http1::Body;
 use ullage_integration::s3::Request;
-use ullage_integration::{retry, settle};
+use ullage_integration::settle;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, plan};
 
@@ -21,9 +21,10 @@ const VERSIONING: &[u8] = b"<VersioningConfiguration><Status>Enabled</Status></V
 async fn old_version_is_proven_as_long_as_one_vendor_signs() -> anyhow::Result<()> {
     let mut store = Fixture::start("proofs", plan(vec![AgentPlan::default(); 2], "")).await?;
     let request = Request::object("PUT", BUCKET, "").query(&[("versioning", "")]);
-    retry::send(&store.s3, &request, Body::Bytes(VERSIONING))
+    store
+        .s3
+        .send(&request, Body::Bytes(VERSIONING))
         .await?
-        .0
         .expect(200)?;
     let directory = tempfile::tempdir()?;
     let [old, new, proof] = ["old", "new", "proof.json"].map(|name| directory.path().join(name));
@@ -31,7 +32,7 @@ async fn old_version_is_proven_as_long_as_one_vendor_signs() -> anyhow::Result<(
     for (name, path) in [("old", &old), ("new", &new)] {
         let content = store.content(name);
         content.write_file(path)?;
-        let response = retry::put(&store.s3, BUCKET, KEY, Body::Content(content)).await?;
+        let response = store.s3.put(BUCKET, KEY, Body::Content(content)).await?;
         versions.push(
             response
                 .head

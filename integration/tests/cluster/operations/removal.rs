@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Plan};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, lost_keys, plan};
@@ -68,7 +69,7 @@ async fn remove_and_revoke_repair_immediately_and_only_force_discards_last_copy(
 
     let revoked = store.holders(&store.keys[0])?.pop_first().context("no copy")?;
     store.run(&["vendor", "revoke", &revoked]).await?;
-    store.store(2).await?;
+    store.store_during(Fault::VendorOutage, 2).await?;
     store
         .wait_for_holders(|holders| holders.len() == 2 && !holders.contains(&revoked))
         .await
@@ -76,7 +77,7 @@ async fn remove_and_revoke_repair_immediately_and_only_force_discards_last_copy(
     store.admin.wait_until_healthy(TIMEOUT).await?;
 
     lose_last_copy(&mut store).await?;
-    store.read_all().await
+    store.read_all_during(Fault::VendorOutage).await
 }
 
 /// Follows the runbook for lost data, with a vendor that never returns.
@@ -93,12 +94,12 @@ async fn lose_last_copy(store: &mut Fixture) -> anyhow::Result<()> {
         .await?;
 
     store.run(&["vendor", "remove", &holder, "--force"]).await?;
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::Kill, TIMEOUT, async || {
         let lost = lost_keys(&store.admin)?;
         ensure!(lost == [key.as_str()], "{lost:?}");
         store.s3.get(BUCKET, &key).await?.expect(500)
     })
     .await?;
-    settle::until(TIMEOUT, async || store.s3.delete(BUCKET, &key).await).await?;
+    store.s3.delete(BUCKET, &key).await?;
     store.admin.wait_until_healthy(TIMEOUT).await
 }

@@ -11,6 +11,7 @@ use ullage_integration::admin_json::Reservation;
 use ullage_integration::cluster::AgentPlan;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::settle;
 
@@ -97,14 +98,7 @@ async fn reserve_100(store: &Fixture, user: u32) -> anyhow::Result<()> {
     let query = [("for", "1h"), ("size", "1"), ("ullage-reservation", "")];
     let request = Request::object("POST", "", "").query(&query);
     for _ in 0..100 {
-        settle::until(TIMEOUT, async || {
-            let response = s3.send(&request, Body::Empty).await?;
-            // A request that was retried may have created two reservations.
-            let is_full = response.text().contains("a user can have at most 100 at a time");
-            ensure!(response.status() == 200 || is_full, "{}", response.text());
-            Ok(())
-        })
-        .await?;
+        s3.send(&request, Body::Empty).await?.expect(200)?;
     }
     Ok(())
 }
@@ -149,7 +143,7 @@ async fn reserved_space_moves_when_a_price_increase_is_approved() -> anyhow::Res
     // STANDARD allows every vendor, so only the reservation's own price limit excludes vendor-1.
     let headers = [("x-ullage-reservation", price_limited[1].reservation.as_str())];
     let put = Request::object("PUT", BUCKET, "key").headers(&headers);
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::VendorOutage, TIMEOUT, async || {
         store
             .s3
             .send(&put, Body::Content(store.content("key")))

@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::faults::{build_clock_skew_library, clock_skew_environment};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, lost_keys, plan};
@@ -32,9 +33,12 @@ async fn restore_at_other_addresses_serves_the_backup_and_reports_quarantined_co
         Ok(())
     })
     .await?;
-    store.read_all().await?;
-    settle::until(TIMEOUT, async || store.s3.get(BUCKET, &later).await?.expect(404)).await?;
-    store.store(1).await?;
+    store.read_all_during(Fault::Restore).await?;
+    settle::during(Fault::Restore, TIMEOUT, async || {
+        store.s3.get(BUCKET, &later).await?.expect(404)
+    })
+    .await?;
+    store.store_during(Fault::Restore, 1).await?;
 
     wait_for_findings(&store, "copies_quarantined", &[("copies_quarantined", "info")]).await?;
     store.run(&["vendor", "delete-quarantined", "--yes"]).await?;
@@ -119,9 +123,9 @@ async fn vendors_removed_since_the_backup_return_and_can_be_removed_again() -> a
         Ok(())
     })
     .await?;
-    settle::until(TIMEOUT, async || store.s3.delete(BUCKET, &single).await).await?;
+    store.s3.delete(BUCKET, &single).await?;
     store.admin.wait_until_healthy(TIMEOUT).await?;
-    store.read_all().await
+    store.read_all_during(Fault::Restore).await
 }
 
 /// Removes a vendor that is not running, and waits until every object has two copies elsewhere.

@@ -5,9 +5,10 @@ use std::time::Instant;
 use anyhow::{Context as _, ensure};
 use rustix::process::Signal;
 use ullage_integration::cluster::AgentPlan;
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
-use super::fixture::{Fixture, TIMEOUT, json, plan, wait_for_metric};
+use super::fixture::{Fixture, TIMEOUT, plan, wait_for_metric};
 
 const SHORT_TIMEOUT_S: u64 = 3;
 /// Longer than [`TIMEOUT`], so a vendor that stops in time had the leader's approval.
@@ -43,13 +44,13 @@ async fn one_zone_stops_together_and_the_next_waits_until_its_timeout() -> anyho
 
     store.cluster.agents[2].daemon.signal(Signal::TERM)?;
     settle::until(TIMEOUT, async || {
-        let status = json(&store.admin, &["status"])?;
+        let status = store.admin.get::<serde_json::Value>("/v1/status")?;
         let mut leaving = status["leaving"].as_array().into_iter().flatten();
         ensure!(leaving.any(|name| name == "vendor-3"), "{status}");
         Ok(())
     })
     .await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::VendorOutage).await?;
 
     let signalled = Instant::now();
     store.cluster.agents[3].stop().await?;
@@ -93,15 +94,18 @@ async fn vendor_with_the_last_copy_waits_for_repair_after_sigterm() -> anyhow::R
     settle::until(TIMEOUT, async || {
         let log = store.cluster.agents[index].daemon.log()?;
         ensure!(log.contains("no spare copy"), "{log}");
-        let vendors = json(&store.admin, &["vendor", "list"])?;
+        let vendors = store.admin.get::<serde_json::Value>("/v1/vendors")?;
         ensure!(vendors.to_string().contains("no spare copy"), "{vendors}");
         Ok(())
     })
     .await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::VendorOutage).await?;
 
     store.run(&["repair", "resume"]).await?;
     let status = store.cluster.agents[index].daemon.wait_exit(TIMEOUT).await?;
     ensure!(status.success(), "{status}");
-    store.read_all().await.context("reading from the third vendor")
+    store
+        .read_all_during(Fault::VendorOutage)
+        .await
+        .context("reading from the third vendor")
 }

@@ -14,9 +14,10 @@ use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, retry, seed, settle};
+use ullage_integration::{layout, seed, settle};
 
 use super::fixture::{BUCKET, OBJECT_BYTES, TIMEOUT, json, lost_keys};
 
@@ -36,7 +37,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     admin.wait_until_replicated(TIMEOUT).await?;
     s3.create_bucket(BUCKET).await?;
     for key in ["kept", "deleted"] {
-        retry::put(&s3, BUCKET, key, Body::Content(content(key))).await?;
+        s3.put(BUCKET, key, Body::Content(content(key))).await?;
     }
     let created = json(&admin, &["user", "create", "alice"])?;
     let field = |name: &str| created[name].as_str().map(str::to_owned).context("no key");
@@ -47,7 +48,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     admin.run(&["backup", &backup])?;
 
     admin.run(&["key", "delete", &alice.access_key])?;
-    retry::put(&s3, BUCKET, "later", Body::Content(content("later"))).await?;
+    s3.put(BUCKET, "later", Body::Content(content("later"))).await?;
     s3.delete(BUCKET, "deleted").await?;
     settle::until(TIMEOUT, async || {
         // A chunk leaves the garbage queue before its copies are deleted, but a single response reads these
@@ -72,10 +73,10 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     let store = Standalone::start(options).await?;
     let (s3, admin) = (store.s3()?, Admin::for_standalone(&store)?);
     let as_alice = S3::new(store.s3_address(), alice);
-    settle::until(TIMEOUT, async || {
+    settle::during(Fault::Restore, TIMEOUT, async || {
         as_alice.check(BUCKET, "kept", content("kept")).await?;
         s3.get(BUCKET, "later").await?.expect(404)?;
-        let (lost, status) = (lost_keys(&admin)?, json(&admin, &["status"])?);
+        let (lost, status) = (lost_keys(&admin)?, admin.get::<Value>("/v1/status")?);
         ensure!(lost == ["deleted"], "{lost:?}");
         ensure!(status["quarantined_copies"].as_u64() >= Some(2), "{status}");
         Ok(())
@@ -86,7 +87,7 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     settle::until(TIMEOUT, async || {
         s3.delete(BUCKET, "deleted").await?;
         admin.run(&["vendor", "delete-quarantined", "--yes"])?;
-        let status = json(&admin, &["status"])?;
+        let status = admin.get::<Value>("/v1/status")?;
         ensure!(status["quarantined_copies"].is_null(), "{status}");
         Ok(())
     })
@@ -97,9 +98,9 @@ async fn standalone_store_is_restored_to_the_state_of_its_backup() -> anyhow::Re
     let (url, mut messages) = start_webhook().await?;
     admin.run(&["target", "add", "webhook", "hook", &url])?;
     let request = Request::object("PUT", BUCKET, "").query(&[("notification", "")]);
-    let (response, _) = retry::send(&s3, &request, Body::Bytes(NOTIFICATION)).await?;
+    let response = s3.send(&request, Body::Bytes(NOTIFICATION)).await?;
     response.expect(200)?;
-    retry::put(&s3, BUCKET, "new", Body::Content(content("new"))).await?;
+    s3.put(BUCKET, "new", Body::Content(content("new"))).await?;
     s3.check(BUCKET, "new", content("new")).await?;
     // S3's test event arrives too.
     while let Ok(Some(message)) = timeout(TIMEOUT, messages.recv()).await {

@@ -2,9 +2,10 @@
 
 use anyhow::ensure;
 use ullage_integration::cluster::{AgentPlan, SHORT_VENDOR_TIMEOUTS};
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
-use super::fixture::{Fixture, TIMEOUT, json, plan};
+use super::fixture::{Fixture, TIMEOUT, plan};
 
 /// The only vendor in zone `c`.
 const LOST: &str = "vendor-4";
@@ -27,8 +28,8 @@ async fn writes_continue_without_a_zone_and_chunks_that_need_it_wait() -> anyhow
     store.admin.wait_until_replicated(TIMEOUT).await?;
 
     store.cluster.agents[3].kill()?;
-    store.store(1).await?;
-    let during = store.store_in("WIDE").await?;
+    store.store_during(Fault::Kill, 1).await?;
+    let during = store.store_in_during(Fault::Kill, "WIDE").await?;
     store.wait_for_vendor(LOST, |row| row.plan == "given up").await?;
     // Every object has a copy in zone `b` and at least one in zone `a`.
     store
@@ -37,14 +38,14 @@ async fn writes_continue_without_a_zone_and_chunks_that_need_it_wait() -> anyhow
         })
         .await?;
     settle::until(TIMEOUT, async || {
-        let status = json(&store.admin, &["status"])?;
+        let status = store.admin.get::<serde_json::Value>("/v1/status")?;
         let waiting = status["waiting"].as_array().into_iter().flatten();
         let chunks: u64 = waiting.filter_map(|reason| reason["chunks"].as_u64()).sum();
         ensure!(chunks == 2 && status["healthy"] == false, "{status}");
         Ok(())
     })
     .await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Kill).await?;
 
     store.cluster.agents[3].restart().await?;
     settle::until(TIMEOUT, async || {

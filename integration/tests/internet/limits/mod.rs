@@ -9,6 +9,7 @@ use ullage_integration::admin_json::{Admin, Status};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan, SHORT_VENDOR_TIMEOUTS};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::{metrics, seed, settle};
 
@@ -45,7 +46,7 @@ impl Store {
         })
         .await?;
         let (admin, s3) = (cluster.admin(0), cluster.s3(0));
-        settle::until(TIMEOUT, async || s3.create_bucket(BUCKET).await).await?;
+        s3.create_bucket(BUCKET).await?;
         Ok(Self {
             cluster,
             admin,
@@ -60,18 +61,18 @@ impl Store {
         self.cluster.wait_for_vendors(index + 1).await
     }
 
-    async fn put(&self, key: &str, bytes: u64) -> anyhow::Result<()> {
+    async fn put(&self, fault: Option<Fault>, key: &str, bytes: u64) -> anyhow::Result<()> {
         let body = Body::Content(Content::new(self.seed, key, bytes));
-        settle::until(TIMEOUT, async || {
+        settle::during(fault, TIMEOUT, async || {
             self.s3.put(BUCKET, key, body).await?.expect(200)
         })
         .await?;
         Ok(())
     }
 
-    async fn check(&self, key: &str, bytes: u64) -> anyhow::Result<()> {
+    async fn check(&self, fault: Fault, key: &str, bytes: u64) -> anyhow::Result<()> {
         let content = Content::new(self.seed, key, bytes);
-        settle::until(TIMEOUT, async || self.s3.check(BUCKET, key, content).await).await
+        settle::during(fault, TIMEOUT, async || self.s3.check(BUCKET, key, content).await).await
     }
 
     fn name(&self, agent: usize) -> &str {
@@ -80,7 +81,7 @@ impl Store {
 
     /// Returns the agent's entry in `vendor list`.
     fn vendor(&self, agent: usize) -> anyhow::Result<Value> {
-        let vendors: Vec<Value> = serde_json::from_str(&self.admin.run(&["--json", "vendor", "list"])?)?;
+        let vendors: Vec<Value> = self.admin.get("/v1/vendors")?;
         let found = vendors.into_iter().find(|row| row["name"] == self.name(agent));
         found.context("the vendor is not listed")
     }
@@ -173,7 +174,7 @@ async fn rate_limits_apply_to_writes_reads_and_moves_and_usage_survives_crash() 
         )
     };
     let mut store = Store::start("rates", 1, vec![limited]).await?;
-    store.put("first", OBJECT_BYTES).await?;
+    store.put(None, "first", OBJECT_BYTES).await?;
 
     let content = Content::new(store.seed, "large", BYTES);
     let started = Instant::now();
@@ -237,7 +238,7 @@ async fn rate_limits_apply_to_writes_reads_and_moves_and_usage_survives_crash() 
         "moved in {:?}",
         started.elapsed()
     );
-    store.check("large", BYTES).await
+    store.check(Fault::Restart, "large", BYTES).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -245,7 +246,7 @@ async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repai
     let limited = agent("monthly_traffic = \"10GB\"\nshutdown_timeout_s = 0");
     let mut store = Store::start("monthly", 2, vec![limited; 2]).await?;
     let used = |percent: u64| ("sent_bytes", MONTHLY_BYTES / 100 * percent);
-    store.put("old", OBJECT_BYTES).await?;
+    store.put(None, "old", OBJECT_BYTES).await?;
     store.wait_for_holders("old", &[0, 1]).await?;
 
     store.restart_with_usage(0, used(85), "near_limit").await?;
@@ -255,7 +256,7 @@ async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repai
     ];
     ensure!(!store.wait_for_findings(&expected).await?.healthy);
     for _ in 0..20 {
-        store.check("old", OBJECT_BYTES).await?;
+        store.check(Fault::Restart, "old", OBJECT_BYTES).await?;
     }
     // On a busy machine a few reads are hedged.
     let reads = store.agent_metric(0, "ullage_agent_reads_total", "").await?;
@@ -264,7 +265,7 @@ async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repai
         "{reads} of 20 reads went to the vendor near its limit"
     );
     store.add_agent().await?;
-    store.put("new", OBJECT_BYTES).await?;
+    store.put(Some(Fault::Restart), "new", OBJECT_BYTES).await?;
     store.wait_for_holders("new", &[1, 2]).await?;
 
     store.restart_with_usage(0, used(96), "at_limit").await?;
@@ -279,24 +280,26 @@ async fn vendor_near_monthly_limit_is_avoided_and_keeps_reserve_for_urgent_repai
         store.holders("old")?.iter().eq(&[0, 1]),
         "a rejected read was treated as damage"
     );
-    store.check("new", OBJECT_BYTES).await?;
+    store.check(Fault::Restart, "new", OBJECT_BYTES).await?;
 
     // Both objects are now on their last copy. The vendor at its limit sends one and receives the other.
     store.cluster.agents[1].kill()?;
     for key in ["old", "new"] {
         store.wait_for_holders(key, &[0, 2]).await?;
-        store.check(key, OBJECT_BYTES).await?;
+        store.check(Fault::Kill, key, OBJECT_BYTES).await?;
     }
 
     store.restart_with_usage(0, ("year", 2020), "normal").await?;
-    store.put("next month", OBJECT_BYTES).await?;
+    store
+        .put(Some(Fault::Restart), "next month", OBJECT_BYTES)
+        .await?;
     store.wait_for_holders("next month", &[0, 2]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left() -> anyhow::Result<()> {
     let mut store = Store::start("lost-after", 3, vec![agent(""); 3]).await?;
-    store.put("object", OBJECT_BYTES).await?;
+    store.put(None, "object", OBJECT_BYTES).await?;
     store.wait_for_holders("object", &[0, 1, 2]).await?;
     store.add_agent().await?;
     store.add_agent().await?;
@@ -365,5 +368,5 @@ async fn repair_waits_for_a_vendor_with_its_own_timeout_unless_one_copy_is_left(
     store.wait_for_holders("object", &[2, 3, 4]).await?;
     let lost = [("vendor_lost", store.name(0)), ("vendor_lost", store.name(1))];
     store.wait_for_findings(&lost).await?;
-    store.check("object", OBJECT_BYTES).await
+    store.check(Fault::Kill, "object", OBJECT_BYTES).await
 }

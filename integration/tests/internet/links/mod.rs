@@ -71,7 +71,7 @@ async fn drain_slow_vendor(admin: &Admin) -> anyhow::Result<()> {
 }
 
 fn audits(admin: &Admin) -> anyhow::Result<Value> {
-    let rows: Vec<Value> = serde_json::from_str(&admin.run(&["--json", "vendor", "audits"])?)?;
+    let rows: Vec<Value> = admin.get("/v1/audits")?;
     rows.into_iter()
         .find(|row| row["name"] == SLOW)
         .context("no slow vendor")
@@ -115,7 +115,7 @@ async fn saturated_vendor_stays_online_passes_audits_and_is_drained() -> anyhow:
     add_local_vendor(&mut cluster).await?;
     drain_slow_vendor(&admin).await?;
     for key in KEYS {
-        settle::until(TIMEOUT, async || s3.check(BUCKET, key, content(key)).await).await?;
+        s3.check(BUCKET, key, content(key)).await?;
     }
     let row = audits(&admin)?;
     ensure!(

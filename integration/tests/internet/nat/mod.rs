@@ -8,6 +8,7 @@ use ullage_integration::clients::skip;
 use ullage_integration::cluster::{AgentPlan, Cluster, EmulatedLink, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::{metrics, settle};
 
 const BUCKET: &str = "home";
@@ -96,7 +97,10 @@ async fn stores_reads_and_repairs_between_vendors_behind_different_routers() -> 
     let index = cluster.agent_named(&source.name)?;
     cluster.agents[index].kill()?;
     for key in keys {
-        settle::until(settle::deadline(), async || check(&cluster, key).await).await?;
+        settle::during(Fault::Kill, settle::deadline(), async || {
+            check(&cluster, key).await
+        })
+        .await?;
     }
     check_repair_to_private_address(&mut cluster, &target.name, &source.name).await
 }
@@ -139,7 +143,7 @@ async fn check_repair_to_private_address(
 
 /// Waits until the first object is readable, a new one is stored, and the cluster is healthy.
 async fn wait_for_recovery(cluster: &Cluster, event: &str) -> anyhow::Result<()> {
-    let recovered = settle::until(settle::deadline(), async || {
+    let recovered = settle::during(Fault::Partition, settle::deadline(), async || {
         put(cluster, event).await?;
         check(cluster, event).await?;
         check(cluster, "first").await?;

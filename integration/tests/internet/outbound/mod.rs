@@ -16,7 +16,8 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::Body;
-use ullage_integration::{metrics, retry, seed, settle};
+use ullage_integration::retry::Fault;
+use ullage_integration::{metrics, seed, settle};
 use ullage_model::codec;
 use ullage_model::health::Code;
 use ullage_model::ids::VendorId;
@@ -83,7 +84,10 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     let admin = cluster.admin(0);
     cluster.s3(0).create_bucket(BUCKET).await?;
     let content = Content::new(seed, "object", 1_500_000);
-    retry::put(&cluster.s3(0), BUCKET, "object", Body::Content(content)).await?;
+    cluster
+        .s3(0)
+        .put(BUCKET, "object", Body::Content(content))
+        .await?;
     admin.wait_until_replicated(settle::deadline()).await?;
     admin.compare_local_fats()?;
     ensure!(admin.run(&["vendor", "list"])?.contains("outbound-only"));
@@ -123,7 +127,7 @@ async fn outbound_only_vendors_store_serve_and_repair() -> anyhow::Result<()> {
     let current = VendorId(current.context("no other vendor")?.vendor.0.parse()?);
     check_relay_limit_per_vendor(&cluster, port, current).await?;
     check_unauthenticated_connection_limit(&cluster, port).await?;
-    settle::until(ready_deadline(), async || {
+    settle::during(Fault::Overload, ready_deadline(), async || {
         cluster.s3(0).check(BUCKET, "object", content).await?;
         let paths = admin.run(&["--json", "path"])?;
         let probes = cluster.gateways[0].daemon.metrics().await?;
@@ -149,7 +153,7 @@ async fn check_vendors_serve_after_leader_is_killed(
     for (gateway, key) in ["through-first", "through-second"].into_iter().enumerate() {
         let s3 = cluster.s3(gateway);
         let content = Content::new(seed, key, 300_000);
-        settle::until(settle::deadline(), async || {
+        settle::during(Fault::Kill, settle::deadline(), async || {
             s3.put(BUCKET, key, Body::Content(content)).await?;
             s3.check(BUCKET, key, content).await?;
             s3.check(BUCKET, "object", stored).await

@@ -10,6 +10,7 @@ use ullage_integration::cluster::{AgentPlan, Cluster, Placement, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{binary, ready_deadline};
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 
 const BUCKET: &str = "owner";
@@ -34,7 +35,7 @@ fn plan() -> Plan {
 }
 
 /// Stores the objects with two copies, which puts one on `machine` while there is only one other vendor.
-async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
+async fn store(fault: Option<Fault>, cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
     cluster
         .admin(0)
         .run(&["class", "set", "STANDARD", "--copies", "2", "--max-price", PRICE])?;
@@ -42,7 +43,7 @@ async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
     s3.create_bucket(BUCKET).await?;
     for key in KEYS {
         let put = async || s3.put(BUCKET, key, Body::Content(content(key))).await;
-        settle::until(settle::deadline(), put).await?;
+        settle::during(fault, settle::deadline(), put).await?;
     }
     machine
         .wait_for_status(|status| {
@@ -57,7 +58,7 @@ async fn store(cluster: &Cluster, machine: &Machine) -> anyhow::Result<Value> {
 async fn read(cluster: &Cluster) -> anyhow::Result<()> {
     for key in KEYS {
         let get = async || cluster.s3(0).check(BUCKET, key, content(key)).await;
-        settle::until(settle::deadline(), get).await?;
+        settle::during(Fault::VendorOutage, settle::deadline(), get).await?;
     }
     Ok(())
 }
@@ -108,7 +109,7 @@ async fn owner_joins_resumes_and_leaves() -> anyhow::Result<()> {
     ];
     let printed = machine.join(&token_file.to_string_lossy(), &flags).await?;
     ensure!(printed.contains(&format!("reachable at {listen}")), "{printed}");
-    let status = store(&cluster, &machine).await?;
+    let status = store(None, &cluster, &machine).await?;
     let name = status["name"].as_str().context("no name")?;
     ensure!(!status.to_string().contains("vendor-1"), "{status:#}");
     machine.expect(&["status", &machine.disk], 0, "931 GiB per month")?;
@@ -352,7 +353,7 @@ async fn owner_behind_nat_needs_no_settings() -> anyhow::Result<()> {
     let public = unforwarded.host.nat()?.public_address();
     let reason = format!("outbound-only, because no gateway can connect to {public}:9320");
     ensure!(printed_unforwarded.contains(&reason), "{printed_unforwarded}");
-    store(&cluster, &unforwarded).await?;
+    store(Some(Fault::Partition), &cluster, &unforwarded).await?;
     unforwarded.expect(&["status", &unforwarded.disk], 0, &reason)?;
     cluster.agents[0].kill()?;
     read(&cluster)
@@ -390,7 +391,7 @@ async fn join_outbound_only(cluster: &Cluster) -> anyhow::Result<Machine> {
         printed.contains("outbound-only, because --outbound-only is set"),
         "{printed}"
     );
-    let status = store(cluster, &machine).await?;
+    let status = store(None, cluster, &machine).await?;
     ensure!(status["connectivity"]["outbound_only"] == true, "{status:#}");
     settle::until(ready_deadline(), async || {
         let addresses = machine.listening_addresses()?;

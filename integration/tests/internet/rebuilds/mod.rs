@@ -4,7 +4,7 @@ use anyhow::{Context as _, ensure};
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::http1::Body;
-use ullage_integration::{metrics, retry, seed, settle};
+use ullage_integration::{metrics, seed, settle};
 
 const BUCKET: &str = "coded";
 
@@ -44,7 +44,7 @@ async fn outbound_only_vendor_rebuilds_from_outbound_only_sources() -> anyhow::R
     ])?;
     s3.create_bucket(BUCKET).await?;
     let content = Content::new(seed, "object", 1_500_000);
-    retry::put(&s3, BUCKET, "object", Body::Content(content)).await?;
+    s3.put(BUCKET, "object", Body::Content(content)).await?;
     admin.wait_until_replicated(settle::deadline()).await?;
 
     let copies = admin.fat_show(BUCKET, "object")?.chunks.remove(0).copies;

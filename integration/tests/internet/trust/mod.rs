@@ -59,7 +59,7 @@ impl Store {
         cluster.metads[0].arguments = vec!["--vendors-audits-per-day=0".to_owned()];
         cluster.start_all().await?;
         let (admin, s3) = (cluster.admin(0), cluster.s3(0));
-        settle::until(TIMEOUT, async || s3.create_bucket(BUCKET).await).await?;
+        s3.create_bucket(BUCKET).await?;
         let store = Self {
             cluster,
             admin,

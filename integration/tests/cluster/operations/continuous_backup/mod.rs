@@ -16,9 +16,10 @@ use ullage_integration::cluster::{AgentPlan, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::Daemon;
 use ullage_integration::http1::Body;
+use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
 use ullage_integration::standalone::{Options, Standalone};
-use ullage_integration::{layout, metrics, retry, settle};
+use ullage_integration::{layout, metrics, settle};
 
 use super::fixture::{BUCKET, Fixture, TIMEOUT, json, metric, plan};
 use super::restore::wait_for_findings;
@@ -51,7 +52,7 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
     backed_up(&store).await?;
     let leader = store.cluster.wait_for_leader(0).await?;
     store.cluster.metads[leader].kill()?;
-    store.store(44).await?;
+    store.store_during(Fault::Kill, 44).await?;
     let written = Instant::now();
     backed_up(&store).await?;
     let lag = written.elapsed();
@@ -62,9 +63,9 @@ async fn every_object_survives_the_loss_of_all_metadata_nodes() -> anyhow::Resul
     assert_eq!(place.full_backups()?.len(), 1);
 
     restore(&mut store, &place).await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Restore).await?;
     // The follower moves on to the new incarnation without a restart.
-    store.store(1).await?;
+    store.store_during(Fault::Restore, 1).await?;
     backed_up(&store).await?;
     assert_eq!(place.full_backups()?.len(), 2);
     assert_eq!(place.verify(&[])?["epoch"], 1);
@@ -96,11 +97,11 @@ async fn restore_until_returns_to_an_earlier_state_and_abandons_the_rest() -> an
     let setting = format!("\nrestore_until = {until}\npeers = ");
     store.cluster.metads[0].edit_settings("\npeers = ", &setting)?;
     restore(&mut store, &place).await?;
-    store.store(1).await?;
+    store.store_during(Fault::Restore, 1).await?;
     backed_up(&store).await?;
     store.cluster.metads[0].edit_settings(&setting, "\npeers = ")?;
     restore(&mut store, &place).await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Restore).await?;
     store.s3.check(BUCKET, "deleted-0", inline("deleted-0")).await?;
     store.s3.get(BUCKET, "abandoned-0").await?.expect(404)?;
     assert_eq!(
@@ -209,7 +210,7 @@ async fn log_is_stored_during_a_slow_full_backup_and_a_gap_starts_another() -> a
     store.store(1).await?;
     backed_up(&store).await?;
     restore(&mut store, &place).await?;
-    store.read_all().await?;
+    store.read_all_during(Fault::Restore).await?;
     assert_eq!(store.s3.list_keys(BUCKET, "").await?.len(), 151);
     Ok(())
 }
@@ -331,6 +332,7 @@ async fn lag_stays_below_ten_seconds_under_load_and_a_deleted_segment_is_replace
         put_inline(&s3, "load", 32).await?;
         let lag = metrics::sum(&store.metrics().await?, LAG, "").context("no lag is reported")?;
         ensure!(lag < 10.0, "the backup is {lag} s behind");
+        tokio::time::sleep(Duration::from_millis(ullage_integration::seed::ci_or_all(200, 0))).await;
     }
     place.segments()?.iter().try_for_each(fs::remove_file)?;
     wait_for_log(&follower, "has been deleted").await?;
@@ -458,9 +460,7 @@ fn inline(key: &str) -> Content {
 async fn put_inline(s3: &S3, prefix: &str, count: usize) -> anyhow::Result<()> {
     let keys = futures::stream::iter(0..count).map(|number| Ok(format!("{prefix}-{number}")));
     keys.try_for_each_concurrent(16, async |key| {
-        retry::put(s3, BUCKET, &key, Body::Content(inline(&key)))
-            .await
-            .map(drop)
+        s3.put(BUCKET, &key, Body::Content(inline(&key))).await.map(drop)
     })
     .await
 }
