@@ -10,7 +10,6 @@ mod vendor_metrics;
 
 use crate::admin::{Credentials, local_gateway_url};
 use crate::escape;
-use anyhow::Context;
 use layout::Layout;
 pub use layout::StoreTopology;
 use services::Services;

@@ -1,6 +1,6 @@
 //! DeleteObject and DeleteObjects.
 
-use super::listing::with_reservation;
+use super::listing::with_permit;
 use super::object_lock;
 use super::operation::Support::Partly;
 use super::operation::{Handler, Operation, Work, document, respond, respond_without_body};
@@ -92,7 +92,7 @@ async fn delete_objects(call: &Call<'_>, body: Body<'_>, request: &BucketRequest
         quiet: document.quiet,
     };
     access_records::record_deletes(call, bucket, &response.outcomes);
-    Ok(with_reservation(memory, response.into_reply()))
+    Ok(with_permit(memory, response.into_reply()))
 }
 
 /// Returns the conditions that the delete command evaluates atomically.
