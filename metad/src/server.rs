@@ -118,8 +118,8 @@ pub struct Node {
 }
 
 impl Node {
-    /// Waits until the node has stopped permanently, because its secret is wrong, its disk failed or its state
-    /// diverged from the other replicas. Recovery needs a restart, and possibly an operator.
+    /// Waits until the node has stopped permanently, because its secret is wrong, its disk failed, a task panicked
+    /// or its state diverged from the other replicas. Recovery needs a restart, and possibly an operator.
     async fn failed(&mut self) -> Error {
         loop {
             if let Some(reason) = self.metad.failure() {

@@ -187,13 +187,14 @@ impl Metad {
     /// The liveness check: the Raft group has not stopped, and no background task has panicked.
     #[must_use]
     pub fn is_live(&self) -> bool {
-        self.failure().is_none() && self.tasks.failure().is_none()
+        self.failure().is_none()
     }
 
     /// Returns the reason why the node has stopped permanently, if it has.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
-        self.group.status().failure
+        let panic = || self.tasks.failure().map(ToString::to_string);
+        self.group.status().failure.or_else(panic)
     }
 
     /// Returns the damage that this node has found in its databases, even if it has not stopped yet.

@@ -63,6 +63,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(120);
 pub struct TestClock {
     began: Instant,
     forward_ms: AtomicU64,
+    pub panics: AtomicBool,
     /// The wall-clock time when the clock was created.
     wall: WallTime,
 }
@@ -72,6 +73,7 @@ impl Default for TestClock {
         Self {
             began: Instant::now(),
             forward_ms: AtomicU64::new(0),
+            panics: AtomicBool::new(false),
             wall: SystemClock::default().wall(),
         }
     }
@@ -85,6 +87,7 @@ impl TestClock {
 
 impl Clock for TestClock {
     fn now(&self) -> Duration {
+        assert!(!self.panics.load(Ordering::SeqCst), "injected panic");
         self.began.elapsed() + Duration::from_millis(self.forward_ms.load(Ordering::SeqCst))
     }
 

@@ -624,3 +624,13 @@ async fn reports_that_inline_space_is_used_up() {
     eventually("the finding appears", async || findings() == Some(1.0)).await;
     node.stop(data_dir.path()).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn panic_in_a_background_task_stops_the_node() {
+    let data_dir = TempDir::new().unwrap();
+    let node = Node::start(data_dir.path()).await;
+    node.clock.panics.store(true, Ordering::SeqCst);
+    eventually("the node has failed", async || node.metad.failure().is_some()).await;
+    assert!(node.metad.failure().unwrap().contains("panicked: injected panic"));
+    assert!(!node.metad.is_live());
+}
