@@ -58,9 +58,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     let counts = query::chunk_counts(inputs.rows)?;
     let offline_copies = super::devices::offline_copies(inputs.leadership, inputs.rows)?;
     let at_risk = inputs.leadership.health.unreadable.lock().at_risk(offline_copies);
-    let has_unreadable = findings
-        .iter()
-        .any(|finding| finding.is(Code::DataUnreadable));
+    let has_unreadable = findings.iter().any(|finding| finding.is(Code::DataUnreadable));
     let mut add = |code, cause: String, next_step: &str| {
         findings.push(Finding::new(code, Subject::Cluster, cause, next_step));
     };
