@@ -188,7 +188,7 @@ codes! {
     /// Vendors keep copies that the FAT has not named since a restore.
     CopiesQuarantined = "copies_quarantined", Info, unhealthy: false;
     /// A vendor has committed copies that the FAT does not list, although the metadata was not restored.
-    CopiesUnknown = "copies_unknown", Warning, unhealthy: false;
+    CopiesUnknown = "copies_unknown", Warning, unhealthy: true;
     /// Vendors delay the deletion of uncommitted copies that were written around a restart or an election.
     LeftoversHeld = "leftovers_held", Info, unhealthy: false;
     /// The metadata has lost committed log entries that a vendor or a metadata node has seen.

@@ -8,7 +8,7 @@ use std::fmt;
 pub enum Outcome {
     /// It serves everything, accepts writes, and has full redundancy.
     Healthy,
-    /// It serves everything that has a copy left, and reports a lost device or vendor, which needs the operator.
+    /// It serves everything that has a copy left, and reports a lost device or vendor, or unknown copies, for the operator.
     Reported,
     /// The damaged process exits and names the file. The other nodes of a cluster serve everything.
     Stopped,

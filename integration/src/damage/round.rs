@@ -242,7 +242,11 @@ impl Round {
         }
         self.store.check_voters(self.intact).await?;
         let problems = self.store.problems(self.intact).await?;
-        if !problems.is_empty() {
+        // A vendor's older files can bring back deleted copies, which only the operator can distinguish from lost objects.
+        let has_only_surplus = problems
+            .iter()
+            .all(|code| code == "copies_unknown" && !self.damage.target.starts_with("metad"));
+        if !has_only_surplus {
             let needs_operator = |code: &String| {
                 ["device_failed", "vendor_offline", "vendor_lost"].contains(&code.as_str())
                     || (has_destroyed_chunk && code.starts_with("data_"))
@@ -253,7 +257,11 @@ impl Round {
         }
         self.check_redundancy().await?;
         self.check_reads(self.intact).await?;
-        Ok(Outcome::Healthy)
+        Ok(if problems.is_empty() {
+            Outcome::Healthy
+        } else {
+            Outcome::Reported
+        })
     }
 
     async fn check_reads(&self, gateway: usize) -> anyhow::Result<()> {
