@@ -111,13 +111,16 @@ impl Disk {
     }
 
     fn record_damage(&self, error: &rocksdb::Error) {
-        if error.kind() == ErrorKind::Corruption && self.damage.set(error.to_string()).is_ok() {
+        if is_damage(error) && self.damage.set(error.to_string()).is_ok() {
             tracing::error!(path = %self.path.display(), %error, "the local FAT index is corrupt; restart the vendor to rebuild it");
         }
     }
 
     fn degrade(&self, error: &rocksdb::Error) {
-        self.record_damage(error);
+        // Any other failed write is repeated by `recover`.
+        if error.kind() == ErrorKind::Corruption {
+            self.record_damage(error);
+        }
         if !self.degraded.swap(true, Ordering::AcqRel) {
             log_degraded(&self.path, error);
         }
@@ -348,7 +351,7 @@ fn all_rows(db: &DB) -> DBRawIterator<'_> {
     rows
 }
 
-/// Returns whether opening failed because of the database's files, and not for lack of a resource or a permission.
+/// Returns whether a read failed because of the database's files, and not for lack of a resource or a permission.
 fn is_damage(error: &rocksdb::Error) -> bool {
     match error.kind() {
         ErrorKind::Corruption
@@ -404,6 +407,27 @@ mod tests {
         let rows = rows.iter();
         rows.map(|(key, row)| (vec![*key], row.map(|row| vec![row])))
             .collect()
+    }
+
+    #[test]
+    fn io_error_while_reading_a_table_is_reported_as_damage() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let mut options = Options::default();
+        options.create_if_missing(true);
+        // There are more tables than stay open, so a read must open one again.
+        options.set_disable_auto_compactions(true);
+        options.set_max_open_files(20);
+        options.set_table_cache_num_shard_bits(0);
+        let disk = Disk::open(temp_dir.path(), options).unwrap();
+        for key in 0..30 {
+            disk.write(changes(&[(key, Some(0))])).unwrap();
+            disk.shared().db.as_ref().unwrap().flush().unwrap();
+        }
+        for entry in std::fs::read_dir(temp_dir.path()).unwrap() {
+            std::fs::remove_file(entry.unwrap().path()).unwrap();
+        }
+        assert!((0..30).any(|key| disk.get(&[key]).is_err()));
+        assert!(disk.damage().unwrap().starts_with("IO error"));
     }
 
     #[test]
