@@ -67,7 +67,7 @@ test-all: export NEXTEST_PROFILE := all
 test-all: test ## Like `make test`, with every case of the wide test matrices and more simulator seeds (not in CI).
 
 test-tools: ## Install the clients that the tests use, and link target/test-tools to them.
-	@$(SCRIPTS)/test-tools.sh $(TOOLS)
+	@mkdir -p $(CACHE) && flock --close $(TOOLS).lock $(SCRIPTS)/test-tools.sh $(TOOLS)
 	@mkdir -p target && rm -rf target/test-tools && ln -s $(TOOLS) target/test-tools
 
 test-build: build-needs

@@ -10,8 +10,9 @@ import { choose, configure, createBucket, expectListing, file, MIB, numbered } f
 import { admin, eventually, startStore, TIMEOUT_MS, tryS3, visit } from "./harness";
 import { follow, press, see } from "./harness/steps";
 
-const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? 1024);
-const FOLDER_KEYS = Number(process.env.ULLAGE_CONSOLE_FOLDER_KEYS ?? 100_000);
+const IS_FULL_SIZE = process.env.ULLAGE_TEST_ALL === "1";
+const UPLOAD_MIB = Number(process.env.ULLAGE_CONSOLE_UPLOAD_MIB ?? (IS_FULL_SIZE ? 1024 : 128));
+const FOLDER_KEYS = Number(process.env.ULLAGE_CONSOLE_FOLDER_KEYS ?? (IS_FULL_SIZE ? 100_000 : 6000));
 
 const store = await startStore({ ULLAGE_DEVICE_CAPACITY: `${2048 + 2 * UPLOAD_MIB}MiB` });
 after(store.stop);

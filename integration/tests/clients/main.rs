@@ -1,7 +1,7 @@
 //! Runs popular S3 clients through their everyday workflows against the real binary. Stored data is compared
 //! byte for byte, and listings are compared by name. docs/using-s3/clients.md has the settings that are used here.
 //!
-//! Tests that run concurrently share one store, and each has its own bucket. If a client is not installed,
+//! Tests in one process share a store (nextest gives each its own process). Each has its own bucket. If a client is not installed,
 //! its test is skipped with a visible message, or fails if `CI=true`.
 
 mod accounts;

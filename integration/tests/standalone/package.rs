@@ -7,6 +7,7 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use ullage_integration::clients::{find, repository, skip};
@@ -17,9 +18,12 @@ use ullage_integration::http1::Body;
 use ullage_integration::process::visit_files;
 use ullage_integration::s3::S3;
 
+/// Packaging compresses the binary twice, with a fraction of a core while other tests run.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
+
 /// Runs a command and returns its standard output.
 fn run(command: &mut Command) -> anyhow::Result<String> {
-    let output = output_within(command, ready_deadline())?;
+    let output = output_within(command, COMMAND_TIMEOUT)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{command:?}: {stderr}");
     Ok(String::from_utf8(output.stdout)?)
