@@ -36,6 +36,8 @@ PEERS := minio-server=2025.01.20 seaweedfs=4.18 garage=2.2.0
 
 # jemalloc's build reads this. It would otherwise spend much of its time on debugging information.
 export EXTRA_CFLAGS ?= -g0
+# AWS-LC then takes its entropy from the kernel, instead of measuring CPU jitter at the start of every process.
+export AWS_LC_SYS_NO_JITTER_ENTROPY ?= 1
 
 # arm64 kernels use page sizes from 4 to 64 KiB. An allocator built for the largest size works with all of them.
 ifeq ($(shell uname -m),aarch64)

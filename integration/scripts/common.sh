@@ -48,9 +48,11 @@ need() {
 
 # Installs conda-forge packages into PREFIX, with their programs in PREFIX/bin: conda_install PREFIX NAME=VERSION...
 # Does nothing if PREFIX already has exactly these packages. Fails with a message if micromamba is missing.
-conda_install() {
+conda_install() (
     local prefix=$1
     shift
+    # Several checkouts can share the prefix.
+    mkdir -p "$(dirname "$prefix")" && exec 7>"$prefix.lock" && flock 7 || return 1
     [ "$(cat "$prefix/installed" 2>/dev/null || true)" = "$*" ] && return
     if ! command -v micromamba >/dev/null 2>&1; then
         echo "Installing $* from conda-forge needs micromamba in PATH:" \
@@ -61,4 +63,4 @@ conda_install() {
     rm -rf "$prefix"
     micromamba create --yes --quiet --prefix "$prefix" --override-channels --channel conda-forge "$@" >/dev/null \
         && echo "$*" >"$prefix/installed"
-}
+)

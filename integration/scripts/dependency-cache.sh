@@ -7,7 +7,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . integration/scripts/common.sh
 
 key=$({
-    cat Cargo.lock Cargo.toml
+    cat Cargo.lock Cargo.toml integration/tests.toml
+    grep ^export Makefile
     rustc --version --verbose
     cc --version
 } | sha256sum | cut -c 1-16)

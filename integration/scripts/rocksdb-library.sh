@@ -148,8 +148,8 @@ fi
 add_variable() {
     grep -q "^$1 *=" "$config" || sed -i "/^\[env\]/a $1 = \"$2\"" "$config"
 }
-# jemalloc's build reads these. If they differed between make and plain cargo, each would rebuild it after the other.
-for name in EXTRA_CFLAGS JEMALLOC_SYS_WITH_LG_PAGE; do
+# Build scripts read these. If they differed between make and plain cargo, each would rebuild after the other.
+for name in AWS_LC_SYS_NO_JITTER_ENTROPY EXTRA_CFLAGS JEMALLOC_SYS_WITH_LG_PAGE; do
     [ -z "${!name:-}" ] || add_variable "$name" "${!name}"
 done
 # Unoptimised tests need more than the default stack of 2 MiB.

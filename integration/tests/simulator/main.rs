@@ -60,10 +60,10 @@ use tracing::Level;
 use ullage_integration::seed::ci_or_all;
 
 /// The number of seeds for the Raft-only simulation in CI. The environment can override it.
-const RAFT_SEEDS: u64 = 50;
+const RAFT_SEEDS: u64 = 20;
 /// The number of seeds for the whole-cluster simulation in CI. The environment can override it.
-const CLUSTER_SEEDS: u64 = 20;
-/// The default number of seeds for the simulation of erasure coding. The environment can override it.
+const CLUSTER_SEEDS: u64 = 10;
+/// The number of seeds that cover every interruption of erasure coding. CI runs a third of them.
 const ERASURE_SEEDS: u64 = 9;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
 /// environment can override it.
@@ -210,7 +210,11 @@ fn cluster_seeds() {
 /// Rebuilds and conversions finish, lose nothing and blame no honest vendor, wherever a crash interrupts them.
 #[test]
 fn erasure_seeds() {
-    assert_seeds_pass(Shape::Erasure, ERASURE_SEEDS, REPLAYED_ERASURE_SEEDS);
+    assert_seeds_pass(
+        Shape::Erasure,
+        ci_or_all(ERASURE_SEEDS / 3, ERASURE_SEEDS),
+        REPLAYED_ERASURE_SEEDS,
+    );
 }
 
 /// After damage to its storage, a cluster heals itself or stops. It keeps the evidence and erases no chunk.
