@@ -368,6 +368,10 @@ impl Heartbeats {
             reply.deletions.clear();
         }
         let quarantine = &self.maintenance.quarantine;
+        if !quarantine.follows(&reply.witness) {
+            // The operator gave this order before the leader could know this vendor's evidence.
+            reply.witness.released = ClosedLeases::default();
+        }
         if quarantine.follow(&reply.witness, || self.storage.fat.unevaluated()) {
             self.maintenance.orders.trigger_reconciliation();
             if self.has_lost_leases(reply, newest_lease) {

@@ -20,6 +20,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::lineage::{self, RollbackRow};
 use ullage_model::fat::query;
+use ullage_model::fat::query::ClosedLeases;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::namespace::grants::GrantsQuery;
@@ -81,10 +82,14 @@ impl Metad {
         };
         let mut witnesses = leadership.witnesses.lock();
         witnesses.vendors.insert(vendor, witness);
-        match dispute {
+        let earlier = match dispute {
             Some(dispute) => witnesses.disputing.insert(vendor, dispute),
             None => witnesses.disputing.remove(&vendor),
         };
+        if dispute.is_some() && dispute != earlier {
+            // The operator did not have this evidence when ordering the deletion.
+            witnesses.released = ClosedLeases::default();
+        }
         let is_admitted =
             |vendor: &VendorId| !matches!(self.admitted_vendor(*vendor), Err(MetadError::Refused(_)));
         reply.witness.keeps_leftovers = witnesses.disputing.keys().any(is_admitted);

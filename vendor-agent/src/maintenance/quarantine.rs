@@ -66,6 +66,11 @@ pub(crate) struct Quarantine {
 }
 
 impl Quarantine {
+    /// Whether an earlier response came from the same leadership as `orders`.
+    pub(crate) fn follows(&self, orders: &WitnessOrders) -> bool {
+        self.leftovers.lock().leadership == orders.leadership
+    }
+
     /// Applies a heartbeat response, and returns whether closed leases must be reconciled again.
     pub(crate) fn follow(&self, orders: &WitnessOrders, unevaluated: impl FnOnce() -> Vec<LeaseId>) -> bool {
         let has_unknown = self.totals.lock().unknown > 0;

@@ -87,11 +87,21 @@ async fn rollback_without_witnesses_deletes_nothing_until_the_operator_orders_it
     wait_for(&store, "leftovers_held", "").await?;
     wait_for(&store, "metadata_history_disputed", "has forgotten").await?;
     // The metadata has closed the lease again by now, so only the vendor remembers the evidence.
+    store.cluster.agents[0].stop().await?;
     store.cluster.agents[1].stop().await?;
     store.cluster.metads[0].kill()?;
     store.cluster.metads[0].restart().await?;
+    // An order that predates the evidence is void.
+    settle::during(Fault::Restart, TIMEOUT, async || {
+        store
+            .admin
+            .run(&["vendor", "delete-quarantined", "--yes", "--force"])
+    })
+    .await?;
     store.cluster.agents[1].restart().await?;
     wait_for(&store, "metadata_history_disputed", "has forgotten").await?;
+    store.cluster.agents[0].restart().await?;
+    wait_for(&store, "leftovers_held", "").await?;
     assert_eq!(local_copies(&store).await?, copies);
     delete_quarantined(&store)?;
     store.cluster.settle(0).await?;
