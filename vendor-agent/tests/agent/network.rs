@@ -534,6 +534,19 @@ async fn join_token_works_once_and_the_registered_key_is_used_afterwards() {
     until("the new address is saved", || stored().contains(&moved)).await;
     again.shutdown().await;
     assert_eq!(*cluster.registry.enrolled.lock(), 1);
+    // Damage that leaves the JSON valid is reported with the file's name.
+    let (path, intact) = (config.data.join("credentials"), stored());
+    for field in ["certificate", "authority_certificate", "tls_key"] {
+        let mut file: serde_json::Value = serde_json::from_str(&intact).unwrap();
+        file[field] = format!("31{}", &file[field].as_str().unwrap()[2..]).into();
+        std::fs::write(&path, file.to_string()).unwrap();
+        let error = Cluster::try_start(config.clone())
+            .await
+            .err()
+            .unwrap()
+            .to_string();
+        assert!(error.contains(path.to_str().unwrap()), "{field}: {error}");
+    }
     // If the credentials are lost, the agent enrols again with its registered key, whether or not the token
     // is valid.
     std::fs::write(&token, cluster.invite()).unwrap();

@@ -113,9 +113,9 @@ impl From<&StoredCredentials> for CredentialsFile {
 }
 
 impl TryFrom<&CredentialsFile> for StoredCredentials {
-    type Error = hex::FromHexError;
+    type Error = Box<dyn std::error::Error>;
 
-    fn try_from(file: &CredentialsFile) -> Result<Self, hex::FromHexError> {
+    fn try_from(file: &CredentialsFile) -> Result<Self, Self::Error> {
         let chain = |leaf: &str, ca: &str| {
             Ok::<_, hex::FromHexError>(Chain {
                 leaf: hex::decode(leaf)?,
@@ -126,12 +126,18 @@ impl TryFrom<&CredentialsFile> for StoredCredentials {
             .retired
             .iter()
             .map(|ca| <[u8; 32]>::from_hex(ca).map(Fingerprint));
-        Ok(Self {
+        let stored = Self {
             chain: chain(&file.certificate, &file.authority_certificate)?,
             next: file.next.as_ref().map(|(leaf, ca)| chain(leaf, ca)).transpose()?,
             retired: retired.collect::<Result<_, _>>()?,
             tls_key: Zeroizing::new(hex::decode(&file.tls_key)?),
             metad: file.metad.clone(),
-        })
+        };
+        // Damage must be found here, where the caller can name the file.
+        stored.decode()?;
+        if stored.chain.fingerprint().to_string() != file.authority {
+            return Err("the CA certificate does not match its fingerprint".into());
+        }
+        Ok(stored)
     }
 }
