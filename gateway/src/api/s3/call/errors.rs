@@ -33,7 +33,7 @@ mod tests {
     use ullage_s3_protocol::etag::ETagCondition;
 
     #[test]
-    fn unknown_outcome_is_never_reported_as_failed_precondition() {
+    fn metadata_failure_is_never_reported_as_failed_precondition() {
         let condition = WriteCondition::if_absent();
         for (error, status) in [
             (Error::SessionLost, 503),

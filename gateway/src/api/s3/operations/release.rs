@@ -149,7 +149,11 @@ async fn release(call: &Call<'_>, request: &ReleaseObject) -> Result<Reply> {
         });
         line.during(outcome, |error| error.code().as_str()).await?;
     }
-    let checkout = call.store.checkout(offer.id, None).await.map_err(s3_error)?;
+    // The object is released by now, and a 503 would tell the client that it is unchanged.
+    let checkout = call.store.checkout(offer.id, None).await.map_err(|error| {
+        tracing::warn!(%error, release = %offer.id, "cannot read the status of a release");
+        ErrorCode::InternalError
+    })?;
     let checkout = checkout.ok_or(ErrorCode::InternalError)?;
     Ok(released(offer.id, &checkout.row))
 }
