@@ -150,7 +150,7 @@ async fn delete_many(s3: &S3, keys: impl Iterator<Item = String>) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn listing_ten_keys_is_fast_after_masses_were_deleted() -> anyhow::Result<()> {
     // Use a million for the long test run.
-    let keys = seed::number_from_env("ULLAGE_TEST_KEYS", seed::ci_or_all(5_000, 20_000));
+    let keys = seed::number_from_env("ULLAGE_TEST_KEYS", 20_000);
     let writers = 32;
     let standalone = Standalone::start(Options::single()).await?;
     let s3 = standalone.s3()?;
