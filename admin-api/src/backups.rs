@@ -2,6 +2,7 @@
 
 use crate::route::routes;
 use serde::{Deserialize, Serialize};
+use ullage_model::cluster_time::WallTime;
 
 routes! {
     /// Streams a backup of the metadata.
@@ -35,7 +36,8 @@ routes! {
 #[serde(deny_unknown_fields)]
 pub struct CompletedBackup {
     /// When the backup began, in milliseconds since 1970.
-    pub time_ms: u64,
+    #[cfg_attr(test, schemars(with = "u64"))]
+    pub time_ms: WallTime,
 }
 
 /// The progress of a continuous backup.
@@ -44,7 +46,8 @@ pub struct CompletedBackup {
 #[serde(deny_unknown_fields)]
 pub struct BackupProgress {
     /// The backup can restore the writes up to this time, in milliseconds since 1970. It is 0 if no full backup has succeeded.
-    pub time_ms: u64,
+    #[cfg_attr(test, schemars(with = "u64"))]
+    pub time_ms: WallTime,
     /// Whether the last attempt to take a full backup, or to delete expired files, failed.
     pub failing: bool,
 }

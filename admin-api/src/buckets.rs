@@ -4,6 +4,7 @@ use crate::route::{paged, routes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_json::value::RawValue;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::rows::{BucketRow, BucketUsageRow, Versioning};
 use ullage_model::units;
 
@@ -45,7 +46,8 @@ pub struct Bucket {
     /// The bucket's name.
     pub name: String,
     /// When it was created, in milliseconds since 1970.
-    pub created_ms: u64,
+    #[cfg_attr(test, schemars(with = "u64"))]
+    pub created_ms: WallTime,
     /// Its region.
     pub region: String,
     /// `off`, `enabled` or `suspended`.
@@ -73,7 +75,7 @@ impl Bucket {
     pub fn new(row: BucketRow, usage: BucketUsageRow) -> Self {
         Self {
             name: row.name,
-            created_ms: row.created.0,
+            created_ms: row.created,
             region: row.region,
             versioning: match row.versioning {
                 Versioning::Off => "off",

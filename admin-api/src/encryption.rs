@@ -50,7 +50,7 @@ impl KmsKey {
             account: key.account.to_string(),
             enabled: key.enabled,
             version: key.version,
-            created: timestamp(key.created.0),
+            created: timestamp(key.created),
         }
     }
 }

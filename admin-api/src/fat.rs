@@ -179,7 +179,7 @@ impl FatObject {
             inline: version.content.is_inlined(),
             class: version.class.clone(),
             etag: version.etag.to_string(),
-            stored: timestamp(version.modified.0),
+            stored: timestamp(version.modified),
             at: None,
             chunks: Vec::new(),
         }

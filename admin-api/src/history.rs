@@ -97,7 +97,7 @@ impl HistoryBuilder {
         };
         let entry = |(chunk, event): (ChunkId, HistoryEvent)| HistoryEntry {
             chunk: chunk_name(chunk),
-            at: timestamp(event.at.0),
+            at: timestamp(event.at),
             ago_s: now.since(event.time) / 1000,
             event: event.event.to_owned(),
             from: event.from.map(name).unwrap_or_default(),
@@ -131,7 +131,7 @@ fn copy_events(history: &HistoryPage, now: (ClusterTime, WallTime)) -> Vec<Histo
         .iter()
         .filter(|note| !is_recorded(note))
         .map(|note| HistoryEvent {
-            at: WallTime(now.1.0.saturating_sub(now.0.since(note.at))),
+            at: now.1.minus(now.0.since(note.at)),
             time: note.at,
             event: "copied",
             from: Some(note.from),

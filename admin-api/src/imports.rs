@@ -68,6 +68,12 @@ pub struct NewImport {
     pub access_key: String,
     /// The secret key at the source.
     pub secret: String,
+    /// The session token of temporary credentials.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// Whether data that does not match its ETag is imported with a warning, if two reads agree. The default is false.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opaque_etags: Option<bool>,
     /// The source's region. By default it is detected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub region: Option<String>,
@@ -96,6 +102,12 @@ pub struct ImportChange {
     /// The secret key at the source.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub secret: Option<String>,
+    /// The session token of temporary credentials. A new `secret` without it removes the token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session_token: Option<String>,
+    /// Whether data that does not match its ETag is imported with a warning, if two reads agree.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub opaque_etags: Option<bool>,
 }
 
 /// An import from another store.
@@ -271,7 +283,7 @@ impl From<Pass> for ImportPass {
             problems: pass.problems,
             elapsed_ms: progress.elapsed_ms,
             remaining_s: None,
-            ended: pass.ended.map(|time| timestamp(time.0)),
+            ended: pass.ended.map(timestamp),
         }
     }
 }

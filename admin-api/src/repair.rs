@@ -292,7 +292,7 @@ impl RepairOverview {
             leaving,
             distrusted,
             oldest_ms: reply.oldest_ms,
-            last_backup: reply.backup.map(|time| timestamp(time.0)),
+            last_backup: reply.backup.map(timestamp),
             quarantined_copies: Some(quarantined.copies).filter(|copies| *copies > 0),
             quarantined_bytes: Some(quarantined.bytes).filter(|bytes| *bytes > 0),
             moves: moves.collect(),
@@ -365,7 +365,7 @@ fn vendor_plan_status(
         quarantined_bytes: quarantined.bytes,
         maintenance_until: plan.maintenance.filter(|_| plan.in_maintenance(now)).map(|it| {
             let remaining = it.until.since(now);
-            timestamp(wall.0.saturating_add(remaining))
+            timestamp(wall.plus(remaining))
         }),
         note,
     }

@@ -98,7 +98,7 @@ impl SettlementLine {
     #[must_use]
     pub fn lines(row: &ClosedPeriodRow, settled: bool) -> Vec<Self> {
         let of_ms = row.of_ms;
-        let (from, to) = (timestamp(row.from.0), timestamp(row.to.0));
+        let (from, to) = (timestamp(row.from), timestamp(row.to));
         let line = |device_class: Option<String>, byte_ms: u128, tally: &Tally| Self {
             day: from.chars().take_while(|character| *character != 'T').collect(),
             from: from.clone(),

@@ -8,6 +8,7 @@ use crate::targets::OutboxStatus;
 use crate::vendors::SpaceByState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use ullage_model::cluster_time::ClusterTime;
 use ullage_model::namespace::lifecycle;
 use ullage_model::namespace::reports::Backlog;
 use ullage_protocol::metad::StatusReply;
@@ -42,7 +43,8 @@ pub struct Status {
     /// The index of the last applied Raft log entry.
     pub applied_index: u64,
     /// The cluster's monotonic time in milliseconds.
-    pub cluster_time_ms: u64,
+    #[cfg_attr(test, schemars(with = "u64"))]
+    pub cluster_time_ms: ClusterTime,
     /// The number of live sessions.
     pub sessions: u64,
     /// The number of open and closing leases.
@@ -80,7 +82,7 @@ impl From<StatusReply> for Status {
             leader: reply.leader.map(node_name),
             term: reply.term,
             applied_index: reply.applied_index,
-            cluster_time_ms: reply.cluster_time.0,
+            cluster_time_ms: reply.cluster_time,
             sessions: reply.sessions,
             leases: reply.leases,
             erase_backlog: reply.deletion_backlog,

@@ -7,7 +7,7 @@
 //! is never overwritten; the operator must move it first.
 
 use crate::backup::{self, Header};
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::config::Surroundings;
 use crate::error::Error;
 use crate::raft::{Survivor, SurvivorSummary, applied_position, is_repairable};
@@ -15,6 +15,7 @@ use crate::store::{RECOVERED, Salvage, ca_record, quarantine, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::query;
 use ullage_transport::cluster_cas::ClusterCas;
 
@@ -88,10 +89,10 @@ fn save(state: &crate::store::StateSnapshot<'_>, path: &Path, ca: Option<&Cluste
     let cluster = cluster.ok_or_else(|| Error::damaged(path, "the state contains no cluster"))?;
     let header = Header::new(
         &cluster,
-        query::incarnation(state)?.founded,
+        WallTime(query::incarnation(state)?.founded),
         &applied_position(state)?,
         ca.map(|ca| ca.fingerprint().0),
-        wall_ms(),
+        wall_time(),
     );
     let temporary = path.with_extension("new");
     let write = || -> Result<(), backup::BackupError> {

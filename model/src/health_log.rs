@@ -1,6 +1,7 @@
 //! Turns a series of evaluations into log events, so that a finding is logged once when it appears and once
 //! when it clears.
 
+use crate::cluster_time::MonotonicTime;
 use crate::health::{Finding, Subject};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +13,7 @@ const CLEARED_AFTER: Duration = Duration::from_secs(4);
 /// The findings that have been logged and have not cleared, each with the time since which it has been
 /// absent.
 #[derive(Debug, Default)]
-pub struct FindingLog(BTreeMap<(String, Subject), (Finding, Option<Duration>)>);
+pub struct FindingLog(BTreeMap<(String, Subject), (Finding, Option<MonotonicTime>)>);
 
 /// What to log after an evaluation.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -26,7 +27,7 @@ pub struct Changes {
 impl FindingLog {
     /// Records the `current` findings at the monotonic time `now`. A finding is identified by its code and
     /// subject, so a cause that only reports progress is not logged again.
-    pub fn update(&mut self, current: &[Finding], now: Duration) -> Changes {
+    pub fn update(&mut self, current: &[Finding], now: MonotonicTime) -> Changes {
         let mut changes = Changes::default();
         for (_, absent_since) in self.0.values_mut() {
             absent_since.get_or_insert(now);
@@ -38,7 +39,7 @@ impl FindingLog {
             }
         }
         self.0.retain(|_, (finding, absent_since)| {
-            let is_over = absent_since.is_some_and(|since| now.saturating_sub(since) >= CLEARED_AFTER);
+            let is_over = absent_since.is_some_and(|since| now.since(since) >= CLEARED_AFTER);
             if is_over {
                 changes.cleared.push(finding.clone());
             }
@@ -50,7 +51,8 @@ impl FindingLog {
 
 #[cfg(test)]
 mod tests {
-    use super::{Changes, Duration, Finding, FindingLog, Subject};
+    use super::{Changes, Finding, FindingLog, Subject};
+    use crate::cluster_time::MonotonicTime;
     use crate::health::Code;
 
     #[test]
@@ -63,7 +65,7 @@ mod tests {
                 "Wait.",
             )]
         };
-        let (mut log, at) = (FindingLog::default(), Duration::from_secs);
+        let (mut log, at) = (FindingLog::default(), MonotonicTime::from_secs);
         assert_eq!(
             log.update(&finding("9 chunks"), at(0)).appeared,
             finding("9 chunks")

@@ -1,10 +1,11 @@
-//! A token bucket for bytes or messages. It reads no clock: the caller passes the time since a fixed origin.
+//! A token bucket for bytes or messages. It reads no clock: the caller passes the current time.
 //!
 //! A chunk may be larger than the bucket, so the balance can be negative. Work may start whenever there is no
 //! debt, and the next work waits until its debt is paid.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 
 const NANOS_PER_SECOND: i128 = 1_000_000_000;
 
@@ -15,26 +16,26 @@ pub struct RateLimiter {
     rate: u64,
     /// The maximum time for which unused allowance accumulates.
     burst: Duration,
-    refilled: Duration,
+    refilled: MonotonicTime,
     /// In billionths of a token, so that frequent refills lose nothing to rounding.
     balance: i128,
 }
 
 impl RateLimiter {
-    /// Creates a bucket for `rate` tokens per second that is full at time zero.
+    /// Creates a bucket for `rate` tokens per second that is full at the clock's origin.
     #[must_use]
     pub fn full(rate: u64, burst: Duration) -> Self {
         Self {
             rate,
             burst,
-            refilled: Duration::ZERO,
+            refilled: MonotonicTime::ORIGIN,
             balance: allowance(rate, burst),
         }
     }
 
     /// Refills the bucket at its previous rate, and applies `rate` from now on. A bucket that had no limit starts empty.
-    pub fn set_rate(&mut self, rate: Option<NonZeroU64>, burst: Duration, now: Duration) {
-        let earned = allowance(self.rate, now.saturating_sub(self.refilled));
+    pub fn set_rate(&mut self, rate: Option<NonZeroU64>, burst: Duration, now: MonotonicTime) {
+        let earned = allowance(self.rate, now.since(self.refilled));
         self.rate = rate.map_or(0, NonZeroU64::get);
         self.burst = burst;
         self.refilled = now;
@@ -45,7 +46,7 @@ impl RateLimiter {
     }
 
     /// Adds the allowance for the time since the last refill.
-    pub fn refill(&mut self, now: Duration) {
+    pub fn refill(&mut self, now: MonotonicTime) {
         self.set_rate(NonZeroU64::new(self.rate), self.burst, now);
     }
 
@@ -86,6 +87,7 @@ fn allowance(rate: u64, time: Duration) -> i128 {
 #[cfg(test)]
 mod tests {
     use super::{Duration, NonZeroU64, RateLimiter};
+    use ullage_model::cluster_time::MonotonicTime;
 
     const BURST: Duration = Duration::from_secs(2);
 
@@ -94,7 +96,11 @@ mod tests {
     fn started(limiter: &mut RateLimiter, rate: u64, seconds: std::ops::Range<u64>) -> u64 {
         let mut bytes = 0;
         for tenth in seconds.start * 10..seconds.end * 10 {
-            limiter.set_rate(NonZeroU64::new(rate), BURST, Duration::from_millis(tenth * 100));
+            limiter.set_rate(
+                NonZeroU64::new(rate),
+                BURST,
+                MonotonicTime::from_millis(tenth * 100),
+            );
             while limiter.allows() {
                 limiter.charge(300);
                 bytes += 300;
@@ -121,7 +127,7 @@ mod tests {
         let mut limiter = RateLimiter::default();
         assert_eq!(started(&mut limiter, 1, 0..10), 300);
         assert!(started(&mut limiter, 3000, 10..11) >= 2400);
-        limiter.set_rate(None, BURST, Duration::from_secs(11));
+        limiter.set_rate(None, BURST, MonotonicTime::from_secs(11));
         limiter.charge(u64::MAX);
         assert!(limiter.allows());
     }
@@ -130,7 +136,7 @@ mod tests {
     fn full_bucket_allows_one_burst_and_then_the_rate() {
         let mut limiter = RateLimiter::full(2000, Duration::from_secs(1));
         assert_eq!((0..10_000).filter(|_| limiter.try_charge(1)).count(), 2000);
-        limiter.refill(Duration::from_millis(500));
+        limiter.refill(MonotonicTime::from_millis(500));
         assert_eq!((0..10_000).filter(|_| limiter.try_charge(1)).count(), 1000);
         limiter.charge(500);
         assert_eq!(limiter.delay(), Duration::from_millis(250));

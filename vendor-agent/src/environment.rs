@@ -28,6 +28,7 @@ use prometheus::Registry;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::mpsc;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::query::{CompareReply, CompareRequest};
 use ullage_model::fat::query::{CopyVerdictReply, CopyVerdictRequest};
 use ullage_model::fat::vendor::RegisterRequest;
@@ -135,8 +136,7 @@ impl RunEnvironment {
 }
 
 pub trait MonotonicClock: Send + Sync + 'static {
-    /// Milliseconds since some fixed instant.
-    fn now_ms(&self) -> u64;
+    fn now(&self) -> MonotonicTime;
 }
 
 /// The machine's monotonic clock.
@@ -150,8 +150,8 @@ impl Default for SystemClock {
 }
 
 impl MonotonicClock for SystemClock {
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.0.elapsed().as_millis()).unwrap_or(u64::MAX)
+    fn now(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.0.elapsed())
     }
 }
 

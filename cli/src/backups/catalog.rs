@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeSet;
 use std::fmt;
 use ullage_metad::backup::{FILE_EXTENSION, Header, LogSegment};
+use ullage_model::cluster_time::WallTime;
 use ullage_s3_protocol::time::UnixMs;
 
 pub const LOG_DIRECTORY: &str = "ullage-log/";
@@ -21,7 +22,7 @@ const SINGLE_AGE_MAX_MS: u64 = 26 * 3_600_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Timeline {
     pub cluster: u128,
-    pub founded_ms: u64,
+    pub founded_ms: WallTime,
 }
 
 impl Timeline {
@@ -34,8 +35,8 @@ impl Timeline {
     }
 
     /// Returns a name that sorts before those of all segments that were written since `time_ms`.
-    pub fn name_before_segments(self, time_ms: u64) -> String {
-        let time = UnixMs(time_ms.saturating_sub(CLOCK_SKEW_MS)).amz_date();
+    pub fn name_before_segments(self, time_ms: WallTime) -> String {
+        let time = UnixMs(time_ms.minus(CLOCK_SKEW_MS).0).amz_date();
         format!("{LOG_DIRECTORY}{:032x}-{time}", self.cluster)
     }
 }
@@ -48,7 +49,7 @@ pub struct ChainFile {
     pub last: u64,
     /// The index of a segment's first entry. `None` for a full backup.
     pub first: Option<u64>,
-    pub time_ms: u64,
+    pub time_ms: WallTime,
 }
 
 impl ChainFile {
@@ -75,8 +76,8 @@ impl ChainFile {
 impl fmt::Display for ChainFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Timeline { cluster, founded_ms }, last) = (self.timeline, self.last);
-        let (time, ms) = (UnixMs(self.time_ms).amz_date(), self.time_ms % 1000);
-        let stem = format!("{cluster:032x}-{time}-{ms:03}-{founded_ms}");
+        let (time, ms) = (UnixMs(self.time_ms.0).amz_date(), self.time_ms.0 % 1000);
+        let stem = format!("{cluster:032x}-{time}-{ms:03}-{}", founded_ms.0);
         match self.first {
             None => write!(f, "ullage-{stem}-{last}{FILE_EXTENSION}"),
             Some(first) => write!(f, "{LOG_DIRECTORY}{stem}-{first}-{last}{SEGMENT_EXTENSION}"),
@@ -89,7 +90,7 @@ pub enum FileName {
     /// A backup that was taken without `--follow`. Its time is rounded down to a second.
     Single {
         cluster: u128,
-        time_ms: u64,
+        time_ms: WallTime,
     },
 }
 
@@ -101,7 +102,7 @@ impl FileName {
         };
         let mut parts = stem.split('-');
         let cluster = u128::from_str_radix(parts.next()?, 16).ok()?;
-        let time_ms = UnixMs::parse_amz_date(parts.next()?)?.0;
+        let time_ms = WallTime(UnixMs::parse_amz_date(parts.next()?)?.0);
         let numbers: Vec<u64> = parts.map(|part| part.parse().ok()).collect::<Option<_>>()?;
         let (ms, founded_ms, first, last) = match numbers[..] {
             [] if name.ends_with(FILE_EXTENSION) => return Some(Self::Single { cluster, time_ms }),
@@ -110,10 +111,13 @@ impl FileName {
             _ => return None,
         };
         let file = ChainFile {
-            timeline: Timeline { cluster, founded_ms },
+            timeline: Timeline {
+                cluster,
+                founded_ms: WallTime(founded_ms),
+            },
             last,
             first,
-            time_ms: time_ms + ms,
+            time_ms: time_ms.plus(ms),
         };
         (file.to_string() == name).then_some(Self::Chain(file))
     }
@@ -134,7 +138,7 @@ pub struct Catalog {
     /// Sorted by their first entries.
     segments: Vec<ChainFile>,
     /// Times and names.
-    singles: BTreeSet<(u64, String)>,
+    singles: BTreeSet<(WallTime, String)>,
 }
 
 impl Catalog {
@@ -167,8 +171,8 @@ impl Catalog {
         self.fulls.last().copied()
     }
 
-    /// Selects the files that restore the state at `until_ms`. Fails rather than silently restore an older state.
-    pub fn plan(&self, until_ms: u64) -> anyhow::Result<Plan> {
+    /// Selects the files that restore the state at `until`. Fails rather than silently restore an older state.
+    pub fn plan(&self, until: WallTime) -> anyhow::Result<Plan> {
         ensure!(
             !self.clusters.is_empty(),
             "the directory or prefix contains no backup; if one was renamed, specify that file"
@@ -181,32 +185,31 @@ impl Catalog {
         let timeline = self
             .files()
             .map(|file| file.timeline)
-            .filter(|it| it.founded_ms <= until_ms)
+            .filter(|it| it.founded_ms <= until)
             .max();
         if let Some(timeline) = timeline {
             self.check_earlier_timelines_ended(timeline)?;
         }
-        let latest_ms = self
+        let latest = self
             .files()
             .map(|file| file.time_ms)
-            .filter(|time| *time <= until_ms)
+            .filter(|time| *time <= until)
             .max();
-        let full = timeline.and_then(|timeline| self.newest_full(timeline, until_ms));
-        let chain = full.map(|full| (full, self.segments_after(full, until_ms)));
+        let full = timeline.and_then(|timeline| self.newest_full(timeline, until));
+        let chain = full.map(|full| (full, self.segments_after(full, until)));
         let reaches_until = chain
             .as_ref()
             .and_then(|(_, (segments, _))| segments.last())
-            .is_some_and(|last| last.time_ms >= until_ms);
+            .is_some_and(|last| last.time_ms >= until);
         let single = self
             .singles
             .iter()
-            .rfind(|(time_ms, _)| time_ms + 999 <= until_ms);
-        if let Some((time_ms, name)) =
-            single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest_ms)
+            .rfind(|(time_ms, _)| time_ms.plus(999) <= until);
+        if let Some((time_ms, name)) = single.filter(|(time_ms, _)| !reaches_until && Some(*time_ms) > latest)
         {
             ensure!(
-                until_ms == u64::MAX
-                    || until_ms - time_ms <= SINGLE_AGE_MAX_MS
+                until == WallTime::MAX
+                    || until.since(*time_ms) <= SINGLE_AGE_MAX_MS
                     || self.files().next().is_none(),
                 "the continuous backup does not cover the requested time, and the single backup {name} is more than 26 hours \
                  older. Choose another time, or specify that file to restore it"
@@ -243,7 +246,7 @@ impl Catalog {
         let overlapping = self.files().find(|file| {
             file.timeline.cluster == timeline.cluster
                 && file.timeline < timeline
-                && file.time_ms.saturating_sub(timeline.founded_ms) > CLOCK_SKEW_MS
+                && file.time_ms.since(timeline.founded_ms) > CLOCK_SKEW_MS
         });
         match overlapping {
             Some(file) => bail!(explain_two_writers(file.timeline, timeline)),
@@ -263,7 +266,7 @@ impl Catalog {
     }
 
     fn explain_missing_full(&self, timeline: Option<Timeline>) -> String {
-        let date = |time_ms| UnixMs(time_ms).iso8601();
+        let date = |time_ms: WallTime| UnixMs(time_ms.0).iso8601();
         if let Some(timeline) = timeline
             && self.fulls.first().is_some_and(|full| full.timeline < timeline)
         {
@@ -273,28 +276,28 @@ impl Catalog {
                 date(timeline.founded_ms)
             );
         }
-        let singles = self.singles.iter().map(|(time_ms, _)| time_ms + 1000);
+        let singles = self.singles.iter().map(|(time_ms, _)| time_ms.plus(1000));
         match self.fulls.iter().map(|full| full.time_ms).chain(singles).min() {
-            Some(oldest_ms) => format!(
+            Some(oldest) => format!(
                 "no full backup precedes the requested time or the stored log; the earliest time that can be restored is {}",
-                date(oldest_ms)
+                date(oldest)
             ),
             None => "it contains log segments, but no complete full backup".to_owned(),
         }
     }
 
-    pub fn newest_full(&self, timeline: Timeline, until_ms: u64) -> Option<ChainFile> {
+    pub fn newest_full(&self, timeline: Timeline, until: WallTime) -> Option<ChainFile> {
         self.fulls
             .iter()
             .copied()
-            .rfind(|full| full.timeline == timeline && full.time_ms <= until_ms)
+            .rfind(|full| full.timeline == timeline && full.time_ms <= until)
     }
 
-    /// Returns the segments that continue `full` up to `until_ms`. If a gap ends them early, also returns the segment after it.
-    pub fn segments_after(&self, full: ChainFile, until_ms: u64) -> (Vec<ChainFile>, Option<ChainFile>) {
+    /// Returns the segments that continue `full` up to `until`. If a gap ends them early, also returns the segment after it.
+    pub fn segments_after(&self, full: ChainFile, until: WallTime) -> (Vec<ChainFile>, Option<ChainFile>) {
         let (mut chain, mut end) = (Vec::new(), full);
         for segment in self.segments.iter().filter(|it| it.timeline == full.timeline) {
-            if segment.last <= end.last || end.time_ms >= until_ms {
+            if segment.last <= end.last || end.time_ms >= until {
                 continue;
             }
             if segment.first > Some(end.last + 1) {
@@ -307,8 +310,8 @@ impl Catalog {
     }
 
     /// Returns the rule that keeps the newest `keep` full backups, and the whole log after the oldest of them. A restore may have
-    /// been a mistake, so timelines before `timeline` also stay restorable from `since_ms` on.
-    pub fn retention(&self, timeline: Timeline, keep: u32, since_ms: u64) -> Option<KeepFrom> {
+    /// been a mistake, so timelines before `timeline` also stay restorable from `since` on.
+    pub fn retention(&self, timeline: Timeline, keep: u32, since: WallTime) -> Option<KeepFrom> {
         let fulls = || {
             self.fulls
                 .iter()
@@ -316,7 +319,7 @@ impl Catalog {
                 .filter(|full| full.timeline.cluster == timeline.cluster)
         };
         let by_age = fulls()
-            .rfind(|full| full.time_ms <= since_ms)
+            .rfind(|full| full.time_ms <= since)
             .or_else(|| fulls().next());
         let earlier = by_age.filter(|full| full.timeline < timeline);
         fulls()
@@ -333,17 +336,17 @@ fn explain_two_writers(original: Timeline, copy: Timeline) -> String {
         "both the original cluster and a copy that was restored at {} have written backups here. Stop the backup of the one \
          that you do not need, and move its files away, including those in {LOG_DIRECTORY}. The copy's files match \
          *Z-???-{}-*, and the original's match *Z-???-{}-*",
-        UnixMs(copy.founded_ms).iso8601(),
-        copy.founded_ms,
-        original.founded_ms
+        UnixMs(copy.founded_ms.0).iso8601(),
+        copy.founded_ms.0,
+        original.founded_ms.0
     )
 }
 
 /// Advises how to restore the part of a chain that precedes a missing or damaged segment.
-pub fn restorable_until(time_ms: u64) -> String {
+pub fn restorable_until(time_ms: WallTime) -> String {
     format!(
         "To restore the state before that, set restore_until (for verify, --until) to {}",
-        UnixMs(time_ms).iso8601()
+        UnixMs(time_ms.0).iso8601()
     )
 }
 
@@ -368,15 +371,15 @@ mod tests {
 
     const ORIGINAL: Timeline = Timeline {
         cluster: 1,
-        founded_ms: 0,
+        founded_ms: WallTime(0),
     };
     const RESTORED: Timeline = Timeline {
         cluster: 1,
         founded_ms: hour(100),
     };
 
-    const fn hour(number: u64) -> u64 {
-        1_800_000_000_000 + number * 3_600_000
+    const fn hour(number: u64) -> WallTime {
+        WallTime(1_800_000_000_000 + number * 3_600_000)
     }
 
     fn full(timeline: Timeline, at: u64) -> String {
@@ -393,13 +396,13 @@ mod tests {
     fn rejects_a_place_that_a_restore_drill_has_written_to() {
         let names = [full(ORIGINAL, 90), full(RESTORED, 101), full(ORIGINAL, 114)];
         let restored = Catalog::new(&names[..2]);
-        assert_eq!(restored.plan(u64::MAX).unwrap().full, names[1]);
+        assert_eq!(restored.plan(WallTime::MAX).unwrap().full, names[1]);
         restored.check_only_writer(RESTORED).unwrap();
         restored.check_only_writer(ORIGINAL).unwrap_err();
         let drilled = Catalog::new(&names);
         drilled.check_only_writer(RESTORED).unwrap_err();
-        let error = drilled.plan(u64::MAX).unwrap_err().to_string();
-        assert!(error.contains(&format!("-{}-", hour(100))), "{error}");
+        let error = drilled.plan(WallTime::MAX).unwrap_err().to_string();
+        assert!(error.contains(&format!("-{}-", hour(100).0)), "{error}");
         assert_eq!(drilled.plan(hour(99)).unwrap().full, names[0]);
     }
 
@@ -414,7 +417,11 @@ mod tests {
 
     #[test]
     fn old_single_backup_does_not_replace_an_expired_chain() {
-        let single = format!("ullage-{:032x}-{}{FILE_EXTENSION}", 1, UnixMs(hour(0)).amz_date());
+        let single = format!(
+            "ullage-{:032x}-{}{FILE_EXTENSION}",
+            1,
+            UnixMs(hour(0).0).amz_date()
+        );
         let names = [single.clone(), full(ORIGINAL, 90)];
         assert_eq!(Catalog::new(&names).plan(hour(26)).unwrap().full, single);
         let error = Catalog::new(&names).plan(hour(27)).unwrap_err().to_string();
@@ -435,7 +442,7 @@ mod tests {
             LOG_DIRECTORY.to_owned(),
             segment(hour(1)).to_string(),
             ORIGINAL.name_before_segments(hour(2)),
-            segment(hour(2) - CLOCK_SKEW_MS).to_string(),
+            segment(hour(2).minus(CLOCK_SKEW_MS)).to_string(),
         ];
         assert!(names.is_sorted(), "{names:?}");
     }

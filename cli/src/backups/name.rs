@@ -15,7 +15,7 @@ pub struct BackupName {
 impl BackupName {
     pub fn from_header(header: &Header) -> anyhow::Result<Self> {
         let prefix = format!("ullage-{:032x}-", Timeline::of(header)?.cluster);
-        let time = UnixMs(header.time_ms).amz_date();
+        let time = UnixMs(header.time_ms.0).amz_date();
         let whole = format!("{prefix}{time}{FILE_EXTENSION}");
         Ok(Self {
             prefix,
@@ -63,19 +63,20 @@ impl Retention for KeepNewest {
 #[cfg(test)]
 mod tests {
     use super::{BackupName, Header};
+    use ullage_model::cluster_time::WallTime;
 
     fn name(cluster: u128, time_ms: u64) -> anyhow::Result<BackupName> {
         BackupName::from_header(&Header {
             cluster: format!("{cluster:032x}"),
             epoch: 0,
-            founded_ms: 0,
+            founded_ms: WallTime(0),
             format_level: 1,
             log_index: 1,
             term: 1,
             leader: "1".to_owned(),
             changes: String::new(),
             release: String::new(),
-            time_ms,
+            time_ms: WallTime(time_ms),
             authority: None,
             history: Default::default(),
         })

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::fs;
+use ullage_model::cluster_time::WallTime;
 
 /// How long a request to another store may make no progress.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -57,7 +58,7 @@ impl Place {
     }
 
     /// Like [`Self::catalog`], but may omit the segments before the newest full backup of `timeline`, which take minutes to list.
-    pub async fn recent_catalog(&self, timeline: Timeline, now_ms: u64) -> anyhow::Result<Catalog> {
+    pub async fn recent_catalog(&self, timeline: Timeline, now: WallTime) -> anyhow::Result<Catalog> {
         let Self::Bucket(bucket) = self else {
             return self.catalog().await;
         };
@@ -67,8 +68,8 @@ impl Place {
             .list(None, Some(LOG_DIRECTORY), is_backup)
             .await
             .with_context(context)?;
-        let full = Catalog::new(&names).newest_full(timeline, u64::MAX);
-        let start = timeline.name_before_segments(full.map_or(now_ms, |full| full.time_ms));
+        let full = Catalog::new(&names).newest_full(timeline, WallTime::MAX);
+        let start = timeline.name_before_segments(full.map_or(now, |full| full.time_ms));
         let segments = bucket.list(Some(&start), None, is_backup).await;
         names.extend(segments.with_context(context)?);
         Ok(Catalog::new(&names))

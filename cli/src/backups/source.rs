@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tokio::runtime::Handle;
 use ullage_metad::backup::{BackupError, BackupSource, Chain, FILE_EXTENSION, LOG_TARGET, LogSegment};
 use ullage_metad::config::MetadFile;
+use ullage_model::cluster_time::WallTime;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 use ullage_s3_client::signing::system_time;
 use ullage_s3_protocol::time::UnixMs;
@@ -87,27 +88,27 @@ impl Source {
                 until.iso8601()
             );
         }
-        let until_ms = self.until.map_or(u64::MAX, |until| until.0);
-        let (place, Plan { full, segments }) = self.plan(until_ms)?;
+        let until = self.until.map_or(WallTime::MAX, |until| WallTime(until.0));
+        let (place, Plan { full, segments }) = self.plan(until)?;
         let files = Files {
             place,
             key: BackupKey::read(self.key_file.as_deref())?,
         };
         let mut chain = files.full(&full).with_context(|| format!("cannot open {full}"))?;
-        let start_ms = chain.full.header().time_ms;
+        let start = chain.full.header().time_ms;
         ensure!(
-            start_ms <= until_ms,
+            start <= until,
             "{full} was taken at {}, after the requested time",
-            UnixMs(start_ms).iso8601()
+            UnixMs(start.0).iso8601()
         );
-        let read = move |(file, previous_ms): (ChainFile, u64)| {
+        let read = move |(file, previous): (ChainFile, WallTime)| {
             let segment = files.segment(file);
             let mut segment =
-                segment.map_err(|error| format!("{file}: {error}. {}", restorable_until(previous_ms)))?;
-            segment.truncate_at(until_ms);
+                segment.map_err(|error| format!("{file}: {error}. {}", restorable_until(previous)))?;
+            segment.truncate_at(until);
             Ok::<_, String>((file.to_string(), segment))
         };
-        let previous_times = std::iter::once(start_ms).chain(segments.iter().map(|file| file.time_ms));
+        let previous_times = std::iter::once(start).chain(segments.iter().map(|file| file.time_ms));
         let steps: Vec<_> = segments.iter().copied().zip(previous_times).collect();
         if let Some(last) = steps.last() {
             chain.last_header = read(*last).map_err(|reason| anyhow!(reason))?.1.header.state;
@@ -124,7 +125,7 @@ impl Source {
         Ok(chain)
     }
 
-    fn plan(&self, until_ms: u64) -> anyhow::Result<(Place, Plan)> {
+    fn plan(&self, until: WallTime) -> anyhow::Result<(Place, Plan)> {
         if self.is_file() {
             let place = Place::new(self.location.parent().unwrap_or(Path::new("")), IDLE_TIMEOUT)?;
             let full = self
@@ -142,7 +143,7 @@ impl Source {
             ));
         }
         let place = Place::new(&self.location, IDLE_TIMEOUT)?;
-        let plan = Handle::current().block_on(place.catalog())?.plan(until_ms)?;
+        let plan = Handle::current().block_on(place.catalog())?.plan(until)?;
         Ok((place, plan))
     }
 }

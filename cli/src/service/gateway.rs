@@ -14,6 +14,7 @@ use ullage_gateway::config::GatewayConfig;
 use ullage_gateway_core::cluster::agent_client::AgentClient;
 use ullage_gateway_core::error::Error;
 use ullage_settings::Flags;
+use ullage_transport::supervisor::Supervisor;
 
 /// Options of `ullage gateway`.
 #[derive(Debug, clap::Args)]
@@ -77,6 +78,9 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         options.root_secret_key_file.as_deref(),
     );
     let config = options.settings()?;
+    config
+        .check_files()
+        .map_err(|error| BadConfiguration(error.to_string()))?;
     if options.common.handle_check_config() {
         return Ok(());
     }
@@ -84,7 +88,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     signals::serve(|stop| serve(config, key_files, None, registry, stop))
 }
 
-/// Runs a gateway until `stop` is cancelled.
+/// Runs a gateway until `stop` is cancelled or a background task panics.
 pub async fn serve(
     config: GatewayConfig,
     key_files: RootKeyFiles,
@@ -93,8 +97,9 @@ pub async fn serve(
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
     let root_keys = ullage_gateway::root_keys(&config)?;
+    let supervisor = Supervisor::default();
     key_files
-        .watch(root_keys.clone())
+        .watch(&supervisor, root_keys.clone())
         .context("cannot start the thread that reloads the root keys")?;
     let environment = ullage_gateway::Environment {
         registry,
@@ -102,12 +107,18 @@ pub async fn serve(
         local_agents,
         ..ullage_gateway::Environment::real()
     };
-    ullage_gateway::run(config, environment, stop)
-        .await
-        .map_err(|error| match error {
-            Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
-            other => anyhow::Error::from(other).context("the gateway failed"),
-        })
+    let mut running = std::pin::pin!(ullage_gateway::run(config, environment, stop.clone()));
+    let result = tokio::select! {
+        result = &mut running => result,
+        failure = supervisor.failed() => {
+            stop.cancel();
+            running.await.and(Err(Error::Task(failure)))
+        }
+    };
+    result.map_err(|error| match error {
+        Error::Config(_) | Error::Kek(_) => BadConfiguration(error.to_string()).into(),
+        other => anyhow::Error::from(other).context("the gateway failed"),
+    })
 }
 
 #[cfg(test)]
@@ -146,7 +157,7 @@ mod tests {
             assert_eq!((settings.upload_memory, settings.inline_bytes), (3 << 29, 4000));
             assert_eq!(settings.listen.to_string(), "127.0.0.1:9100");
             assert_eq!(settings.metad, ["a:1", "b:2"]);
-            assert_eq!(settings.domain.as_deref(), Some("s3.example.com"));
+            assert_eq!(settings.domain, ["s3.example.com"]);
             assert!(settings.insecure);
         }
         let wildcard = line.replace("http://localhost:9100", ":9000");
@@ -168,6 +179,7 @@ mod tests {
             .expect_err("plain HTTP on a non-loopback address must be rejected");
         assert!(refused.to_string().contains("admin_listen"), "{refused}");
         for (flag, value, expected) in [
+            ("--metad", "a:1;b:1", "HOST:PORT"),
             ("--metad", "http://a:1", "TLS"),
             ("--listen", "https://127.0.0.1:9000", "plain HTTP"),
             ("--upload-memory", "1,5GiB", "1,5GiB"),

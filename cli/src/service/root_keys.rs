@@ -6,9 +6,11 @@
 //! the current keys stay in use.
 
 use super::layers::secret;
+use futures::FutureExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use ullage_gateway::api::context::{CurrentRootKeys, RootKeys};
+use ullage_transport::supervisor::Supervisor;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -30,12 +32,14 @@ impl RootKeyFiles {
     }
 
     /// Keeps `current` equal to the files, on a thread that runs until the process exits.
-    pub fn watch(self, current: CurrentRootKeys) -> std::io::Result<()> {
+    pub fn watch(self, supervisor: &Supervisor, current: CurrentRootKeys) -> std::io::Result<()> {
         if self.access_key.is_none() && self.secret_key.is_none() {
             return Ok(());
         }
         let thread = std::thread::Builder::new().name("root-keys".to_owned());
-        thread.spawn(move || self.poll(&current)).map(drop)
+        let polling = supervisor.supervise("root-keys", Box::pin(async move { self.poll(&current) }));
+        // The loop blocks instead of awaiting, so one poll runs it to its end.
+        thread.spawn(move || polling.now_or_never()).map(drop)
     }
 
     fn poll(&self, current: &CurrentRootKeys) {

@@ -20,13 +20,13 @@
 //! - `std::time::Instant` is used only in `gateway/src/api/s3/pipeline.rs`, to time requests for metrics.
 
 use std::fmt;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-use ullage_model::cluster_time::WallTime;
+use std::time::{SystemTime, UNIX_EPOCH};
+use ullage_model::cluster_time::{MonotonicTime, WallTime};
 
 /// A source of monotonic and wall clock time.
 pub trait Clock: Send + Sync + fmt::Debug {
-    /// Returns the time since an arbitrary fixed point. It never decreases.
-    fn monotonic(&self) -> Duration;
+    /// Returns the time for timeouts and ages. It never decreases.
+    fn monotonic(&self) -> MonotonicTime;
     /// Returns the wall clock time, for timestamps such as Last-Modified.
     fn wall(&self) -> WallTime;
 }
@@ -57,8 +57,8 @@ impl Default for SystemClock {
 }
 
 impl Clock for SystemClock {
-    fn monotonic(&self) -> Duration {
-        self.start.elapsed()
+    fn monotonic(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.start.elapsed())
     }
 
     fn wall(&self) -> WallTime {

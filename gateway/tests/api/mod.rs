@@ -72,7 +72,7 @@ use ullage_gateway_core::data::store::{Store, StoreParts};
 use ullage_gateway_core::environment::{Clock, SystemClock, SystemRandomness};
 use ullage_gateway_core::kek::Kek;
 use ullage_gateway_core::metrics::Metrics;
-use ullage_model::cluster_time::WallTime;
+use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_model::ids::{CopyId, DeviceId, VendorId};
 use ullage_model::limits::INLINE_BYTES_MAX;
 
@@ -131,7 +131,7 @@ struct TestClock {
 }
 
 impl Clock for TestClock {
-    fn monotonic(&self) -> Duration {
+    fn monotonic(&self) -> MonotonicTime {
         self.machine.monotonic()
     }
 
@@ -222,8 +222,8 @@ impl Gateway {
             .expect("the admin listener should have an address");
         let config = GatewayConfig {
             region: REGION.to_owned(),
-            domain: Some("s3.test".to_owned()),
-            website_domain: Some("web.test".to_owned()),
+            domain: vec!["s3.test".to_owned()],
+            website_domain: vec!["web.test".to_owned()],
             ..GatewayConfig::default()
         };
         let root = RootKeys {

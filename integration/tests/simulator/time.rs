@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use ullage_model::cluster_time::WallTime;
+use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_transport::credentials::WallClock;
 
 /// A host's clock, which starts with the host and runs at its own rate.
@@ -39,8 +39,8 @@ impl HostClock {
 }
 
 impl ullage_metad::clock::Clock for HostClock {
-    fn now(&self) -> Duration {
-        self.elapsed()
+    fn now(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.elapsed())
     }
 
     fn wall(&self) -> WallTime {
@@ -49,14 +49,14 @@ impl ullage_metad::clock::Clock for HostClock {
 }
 
 impl ullage_vendor_agent::MonotonicClock for HostClock {
-    fn now_ms(&self) -> u64 {
-        u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
+    fn now(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.elapsed())
     }
 }
 
 impl ullage_gateway_core::environment::Clock for HostClock {
-    fn monotonic(&self) -> Duration {
-        self.elapsed()
+    fn monotonic(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.elapsed())
     }
 
     fn wall(&self) -> WallTime {

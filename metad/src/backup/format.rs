@@ -3,6 +3,7 @@
 
 use super::BackupError;
 use serde::{Deserialize, Serialize};
+use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::fat::rows::ClusterRow;
 
@@ -44,7 +45,7 @@ pub struct Header {
     /// When the cluster was last restored or recovered, in ms since the Unix epoch. It is 0 if it never was, and in the backups
     /// of earlier releases.
     #[serde(default)]
-    pub founded_ms: u64,
+    pub founded_ms: WallTime,
     pub format_level: u32,
     /// The index of the last log entry that the backup includes.
     pub log_index: u64,
@@ -57,7 +58,7 @@ pub struct Header {
     /// The version of the release that wrote the backup.
     pub release: String,
     /// The start time of the backup in ms since the Unix epoch, by the wall clock of the node that wrote it.
-    pub time_ms: u64,
+    pub time_ms: WallTime,
     /// The SHA-256 of the CA certificate, in hexadecimal. The CA is derived from the cluster secret. Absent
     /// for a standalone store.
     pub authority: Option<String>,
@@ -93,10 +94,10 @@ impl Header {
     /// Creates the header for a backup of `cluster` at `position`.
     pub(crate) fn new(
         cluster: &ClusterRow,
-        founded_ms: u64,
+        founded_ms: WallTime,
         position: &BackupPosition,
         ca_fingerprint: Option<[u8; 32]>,
-        time_ms: u64,
+        time_ms: WallTime,
     ) -> Self {
         Self {
             cluster: cluster.cluster.to_string(),

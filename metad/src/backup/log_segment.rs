@@ -9,6 +9,7 @@ use super::{BackupError, Header, HistoryMark};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::io;
+use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::Command;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
@@ -28,9 +29,9 @@ pub struct LogSegmentHeader {
     /// The index that precedes the first entry.
     pub after: u64,
     /// No entry is later than this, in ms since the Unix epoch.
-    pub time_ms: u64,
+    pub time_ms: WallTime,
     /// The cluster time at `time_ms`.
-    pub cluster_time_ms: u64,
+    pub cluster_time_ms: ClusterTime,
     /// Identifies the history at `after`.
     #[serde(default)]
     pub history_before: HistoryMark,
@@ -65,9 +66,9 @@ impl LogSegment {
                 if bytes < ENTRIES_BYTES {
                     bytes += entry.len() + ENTRY_FRAMING_BYTES;
                     entries.push(entry);
-                } else if let Some(tick_ms) = tick(&entry) {
+                } else if let Some(tick) = tick(&entry) {
                     // The next tick dates a segment that is full.
-                    header.rewind(tick_ms);
+                    header.rewind(tick);
                     break 'log;
                 }
             }
@@ -107,12 +108,12 @@ impl LogSegment {
     }
 
     /// Drops the entries that may be later than `time_ms`.
-    pub fn truncate_at(&mut self, time_ms: u64) {
+    pub fn truncate_at(&mut self, time_ms: WallTime) {
         while self.header.time_ms > time_ms
             && let Some(entry) = self.entries.pop()
         {
-            if let Some(tick_ms) = tick(&entry) {
-                self.header.rewind(tick_ms);
+            if let Some(tick) = tick(&entry) {
+                self.header.rewind(tick);
             }
         }
     }
@@ -159,17 +160,17 @@ impl LogSegment {
 
 impl LogSegmentHeader {
     /// Sets both times back to those of an earlier tick.
-    fn rewind(&mut self, tick_ms: u64) {
-        let elapsed_ms = self.cluster_time_ms.saturating_sub(tick_ms);
-        self.time_ms = self.time_ms.saturating_sub(elapsed_ms);
-        self.cluster_time_ms -= elapsed_ms;
+    fn rewind(&mut self, tick: ClusterTime) {
+        let elapsed_ms = self.cluster_time_ms.since(tick);
+        self.time_ms = self.time_ms.minus(elapsed_ms);
+        self.cluster_time_ms = self.cluster_time_ms.min(tick);
     }
 }
 
-/// Returns the cluster time in ms if `entry` is a tick.
-fn tick(entry: &[u8]) -> Option<u64> {
+/// Returns the cluster time if `entry` is a tick.
+fn tick(entry: &[u8]) -> Option<ClusterTime> {
     match (entry.len() <= TICK_BYTES_MAX).then(|| codec::decode(entry))? {
-        Ok(Command::Tick { to }) => Some(to.0),
+        Ok(Command::Tick { to }) => Some(to),
         _ => None,
     }
 }
@@ -177,7 +178,7 @@ fn tick(entry: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::{Bytes, Command, ENTRIES_BYTES, Header, LogSegment, LogSegmentHeader, codec};
-    use ullage_model::cluster_time::ClusterTime;
+    use ullage_model::cluster_time::{ClusterTime, WallTime};
 
     #[test]
     fn ticks_date_a_full_segment_and_its_entries() {
@@ -190,17 +191,17 @@ mod tests {
                 ..Header::default()
             },
             after: 0,
-            time_ms: 59_000,
-            cluster_time_ms: 9000,
+            time_ms: WallTime(59_000),
+            cluster_time_ms: ClusterTime(9000),
             ..LogSegmentHeader::default()
         };
         let mut segment = LogSegment::collect(header, |_| Ok::<_, ()>(log.to_vec()))
             .unwrap()
             .unwrap();
-        assert_eq!((segment.last(), segment.header.time_ms), (3, 52_000));
+        assert_eq!((segment.last(), segment.header.time_ms), (3, WallTime(52_000)));
         assert!(LogSegment::decode(&segment.encode().unwrap()).unwrap() == segment);
         for (time_ms, last) in [(52_000, 3), (51_999, 1), (51_000, 1), (50_999, 0)] {
-            segment.truncate_at(time_ms);
+            segment.truncate_at(WallTime(time_ms));
             assert_eq!(segment.last(), last, "at {time_ms}");
         }
     }

@@ -240,6 +240,7 @@ mod tests {
     use super::{Reader, StreamVerifier};
     use crate::backup::{BackupError, Header, write};
     use bytes::Bytes;
+    use ullage_model::cluster_time::WallTime;
     use ullage_model::codec::FORMAT_LEVEL;
     use ullage_model::store::{Change, Column, Memory};
 
@@ -247,14 +248,14 @@ mod tests {
         Header {
             cluster: format!("{:032x}", 7),
             epoch: 2,
-            founded_ms: 0,
+            founded_ms: WallTime(0),
             format_level: FORMAT_LEVEL,
             log_index: 1234,
             term: 5,
             leader: "9".to_owned(),
             changes: "00".repeat(32),
             release: "0.2.0".to_owned(),
-            time_ms: 1_766_000_000_000,
+            time_ms: WallTime(1_766_000_000_000),
             authority: None,
             history: Default::default(),
         }

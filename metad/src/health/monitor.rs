@@ -14,6 +14,7 @@ use crate::store::Throttled;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Finding, Severity};
@@ -82,7 +83,11 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
         return Ok(());
     }
     if state.started.elapsed() >= LOG_DELAY {
-        log_changes(log, &report.findings, state.started.elapsed());
+        log_changes(
+            log,
+            &report.findings,
+            MonotonicTime::after_origin(state.started.elapsed()),
+        );
     }
     state.publish(report, counts, ttl);
     while is_scanning && Instant::now() < next_round {
@@ -150,7 +155,7 @@ fn is_warm(metad: &Metad, leadership: &Leadership, rows: &impl Read) -> Result<b
         && online.all(|row| leadership.soft.vendor(row.vendor).is_some()))
 }
 
-fn log_changes(log: &mut FindingLog, findings: &[Finding], now: Duration) {
+fn log_changes(log: &mut FindingLog, findings: &[Finding], now: MonotonicTime) {
     let changes = log.update(findings, now);
     for Finding {
         code,

@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use std::time::Duration;
+use ullage_model::fat::names;
 use ullage_model::fat::rows::{DeviceState, VendorRow, VendorState};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::Read;
@@ -18,8 +19,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
     for (row, _) in inputs.vendors {
         let report = inputs.leadership.soft.vendor(row.vendor);
         // The last report stays valid during a restart of the agent.
-        let report =
-            report.filter(|report| row.state != VendorState::Revoked && now.saturating_sub(report.at) < dead);
+        let report = report.filter(|report| row.state != VendorState::Revoked && now.since(report.at) < dead);
         let Some(report) = report else { continue };
         check_ages(row, &report.scrub_ages, findings);
         for scrub in report.scrubs.running.iter().filter(|scrub| scrub.damage_found) {
@@ -36,9 +36,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                     ""
                 },
             );
+            let argument = names::argument(row.vendor, name);
             let next_step = format!(
                 "Damaged copies are repaired automatically. Keep the other vendors online until the scrub has ended, and \
-                 check the disk and the kernel log of {name}. If the damage recurs, run `ullage admin vendor drain {name}` \
+                 check the disk and the vendor's kernel log. If the damage recurs, run `ullage admin vendor drain {argument}` \
                  and replace the disk."
             );
             let subject = Subject::Device(row.vendor, name.clone(), device);
@@ -49,6 +50,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 
 fn check_ages(row: &VendorRow, ages: &ScrubAges, findings: &mut Vec<Finding>) {
     let name = &row.name;
+    let argument = names::argument(row.vendor, name);
     for device in row.devices.iter().filter(|it| it.state != DeviceState::Gone) {
         let age = ages.devices.iter().find(|age| age.device == device.device);
         let Some(age) = age.filter(|age| age.age_s > OVERDUE_S) else {
@@ -65,7 +67,7 @@ fn check_ages(row: &VendorRow, ages: &ScrubAges, findings: &mut Vec<Finding>) {
             Subject::Device(row.vendor, name.clone(), age.device),
             format!("device {} of vendor {name} {history}, so bit rot may be undetected", age.device.0),
             format!(
-                "Run `ullage admin vendor scrub {name}`. Then check that the vendor's `scrub_rate` and `scrub_pause_s` \
+                "Run `ullage admin vendor scrub {argument}`. Then check that the vendor's `scrub_rate` and `scrub_pause_s` \
                  allow a complete scrub every two weeks in the hours that it is running."
             ),
         ));

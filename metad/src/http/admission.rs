@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_protocol::metad::MetadError;
 use ullage_transport::api::{error_response, level_of, text_response};
 use ullage_transport::identity::{Identity, Peer};
@@ -51,7 +52,7 @@ pub(super) struct Admission {
 #[derive(Debug, Default)]
 struct EnrolmentBucket {
     taken: u32,
-    since: Duration,
+    since: MonotonicTime,
 }
 
 /// The permits that a call holds while it is in flight.
@@ -95,7 +96,7 @@ impl Admission {
     }
 
     /// Takes a token for one enrolment, if one is available. `now` is monotonic time.
-    pub(super) fn may_enrol(&self, now: Duration) -> bool {
+    pub(super) fn may_enrol(&self, now: MonotonicTime) -> bool {
         self.take_token(&self.enrolments, now)
     }
 
@@ -106,11 +107,11 @@ impl Admission {
     }
 
     /// Takes a token for one join key attempt, if one is available. `now` is monotonic time.
-    pub(super) fn may_join(&self, now: Duration) -> bool {
+    pub(super) fn may_join(&self, now: MonotonicTime) -> bool {
         self.take_token(&self.joins, now)
     }
 
-    fn take_token(&self, bucket: &Mutex<EnrolmentBucket>, now: Duration) -> bool {
+    fn take_token(&self, bucket: &Mutex<EnrolmentBucket>, now: MonotonicTime) -> bool {
         let take_token = bucket.lock().take(now);
         if !take_token {
             self.metrics.not_admitted.inc();
@@ -120,8 +121,8 @@ impl Admission {
 }
 
 impl EnrolmentBucket {
-    fn take(&mut self, now: Duration) -> bool {
-        let refills = now.saturating_sub(self.since).as_millis() / ENROLMENT_INTERVAL.as_millis();
+    fn take(&mut self, now: MonotonicTime) -> bool {
+        let refills = now.since(self.since).as_millis() / ENROLMENT_INTERVAL.as_millis();
         if refills > 0 {
             self.taken = self
                 .taken
@@ -179,7 +180,7 @@ mod tests {
         Identity, Peer,
     };
     use prometheus::Registry;
-    use std::time::Duration;
+    use ullage_model::cluster_time::MonotonicTime;
 
     fn admission() -> Admission {
         Admission::new(CallMetrics::new(&Registry::new()).unwrap())
@@ -221,7 +222,7 @@ mod tests {
     #[test]
     fn enrolments_are_rate_limited_after_a_burst() {
         let admission = admission();
-        let at = |number: u32| Duration::from_secs(100) + ENROLMENT_INTERVAL * number;
+        let at = |number: u32| MonotonicTime::from_secs(100) + ENROLMENT_INTERVAL * number;
         for _ in 0..ENROLMENT_BURST {
             assert!(admission.may_enrol(at(0)));
         }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::codec::Versioned;
 use ullage_model::ids::VendorId;
 use ullage_protocol::address_check::{AddressCheck, AddressCheckReport, ObservedAddress};
@@ -31,10 +32,10 @@ const BURST: Duration = Duration::from_secs(20);
 
 /// For each vendor, the time at which the cost of its requests so far is paid off.
 #[derive(Default)]
-struct RateLimit(Mutex<BTreeMap<VendorId, Duration>>);
+struct RateLimit(Mutex<BTreeMap<VendorId, MonotonicTime>>);
 
 impl RateLimit {
-    fn allows(&self, vendor: VendorId, cost: Duration, now: Duration) -> bool {
+    fn allows(&self, vendor: VendorId, cost: Duration, now: MonotonicTime) -> bool {
         let mut vendors = self.0.lock();
         let paid_off = vendors.entry(vendor).or_default();
         let after = now.max(*paid_off) + cost;
@@ -167,13 +168,15 @@ fn observed_address(api: Api<State>) -> Api<State> {
 
 #[cfg(test)]
 mod tests {
-    use super::{CHANGE_COST, Duration, RateLimit, VendorId};
+    use super::{CHANGE_COST, RateLimit, VendorId};
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[test]
     fn each_vendor_gets_burst_then_steady_rate() {
         let limit = RateLimit::default();
         let allowed = |vendor, seconds| {
-            let allows = |_: &u32| limit.allows(VendorId(vendor), CHANGE_COST, Duration::from_secs(seconds));
+            let allows =
+                |_: &u32| limit.allows(VendorId(vendor), CHANGE_COST, MonotonicTime::from_secs(seconds));
             (0..100).filter(allows).count()
         };
         assert_eq!([allowed(1, 50), allowed(1, 54), allowed(2, 54)], [10, 2, 10]);

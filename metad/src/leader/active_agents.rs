@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 
 /// The maximum number of waiting agents that are tracked per vendor. Further ones wait for a place.
@@ -29,18 +30,18 @@ pub(crate) struct ActiveAgents {
 #[derive(Debug, Default)]
 struct ActiveAgent {
     lock_id: u64,
-    last_seen: Duration,
+    last_seen: MonotonicTime,
     is_shutting_down: bool,
     /// Until then, this agent yields to one that was already running under the previous leader.
-    provisional_until: Option<Duration>,
+    provisional_until: Option<MonotonicTime>,
     waiting: Vec<WaitingAgent>,
 }
 
 #[derive(Debug)]
 struct WaitingAgent {
     lock_id: u64,
-    since: Duration,
-    last_attempt: Duration,
+    since: MonotonicTime,
+    last_attempt: MonotonicTime,
 }
 
 impl ActiveAgents {
@@ -48,7 +49,7 @@ impl ActiveAgents {
         &mut self,
         vendor: VendorId,
         lock_id: u64,
-        now: Duration,
+        now: MonotonicTime,
         timeout: Duration,
     ) -> Admission {
         let is_running = self.is_running(vendor, now, timeout);
@@ -85,7 +86,7 @@ impl ActiveAgents {
 
     /// Makes the sender of a heartbeat the active agent, if another one has only just registered because this
     /// leader knew of none. Returns whether it did, in which case the sender must restore its registration.
-    pub(crate) fn reclaim(&mut self, vendor: VendorId, lock_id: u64, now: Duration) -> bool {
+    pub(crate) fn reclaim(&mut self, vendor: VendorId, lock_id: u64, now: MonotonicTime) -> bool {
         let active = self.agents.get(&vendor);
         let yields =
             active.is_some_and(|active| active.lock_id != lock_id && Some(now) < active.provisional_until);
@@ -104,7 +105,7 @@ impl ActiveAgents {
 
     /// Records a heartbeat, and returns whether it comes from the active agent. After an election, that is the
     /// first agent to report.
-    pub(crate) fn heartbeat(&mut self, vendor: VendorId, lock_id: u64, now: Duration) -> bool {
+    pub(crate) fn heartbeat(&mut self, vendor: VendorId, lock_id: u64, now: MonotonicTime) -> bool {
         let active = self.agents.entry(vendor).or_insert_with(|| ActiveAgent {
             lock_id,
             ..ActiveAgent::default()
@@ -122,7 +123,7 @@ impl ActiveAgents {
         }
     }
 
-    pub(crate) fn is_running(&self, vendor: VendorId, now: Duration, timeout: Duration) -> bool {
+    pub(crate) fn is_running(&self, vendor: VendorId, now: MonotonicTime, timeout: Duration) -> bool {
         let active = self.agents.get(&vendor);
         active.is_some_and(|active| !active.is_shutting_down && now < active.last_seen + timeout)
     }
@@ -132,6 +133,7 @@ impl ActiveAgents {
 mod tests {
     use super::Admission::{Granted, Rejected, Wait};
     use super::{ActiveAgents, Admission, Duration, VendorId};
+    use ullage_model::cluster_time::MonotonicTime;
 
     const VENDOR: VendorId = VendorId(7);
     const ORIGINAL: u64 = 1;
@@ -144,14 +146,14 @@ mod tests {
     }
 
     fn heartbeat(agents: &mut ActiveAgents, lock_id: u64, second: u64) -> bool {
-        agents.heartbeat(VENDOR, lock_id, Duration::from_secs(second))
+        agents.heartbeat(VENDOR, lock_id, MonotonicTime::from_secs(second))
     }
 
     fn register(agents: &mut ActiveAgents, lock_id: u64, second: u64) -> Admission {
         agents.register(
             VENDOR,
             lock_id,
-            Duration::from_secs(second),
+            MonotonicTime::from_secs(second),
             Duration::from_secs(5),
         )
     }
@@ -160,10 +162,10 @@ mod tests {
     fn running_agent_displaces_clone_that_reached_a_new_leader_first() {
         let mut agents = ActiveAgents::default();
         assert_eq!(register(&mut agents, OTHER, 0), Granted);
-        assert!(!agents.reclaim(VENDOR, ORIGINAL, Duration::from_secs(5)));
-        assert!(agents.reclaim(VENDOR, ORIGINAL, Duration::from_secs(1)));
+        assert!(!agents.reclaim(VENDOR, ORIGINAL, MonotonicTime::from_secs(5)));
+        assert!(agents.reclaim(VENDOR, ORIGINAL, MonotonicTime::from_secs(1)));
         assert_eq!(register(&mut agents, ORIGINAL, 1), Granted);
-        assert!(!agents.reclaim(VENDOR, OTHER, Duration::from_secs(1)));
+        assert!(!agents.reclaim(VENDOR, OTHER, MonotonicTime::from_secs(1)));
         assert_eq!(register(&mut agents, OTHER, 1), Wait);
     }
 

@@ -5,6 +5,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 use ullage_protocol::address_check::{
     AddressCheck, AddressCheckOrders, AddressCheckReport, AddressCheckResult, CHECKS_PER_ROUND, ReachedBy,
@@ -22,7 +23,7 @@ const GATEWAY_TTL: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 struct Check {
     request: AddressCheck,
-    started: Duration,
+    started: MonotonicTime,
     /// Keyed by the gateway's instance number.
     results: BTreeMap<u64, Vec<bool>>,
 }
@@ -45,7 +46,7 @@ impl Check {
 struct Inner {
     checks: BTreeMap<VendorId, Check>,
     /// When each gateway last polled.
-    gateways: BTreeMap<u64, Duration>,
+    gateways: BTreeMap<u64, MonotonicTime>,
 }
 
 /// The address checks of one leadership. Times are by the leader's monotonic clock.
@@ -53,11 +54,11 @@ struct Inner {
 pub(crate) struct AddressChecks(Mutex<Inner>);
 
 impl AddressChecks {
-    fn without_expired(&self, now: Duration) -> MutexGuard<'_, Inner> {
+    fn without_expired(&self, now: MonotonicTime) -> MutexGuard<'_, Inner> {
         let mut inner = self.0.lock();
         let Inner { checks, gateways } = &mut *inner;
-        checks.retain(|_, check| now.saturating_sub(check.started) < CHECK_TTL);
-        gateways.retain(|_, polled| now.saturating_sub(*polled) < GATEWAY_TTL);
+        checks.retain(|_, check| now.since(check.started) < CHECK_TTL);
+        gateways.retain(|_, polled| now.since(*polled) < GATEWAY_TTL);
         inner
     }
 
@@ -69,7 +70,7 @@ impl AddressChecks {
         &self,
         vendor: VendorId,
         request: AddressCheck,
-        now: Duration,
+        now: MonotonicTime,
     ) -> Result<AddressCheckResult, MetadError> {
         let mut inner = self.without_expired(now);
         match inner.checks.get(&vendor) {
@@ -82,7 +83,7 @@ impl AddressChecks {
                     reached: is_complete.then(|| reached.collect()),
                 });
             }
-            Some(check) if now.saturating_sub(check.started) < CHECK_INTERVAL_MIN => {
+            Some(check) if now.since(check.started) < CHECK_INTERVAL_MIN => {
                 return Err(MetadError::Overloaded);
             }
             _ => {}
@@ -102,7 +103,7 @@ impl AddressChecks {
         &self,
         gateway: u64,
         report: AddressCheckReport,
-        now: Duration,
+        now: MonotonicTime,
     ) -> AddressCheckOrders {
         let mut inner = self.without_expired(now);
         inner.gateways.insert(gateway, now);
@@ -135,8 +136,8 @@ mod tests {
 
     const VENDOR: VendorId = VendorId(1);
 
-    fn at(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
+    fn at(seconds: u64) -> MonotonicTime {
+        MonotonicTime::from_secs(seconds)
     }
 
     fn request(id: u64) -> AddressCheck {

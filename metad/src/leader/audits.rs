@@ -10,7 +10,7 @@
 
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::AuditOutcome;
 use ullage_model::ids::{CopyId, Digest, VendorId};
@@ -23,7 +23,7 @@ pub(crate) struct OpenAudit {
     /// The BLAKE3 digest of the stored bytes of the chunk or shard, as recorded in the FAT.
     pub(crate) digest: Digest,
     /// When the audit started, by the leader's clock.
-    pub(crate) since: Duration,
+    pub(crate) since: MonotonicTime,
     /// Another vendor caused it, so only a wrong proof counts. Otherwise false accusations could multiply the
     /// penalties of a slow vendor, or shorten the probation of an accomplice.
     pub(crate) is_requested: bool,
@@ -200,7 +200,7 @@ mod tests {
                 at: 0,
             },
             digest: Digest([0; 32]),
-            since: Duration::ZERO,
+            since: MonotonicTime::ORIGIN,
             is_requested: false,
         }
     }

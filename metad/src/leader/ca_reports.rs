@@ -4,6 +4,7 @@
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::cluster_ca::{CaRow, Fingerprint};
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{SessionState, VendorState};
@@ -28,19 +29,19 @@ const NAMES_MAX: usize = 5;
 #[derive(Debug, Default)]
 pub(crate) struct CaReports {
     /// Gateways and metadata nodes, with the time of their report.
-    secret_holders: Mutex<BTreeMap<Identity, (Duration, CaReport)>>,
+    secret_holders: Mutex<BTreeMap<Identity, (MonotonicTime, CaReport)>>,
     vendors: Mutex<BTreeMap<VendorId, CaReport>>,
 }
 
 impl CaReports {
     /// The caller must have checked that a vendor is registered, which bounds the number of reports.
-    pub(crate) fn record(&self, from: Identity, report: CaReport, now: Duration) {
+    pub(crate) fn record(&self, from: Identity, report: CaReport, now: MonotonicTime) {
         if let Identity::Vendor(vendor) = from {
             self.vendors.lock().insert(vendor, report);
         } else {
             // The leader's own reports keep this running.
             let mut holders = self.secret_holders.lock();
-            holders.retain(|_, (at, _)| now.saturating_sub(*at) < REPORT_TTL);
+            holders.retain(|_, (at, _)| now.since(*at) < REPORT_TTL);
             holders.insert(from, (now, report));
         }
     }

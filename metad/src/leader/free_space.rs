@@ -12,6 +12,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fair_share;
 use ullage_model::fat::rows::DeviceReport;
 use ullage_model::fat::rows::SpaceRow;
@@ -33,7 +34,7 @@ struct Claim {
     free: u64,
     /// The part of `free` that is leased or reserved.
     promised: u64,
-    at: Duration,
+    at: MonotonicTime,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +42,7 @@ struct VendorSpaceState {
     devices: Vec<DeviceSpace>,
     file_systems: Vec<FileSystemId>,
     /// When a small change of its capacity was last committed.
-    committed: Option<Duration>,
+    committed: Option<MonotonicTime>,
 }
 
 #[derive(Debug, Default)]
@@ -76,7 +77,7 @@ impl FreeSpace {
     pub(crate) fn record(
         &self,
         reported: &SpaceHeartbeat<'_>,
-        now: Duration,
+        now: MonotonicTime,
         dead: Duration,
     ) -> Vec<DeviceReport> {
         let mut devices = reported.devices.to_vec();
@@ -111,7 +112,7 @@ impl FreeSpace {
         for (id, group) in groups {
             let own = claim(&group, reported.space_rows, now);
             let sharers = claims.entry(id).or_default();
-            sharers.retain(|_, claim| now.saturating_sub(claim.at) < dead);
+            sharers.retain(|_, claim| now.since(claim.at) < dead);
             sharers.insert(reported.vendor, own);
             let limit = fair_share::limit(share(sharers, own), group.iter().map(|(device, _)| device.free));
             for (device, _) in group {
@@ -138,7 +139,7 @@ impl FreeSpace {
         &self,
         vendor: VendorId,
         committed: &[DeviceReport],
-        (now, interval): (Duration, Duration),
+        (now, interval): (MonotonicTime, Duration),
     ) -> bool {
         let mut inner = self.lock();
         let Some(state) = inner.vendors.get_mut(&vendor) else {
@@ -152,9 +153,7 @@ impl FreeSpace {
                 drift > step || drift > 0 && new.free == 0
             })
         };
-        let is_due = state
-            .committed
-            .is_none_or(|at| now.saturating_sub(at) >= interval)
+        let is_due = state.committed.is_none_or(|at| now.since(at) >= interval)
             && state.devices.iter().any(has_drifted);
         if is_due {
             state.committed = Some(now);
@@ -194,7 +193,7 @@ fn sum(values: impl Iterator<Item = u64>) -> u64 {
 
 /// Computes the claim of one vendor's devices on one file system. Each device is paired with its
 /// [`DeviceDisk::available`].
-fn claim(group: &[(&mut DeviceReport, u64)], space_rows: &[(String, SpaceRow)], at: Duration) -> Claim {
+fn claim(group: &[(&mut DeviceReport, u64)], space_rows: &[(String, SpaceRow)], at: MonotonicTime) -> Claim {
     let free = sum(group.iter().map(|(device, _)| device.free));
     let here = space_rows
         .iter()
@@ -244,6 +243,7 @@ mod tests {
         DeviceDisk, DeviceId, DeviceReport, DiskReport, Duration, FileSystemId, FreeSpace, SpaceHeartbeat,
         SpaceRow, VendorId,
     };
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::fat::rows::DeviceState;
 
     const MIB: u64 = 1024 * 1024;
@@ -292,7 +292,7 @@ mod tests {
             space_rows: &[("ssd".to_owned(), row)],
             is_dead: false,
         };
-        let devices = space.record(&reported, Duration::from_secs(second), DEAD);
+        let devices = space.record(&reported, MonotonicTime::from_secs(second), DEAD);
         (devices[0].capacity / MIB, devices[0].free / MIB)
     }
 
@@ -354,7 +354,7 @@ mod tests {
             is_dead: false,
         };
         assert_eq!(
-            FreeSpace::default().record(&reported, Duration::ZERO, DEAD),
+            FreeSpace::default().record(&reported, MonotonicTime::ORIGIN, DEAD),
             [device(150, 50)]
         );
     }
@@ -364,7 +364,7 @@ mod tests {
         let space = FreeSpace::default();
         let is_due = |free, second| {
             heartbeat(&space, (1, 7), free, 0, second);
-            let times = (Duration::from_secs(second), Duration::from_secs(2));
+            let times = (MonotonicTime::from_secs(second), Duration::from_secs(2));
             space.commit_is_due(VendorId(1), &[device(740, 640)], times)
         };
         assert!(!is_due(635, 0), "the drift is too small");

@@ -14,8 +14,7 @@ use super::witnesses::Witnesses;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::Command;
 use ullage_model::fat::choice::VendorLoad;
 use ullage_model::fat::query::{self, DeletionPermit};
@@ -33,7 +32,7 @@ pub(crate) struct Leadership {
     pub(crate) id: u64,
     pub(crate) witnesses: Mutex<Witnesses>,
     /// When the leadership started, by this node's monotonic clock.
-    pub(crate) since: Duration,
+    pub(crate) since: MonotonicTime,
     /// The reports of vendors and sessions during this term.
     pub(crate) soft: SoftState,
     /// The moves in flight.
@@ -46,7 +45,7 @@ pub(crate) struct Leadership {
     /// See [`Leadership::roster`].
     pub(crate) roster: Mutex<Option<Arc<Roster>>>,
     /// The state that the heartbeats of a large cluster share, and when it was confirmed.
-    pub(crate) heartbeat_state: tokio::sync::Mutex<Option<(Duration, Arc<HeartbeatState>)>>,
+    pub(crate) heartbeat_state: tokio::sync::Mutex<Option<(MonotonicTime, Arc<HeartbeatState>)>>,
 }
 
 impl Leadership {
@@ -61,7 +60,7 @@ impl Leadership {
     }
 
     /// See [`pacing::reconnect_deadline`].
-    pub(crate) fn reconnect_deadline(&self) -> Duration {
+    pub(crate) fn reconnect_deadline(&self) -> MonotonicTime {
         pacing::reconnect_deadline(
             self.since,
             self.soft.last_arrival(),

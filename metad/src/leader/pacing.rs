@@ -1,6 +1,7 @@
 //! Intervals that grow with the cluster, so that the leader's routine work stays within fixed rates.
 
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_protocol::agent::{COMPARE_INTERVAL_MS, Heartbeat};
 
 /// The longest interval of an idle vendor's heartbeats, per vendor. It yields about 1,300 heartbeats a second.
@@ -33,7 +34,11 @@ pub(crate) fn heartbeat_stretch(vendors: usize, configured: Duration) -> Duratio
 /// Thousands of vendors that reconnect at once delay each other. Marking them stale would add to the load, because
 /// each change is a Raft entry and stale vendors send heartbeats faster. The leader therefore waits while vendors
 /// keep arriving.
-pub(crate) fn reconnect_deadline(elected: Duration, last_arrival: Duration, stretch: Duration) -> Duration {
+pub(crate) fn reconnect_deadline(
+    elected: MonotonicTime,
+    last_arrival: MonotonicTime,
+    stretch: Duration,
+) -> MonotonicTime {
     if stretch.is_zero() {
         return elected;
     }
@@ -93,6 +98,7 @@ mod tests {
     use super::{
         COMPARE_INTERVAL_MS, Duration, compare_delay, heartbeat_stretch, jittered_ms, reconnect_deadline,
     };
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[test]
     fn heartbeats_slow_down_only_with_thousands_of_vendors() {
@@ -102,13 +108,12 @@ mod tests {
 
     #[test]
     fn wait_for_reconnecting_vendors_is_bounded_and_absent_in_small_clusters() {
-        let seconds = Duration::from_secs;
-        let deadline = |(arrival, stretch)| {
-            reconnect_deadline(seconds(100), seconds(arrival), seconds(stretch)).as_secs()
-        };
+        let at = MonotonicTime::from_secs;
+        let deadline =
+            |(arrival, stretch)| reconnect_deadline(at(100), at(arrival), Duration::from_secs(stretch));
         assert_eq!(
             [(0, 7), (120, 7), (900, 7), (120, 0)].map(deadline),
-            [107, 127, 167, 100]
+            [107, 127, 167, 100].map(at)
         );
     }
 

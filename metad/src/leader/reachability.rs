@@ -16,6 +16,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
@@ -28,7 +29,7 @@ const REPORT_TTL: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 struct Report {
-    received: Duration,
+    received: MonotonicTime,
     reached: BTreeSet<VendorId>,
     failed: BTreeMap<VendorId, FailedChecks>,
     vendor_port: Option<String>,
@@ -52,7 +53,7 @@ pub(crate) struct Unreachable {
     address: String,
     /// The error of one gateway.
     pub(crate) error: String,
-    declared: Duration,
+    declared: MonotonicTime,
     /// How long all gateways had been failing when the verdict was declared. This may extend to before this
     /// node started.
     failed_before: Duration,
@@ -60,8 +61,8 @@ pub(crate) struct Unreachable {
 
 impl Unreachable {
     /// Returns the time since any gateway last reached the vendor.
-    pub(crate) fn duration(&self, now: Duration) -> Duration {
-        self.failed_before + now.saturating_sub(self.declared)
+    pub(crate) fn duration(&self, now: MonotonicTime) -> Duration {
+        self.failed_before + now.since(self.declared)
     }
 }
 
@@ -80,9 +81,9 @@ pub(crate) struct MissingVendors {
 #[derive(Debug, Default)]
 struct Vendor {
     /// The first and the last of the heartbeats that arrived without a gap.
-    heartbeats: Option<(Duration, Duration)>,
+    heartbeats: Option<(MonotonicTime, MonotonicTime)>,
     /// When the next heartbeat is overdue.
-    running_until: Duration,
+    running_until: MonotonicTime,
     /// Whether a gateway has reached the vendor during this leadership.
     reached: bool,
     verdict: Option<Unreachable>,
@@ -100,14 +101,14 @@ enum Checks<'a> {
     Unknown,
     Reached,
     /// The failures, each with the time at which it was received.
-    Failed(Vec<(Duration, &'a FailedChecks)>),
+    Failed(Vec<(MonotonicTime, &'a FailedChecks)>),
 }
 
 impl Inner {
-    fn checks(&self, row: &VendorRow, now: Duration) -> Checks<'_> {
+    fn checks(&self, row: &VendorRow, now: MonotonicTime) -> Checks<'_> {
         let mut failures = Vec::new();
         let reports = self.reports.values();
-        for report in reports.filter(|report| now.saturating_sub(report.received) < REPORT_TTL) {
+        for report in reports.filter(|report| now.since(report.received) < REPORT_TTL) {
             if report.reached.contains(&row.vendor) {
                 return Checks::Reached;
             }
@@ -130,22 +131,19 @@ impl Inner {
 
     /// Whether the checks, reported at `received`, failed for [`FAILING_FOR`] while the vendor's heartbeats
     /// arrived.
-    fn failed_while_running(&self, failed: &FailedChecks, received: Duration) -> bool {
+    fn failed_while_running(&self, failed: &FailedChecks, received: MonotonicTime) -> bool {
         let heartbeats = self
             .vendors
             .get(&failed.vendor)
             .and_then(|vendor| vendor.heartbeats);
         heartbeats.is_some_and(|(first_heartbeat, last_heartbeat)| {
-            let from = received.saturating_sub(Duration::from_millis(failed.first_ago_ms));
-            let until = received.saturating_sub(Duration::from_millis(failed.last_ago_ms));
-            until
-                .min(last_heartbeat)
-                .saturating_sub(from.max(first_heartbeat))
-                >= FAILING_FOR
+            let from = received.minus(Duration::from_millis(failed.first_ago_ms));
+            let until = received.minus(Duration::from_millis(failed.last_ago_ms));
+            until.min(last_heartbeat).since(from.max(first_heartbeat)) >= FAILING_FOR
         })
     }
 
-    fn new_verdict(&self, row: &VendorRow, now: Duration) -> Option<Unreachable> {
+    fn new_verdict(&self, row: &VendorRow, now: MonotonicTime) -> Option<Unreachable> {
         let Checks::Failed(failures) = self.checks(row, now) else {
             return None;
         };
@@ -155,7 +153,7 @@ impl Inner {
                 return None;
             }
             let first_ago = Duration::from_millis(failed.first_ago_ms);
-            failed_before = failed_before.min(first_ago + now.saturating_sub(*received));
+            failed_before = failed_before.min(first_ago + now.since(*received));
         }
         Some(Unreachable {
             address: row.characteristics.address.clone(),
@@ -176,17 +174,17 @@ impl Reachability {
     }
 
     /// Records a heartbeat. After a gap of `gap`, earlier failures no longer count.
-    pub(crate) fn heartbeat(&self, vendor: VendorId, now: Duration, gap: Duration) {
+    pub(crate) fn heartbeat(&self, vendor: VendorId, now: MonotonicTime, gap: Duration) {
         let mut inner = self.lock();
         let state = inner.vendors.entry(vendor).or_default();
         state.running_until = now + gap;
         let heartbeats = &mut state.heartbeats;
-        let unbroken = heartbeats.filter(|(_, last)| now.saturating_sub(*last) < gap);
+        let unbroken = heartbeats.filter(|(_, last)| now.since(*last) < gap);
         *heartbeats = Some((unbroken.map_or(now, |(first, _)| first), now));
     }
 
     /// Records the report of `gateway`, and clears the verdicts on the vendors that it reached.
-    pub(crate) fn report(&self, gateway: u64, report: ReachabilityReport, now: Duration) {
+    pub(crate) fn report(&self, gateway: u64, report: ReachabilityReport, now: MonotonicTime) {
         let mut inner = self.lock();
         for vendor in &report.reached {
             if let Some(state) = inner.vendors.get_mut(vendor) {
@@ -204,12 +202,12 @@ impl Reachability {
             vendor_port: report.vendor_port,
         };
         let reports = &mut inner.reports;
-        reports.retain(|_, report| now.saturating_sub(report.received) < REPORT_TTL);
+        reports.retain(|_, report| now.since(report.received) < REPORT_TTL);
         reports.insert(gateway, report);
     }
 
     /// Declares the vendor unreachable if the reports justify it, and returns the verdict.
-    pub(crate) fn evaluate(&self, row: &VendorRow, now: Duration) -> Option<Unreachable> {
+    pub(crate) fn evaluate(&self, row: &VendorRow, now: MonotonicTime) -> Option<Unreachable> {
         let mut inner = self.lock();
         if let Some(verdict) = inner.verdict(row) {
             return Some(verdict.clone());
@@ -224,11 +222,11 @@ impl Reachability {
 
     /// Returns one failure from each gateway that cannot connect to any vendor, although at least one is
     /// running.
-    pub(crate) fn isolated_gateways(&self, now: Duration) -> Vec<FailedChecks> {
+    pub(crate) fn isolated_gateways(&self, now: MonotonicTime) -> Vec<FailedChecks> {
         let inner = self.lock();
         let reports = inner.reports.values();
         let isolated =
-            reports.filter(|report| report.is_isolated() && now.saturating_sub(report.received) < REPORT_TTL);
+            reports.filter(|report| report.is_isolated() && now.since(report.received) < REPORT_TTL);
         let examples = isolated.filter_map(|report| {
             let mut failures = report.failed_to_connect();
             failures.find(|failed| inner.failed_while_running(failed, report.received))
@@ -238,11 +236,11 @@ impl Reachability {
 
     /// Returns the gateways that have lacked connections from running outbound-only vendors for
     /// [`FAILING_FOR`].
-    pub(crate) fn missing_vendors(&self, now: Duration) -> Vec<MissingVendors> {
+    pub(crate) fn missing_vendors(&self, now: MonotonicTime) -> Vec<MissingVendors> {
         let inner = self.lock();
         let reports = inner.reports.iter();
         let current: Vec<_> = reports
-            .filter(|(_, report)| now.saturating_sub(report.received) < REPORT_TTL)
+            .filter(|(_, report)| now.since(report.received) < REPORT_TTL)
             .collect();
         let is_reached = |vendor| current.iter().any(|(_, other)| other.reached.contains(&vendor));
         let missing = current.iter().filter_map(|(gateway, report)| {
@@ -266,10 +264,10 @@ impl Reachability {
     }
 
     /// Returns the vendor ports of the gateways that are running.
-    pub(crate) fn gateway_ports(&self, now: Duration) -> GatewayPorts {
+    pub(crate) fn gateway_ports(&self, now: MonotonicTime) -> GatewayPorts {
         let inner = self.lock();
         let reports = inner.reports.values();
-        let current = reports.filter(|report| now.saturating_sub(report.received) < REPORT_TTL);
+        let current = reports.filter(|report| now.since(report.received) < REPORT_TTL);
         let addresses: BTreeSet<&String> = current.filter_map(|report| report.vendor_port.as_ref()).collect();
         GatewayPorts {
             addresses: addresses.into_iter().cloned().collect(),
@@ -282,7 +280,7 @@ impl Reachability {
     }
 
     /// Whether the vendor sends heartbeats, but has been neither reached nor declared unreachable in this term.
-    pub(crate) fn is_unchecked(&self, row: &VendorRow, now: Duration) -> bool {
+    pub(crate) fn is_unchecked(&self, row: &VendorRow, now: MonotonicTime) -> bool {
         let inner = self.lock();
         let state = inner.vendors.get(&row.vendor);
         state.is_some_and(|state| !state.reached && now < state.running_until)
@@ -292,7 +290,7 @@ impl Reachability {
 
     /// Whether a stale or dead vendor must keep that state although it is running. `awaits_reports` is true
     /// while gateways may not have found this leader, or checked this vendor, yet.
-    pub(crate) fn blocks_return(&self, row: &VendorRow, now: Duration, awaits_reports: bool) -> bool {
+    pub(crate) fn blocks_return(&self, row: &VendorRow, now: MonotonicTime, awaits_reports: bool) -> bool {
         let inner = self.lock();
         if inner.verdict(row).is_some() {
             return true;
@@ -317,8 +315,8 @@ mod tests {
 
     const VENDOR: VendorId = VendorId(1);
 
-    fn at(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
+    fn at(seconds: u64) -> MonotonicTime {
+        MonotonicTime::from_secs(seconds)
     }
 
     fn row(address: &str) -> VendorRow {
@@ -355,7 +353,7 @@ mod tests {
     fn leader(seconds: impl IntoIterator<Item = u64>, reports: &[ReachabilityReport]) -> Reachability {
         let leader = Reachability::default();
         for second in seconds {
-            leader.heartbeat(VENDOR, at(second), at(5));
+            leader.heartbeat(VENDOR, at(second), Duration::from_secs(5));
         }
         for (gateway, report) in (1..).zip(reports) {
             leader.report(gateway, report.clone(), at(100));
@@ -399,7 +397,10 @@ mod tests {
         let leader = leader(90..=100, &[report(&[2], &[1], 500)]);
         assert!(is_declared(&leader));
         let verdict = leader.evaluate(&row("a:1"), at(200));
-        assert_eq!(verdict.map(|verdict| verdict.duration(at(200))), Some(at(600)));
+        assert_eq!(
+            verdict.map(|verdict| verdict.duration(at(200))),
+            Some(Duration::from_secs(600))
+        );
         assert!(leader.blocks_return(&row("a:1"), at(200), false));
         assert!(!leader.blocks_return(&row("a:2"), at(200), false));
         leader.report(9, report(&[1], &[], 0), at(200));

@@ -6,7 +6,7 @@
 
 use super::soft_state::SoftState;
 use std::collections::BTreeSet;
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::lost_after::{self, Timeouts};
 use ullage_model::fat::moves::Vendors;
 use ullage_model::fat::query;
@@ -82,7 +82,7 @@ impl Roster {
         &mut self,
         rows: &impl Read,
         soft: &SoftState,
-        now: Duration,
+        now: MonotonicTime,
     ) -> Result<(), StoreError> {
         let all = self.vendors.all.iter().map(|view| &view.row);
         self.unchecked = all

@@ -11,6 +11,7 @@
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 use ullage_protocol::repair::ShutdownApproval;
 
@@ -23,9 +24,9 @@ enum ShutdownState {
     /// The vendor must wait, for this reason.
     Waiting(String),
     /// The shutdown was approved at this time.
-    Approved(Duration),
+    Approved(MonotonicTime),
     /// The vendor shut down, and returned at this time.
-    Returned(Duration),
+    Returned(MonotonicTime),
 }
 
 /// A vendor whose copies count towards redundancy.
@@ -68,13 +69,13 @@ impl ShutdownApprovals {
 
     /// Records that `vendor` is online and not shutting down. A vendor that has just returned blocks other
     /// shutdowns for [`RECONNECT_GRACE`].
-    pub fn record_online(&self, vendor: VendorId, now: Duration) {
+    pub fn record_online(&self, vendor: VendorId, now: MonotonicTime) {
         let mut states = self.lock();
         match states.get(&vendor) {
             Some(ShutdownState::Approved(_)) => {
                 states.insert(vendor, ShutdownState::Returned(now));
             }
-            Some(ShutdownState::Returned(since)) if now.saturating_sub(*since) < RECONNECT_GRACE => {}
+            Some(ShutdownState::Returned(since)) if now.since(*since) < RECONNECT_GRACE => {}
             Some(_) => {
                 states.remove(&vendor);
             }
@@ -83,10 +84,10 @@ impl ShutdownApprovals {
     }
 
     /// Decides whether the requesting vendor may shut down now. Concurrent requests are serialized.
-    pub fn decide(&self, request: &ShutdownRequest, now: Duration) -> ShutdownApproval {
+    pub fn decide(&self, request: &ShutdownRequest, now: MonotonicTime) -> ShutdownApproval {
         let requester = &request.requester;
         let mut states = self.lock();
-        let is_valid = |since: Duration| now.saturating_sub(since) < request.approval_ttl;
+        let is_valid = |since: MonotonicTime| now.since(since) < request.approval_ttl;
         if matches!(states.get(&requester.vendor), Some(ShutdownState::Approved(since)) if is_valid(*since)) {
             return ShutdownApproval::Now;
         }
@@ -94,7 +95,7 @@ impl ShutdownApprovals {
             other.is_unresponsive
                 || match states.get(&other.vendor) {
                     Some(ShutdownState::Approved(since)) => is_valid(*since),
-                    Some(ShutdownState::Returned(since)) => now.saturating_sub(*since) < RECONNECT_GRACE,
+                    Some(ShutdownState::Returned(since)) => now.since(*since) < RECONNECT_GRACE,
                     Some(ShutdownState::Waiting(_)) | None => false,
                 }
         };
@@ -148,6 +149,7 @@ impl ShutdownApprovals {
 mod tests {
     use super::{Neighbour, RECONNECT_GRACE, ShutdownApproval, ShutdownApprovals, ShutdownRequest};
     use std::time::Duration;
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::ids::VendorId;
 
     fn neighbour(number: u64, zone: &str) -> Neighbour {
@@ -175,8 +177,8 @@ mod tests {
         }
     }
 
-    fn at(seconds: u64) -> Duration {
-        Duration::from_secs(seconds)
+    fn at(seconds: u64) -> MonotonicTime {
+        MonotonicTime::from_secs(seconds)
     }
 
     fn assert_waits(decision: &ShutdownApproval, reason: &str) {

@@ -9,6 +9,7 @@ use super::shutdown_approval::ShutdownApprovals;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::{CopyId, Epoch, LeaseId, SessionId, VendorId};
 use ullage_model::limits::COPIES_PER_BATCH;
@@ -28,7 +29,7 @@ const ISSUED_MAX: usize = 4 * COPIES_PER_BATCH;
 #[derive(Clone, Debug, Default)]
 pub struct LastVendorReport {
     /// When it arrived, by the leader's monotonic clock.
-    pub at: Duration,
+    pub at: MonotonicTime,
     /// How much longer the vendor's heartbeats may take than on the local network of a small cluster.
     pub allowance: Duration,
     /// The free bytes, by device class.
@@ -59,8 +60,8 @@ pub struct LastVendorReport {
 impl LastVendorReport {
     /// Returns the time since the last heartbeat, minus the allowance for the vendor's link.
     #[must_use]
-    pub fn silence(&self, now: Duration) -> Duration {
-        now.saturating_sub(self.at + self.allowance)
+    pub fn silence(&self, now: MonotonicTime) -> Duration {
+        now.since(self.at + self.allowance)
     }
 }
 
@@ -85,12 +86,12 @@ pub struct SoftState {
     /// See [`SoftState::heartbeat_stretch`].
     heartbeat_stretch: Mutex<Duration>,
     /// See [`SoftState::last_arrival`].
-    last_arrival: Mutex<Duration>,
+    last_arrival: Mutex<MonotonicTime>,
     /// An index of the reports, because the move planner needs these in every step.
     offload_requests: Mutex<BTreeMap<VendorId, OffloadRequest>>,
     observed: Mutex<BTreeMap<SessionId, u64>>,
     orders: Mutex<BTreeMap<VendorId, DeletionOrderCursor>>,
-    recalled: Mutex<BTreeMap<LeaseId, Duration>>,
+    recalled: Mutex<BTreeMap<LeaseId, MonotonicTime>>,
     /// The vendors whose reports caused the epoch to be raised.
     epoch_raised_for: Mutex<BTreeSet<VendorId>>,
     /// The keys with which vendors from before a restore have rejoined, by their former ids.
@@ -136,12 +137,12 @@ impl SoftState {
     }
 
     /// Returns the latest time at which a vendor contacted this leader for the first time.
-    pub(crate) fn last_arrival(&self) -> Duration {
+    pub(crate) fn last_arrival(&self) -> MonotonicTime {
         *self.last_arrival.lock()
     }
 
     /// Returns [`LastVendorReport::at`] and [`LastVendorReport::allowance`] without copying the report.
-    pub(crate) fn last_contact(&self, vendor: VendorId) -> Option<(Duration, Duration)> {
+    pub(crate) fn last_contact(&self, vendor: VendorId) -> Option<(MonotonicTime, Duration)> {
         self.vendors
             .lock()
             .get(&vendor)
@@ -151,7 +152,7 @@ impl SoftState {
     /// Records a heartbeat. Returns true if the previous one arrived within `steady`. An unresponsive vendor
     /// is only restored once its heartbeats are steady, because the state of a flapping vendor would
     /// otherwise change endlessly.
-    pub fn record_heartbeat(&self, heartbeat: &Heartbeat, at: Duration, steady: Duration) -> bool {
+    pub fn record_heartbeat(&self, heartbeat: &Heartbeat, at: MonotonicTime, steady: Duration) -> bool {
         let mut free: BTreeMap<String, u64> = BTreeMap::new();
         for device in &heartbeat.devices {
             // Record zero for a class without healthy devices, because a missing entry means "unknown".
@@ -193,7 +194,7 @@ impl SoftState {
             *self.last_arrival.lock() = at;
         }
         self.scrubs.heartbeat(heartbeat.vendor, &heartbeat.scrubs);
-        before.is_some_and(|before| at.saturating_sub(before.at) < steady + heartbeat.line.allowance())
+        before.is_some_and(|before| at.since(before.at) < steady + heartbeat.line.allowance())
     }
 
     /// Records that the epoch was raised for `vendor`, which learns of it from the next response.
@@ -227,7 +228,7 @@ impl SoftState {
     }
 
     /// Records a registration, which counts as contact with the vendor.
-    pub fn registered(&self, vendor: VendorId, at: Duration) {
+    pub fn registered(&self, vendor: VendorId, at: MonotonicTime) {
         if self.last_contact(vendor).is_none() {
             *self.last_arrival.lock() = at;
         }
@@ -370,7 +371,7 @@ impl SoftState {
 
     /// Returns the latest time at which any of `leases` was recalled, using `now` for a lease that this
     /// leader has not seen recalled before. Forgets all other leases.
-    pub fn recalled(&self, leases: &[LeaseId], now: Duration) -> Duration {
+    pub fn recalled(&self, leases: &[LeaseId], now: MonotonicTime) -> MonotonicTime {
         let mut recalled = self.recalled.lock();
         let leases: BTreeSet<LeaseId> = leases.iter().copied().collect();
         recalled.retain(|lease, _| leases.contains(lease));
@@ -386,6 +387,7 @@ mod tests {
     use super::{
         BTreeSet, CopyId, DeviceState, Duration, Heartbeat, LeaseId, SessionId, SoftState, VendorId,
     };
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::fat::rows::DeviceReport;
     use ullage_model::ids::{ChunkId, DeviceId};
 
@@ -404,25 +406,25 @@ mod tests {
     fn vendor_is_steady_after_two_timely_heartbeats() {
         let soft = SoftState::default();
         let heartbeat = Heartbeat::new(VendorId(1), Vec::new());
-        let second = Duration::from_secs;
-        assert!(!soft.record_heartbeat(&heartbeat, second(10), second(5)));
-        assert!(soft.record_heartbeat(&heartbeat, second(14), second(5)));
+        let second = MonotonicTime::from_secs;
+        assert!(!soft.record_heartbeat(&heartbeat, second(10), Duration::from_secs(5)));
+        assert!(soft.record_heartbeat(&heartbeat, second(14), Duration::from_secs(5)));
         assert!(
-            !soft.record_heartbeat(&heartbeat, second(20), second(5)),
+            !soft.record_heartbeat(&heartbeat, second(20), Duration::from_secs(5)),
             "the heartbeat came after a gap"
         );
         soft.registered(VendorId(1), second(60));
-        assert!(soft.record_heartbeat(&heartbeat, second(61), second(5)));
+        assert!(soft.record_heartbeat(&heartbeat, second(61), Duration::from_secs(5)));
     }
 
     #[test]
     fn only_the_first_registration_or_heartbeat_is_an_arrival() {
-        let (soft, second) = (SoftState::default(), Duration::from_secs);
+        let (soft, second) = (SoftState::default(), MonotonicTime::from_secs);
         let heartbeat = |vendor, at| {
             soft.record_heartbeat(
                 &Heartbeat::new(VendorId(vendor), Vec::new()),
                 second(at),
-                second(5),
+                Duration::from_secs(5),
             )
         };
         soft.registered(VendorId(1), second(1));
@@ -450,9 +452,9 @@ mod tests {
                 device(1, 400, DeviceState::ReadOnly),
             ],
         );
-        let second = Duration::from_secs;
+        let second = MonotonicTime::from_secs;
         let free = |heartbeat: &Heartbeat| {
-            soft.record_heartbeat(heartbeat, second(1), second(5));
+            soft.record_heartbeat(heartbeat, second(1), Duration::from_secs(5));
             soft.vendor(VendorId(1)).unwrap().free["hdd"]
         };
         assert_eq!(free(&heartbeat), 300);

@@ -173,6 +173,7 @@ pub(super) fn read(log: &LogDatabase, range: Range<u64>) -> Result<Vec<Bytes>, E
 mod tests {
     use super::{Budget, Bytes, Header, LogSegment, Seed, advance, digest};
     use crate::backup::LogSegmentHeader;
+    use ullage_model::cluster_time::{ClusterTime, WallTime};
 
     #[test]
     fn replay_skips_overlap_and_rejects_a_gap_or_another_digest() {
@@ -187,8 +188,8 @@ mod tests {
             header: LogSegmentHeader {
                 state: state(6, digest::extend(&[1; 32], 6, &[])),
                 after: 4,
-                time_ms: 0,
-                cluster_time_ms: 0,
+                time_ms: WallTime(0),
+                cluster_time_ms: ClusterTime(0),
                 ..LogSegmentHeader::default()
             },
             entries: vec![Bytes::new(); 2],

@@ -7,6 +7,7 @@ use super::metrics::Metrics;
 use super::types::TypeConfig;
 use crate::error::Error;
 use crate::store::{HighWater, LogDatabase};
+use futures::FutureExt as _;
 use openraft::storage::IOFlushed;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::io;
@@ -14,6 +15,9 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
+use ullage_transport::supervisor::Supervisor;
+
+const NAME: &str = "raft-log-sync";
 
 type Completion = IOFlushed<TypeConfig>;
 
@@ -72,7 +76,7 @@ impl Shared {
 /// The sync thread and its queue. Dropping it completes the queued appends and then stops the thread.
 pub(super) struct Flusher {
     shared: Arc<Shared>,
-    thread: Option<JoinHandle<()>>,
+    thread: Option<JoinHandle<Option<()>>>,
 }
 
 impl Flusher {
@@ -80,14 +84,16 @@ impl Flusher {
         log: Arc<LogDatabase>,
         high_water: Arc<HighWater>,
         metrics: Metrics,
+        supervisor: &Supervisor,
     ) -> Result<Self, Error> {
         let shared = Arc::new(Shared::default());
         let worker_shared = Arc::clone(&shared);
         if log.sync_delay().is_some() {
-            tokio::spawn(flush_simulated(worker_shared, log, high_water, metrics));
+            let run = flush_simulated(worker_shared, log, high_water, metrics);
+            tokio::spawn(supervisor.supervise(NAME, Box::pin(run)));
             return Ok(Self { shared, thread: None });
         }
-        let run = move || {
+        let run = async move {
             while let Some(waiting) = worker_shared.take() {
                 let started = Instant::now();
                 let appended = high_water.appended();
@@ -95,9 +101,11 @@ impl Flusher {
                 complete(&metrics, started.elapsed(), &synced, waiting);
             }
         };
+        let run = supervisor.supervise(NAME, Box::pin(run));
+        // The loop blocks instead of awaiting, so one poll runs it to its end.
         let thread = std::thread::Builder::new()
-            .name("raft-log-sync".to_owned())
-            .spawn(run);
+            .name(NAME.to_owned())
+            .spawn(move || run.now_or_never());
         let thread = thread.map_err(|error| Error::Stopped {
             reason: error.to_string(),
         })?;
@@ -119,10 +127,9 @@ impl Drop for Flusher {
     fn drop(&mut self) {
         self.shared.queue().closed = true;
         self.shared.changed();
-        if let Some(thread) = self.thread.take()
-            && thread.join().is_err()
-        {
-            tracing::error!("the thread that syncs the Raft log panicked");
+        if let Some(thread) = self.thread.take() {
+            // The supervisor has already caught any panic.
+            drop(thread.join());
         }
     }
 }

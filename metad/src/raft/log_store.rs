@@ -29,6 +29,7 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::{Arc, Weak};
+use ullage_transport::supervisor::Supervisor;
 
 /// Maximum size of the in-memory cache of the newest entries.
 const RECENT_BYTES_MAX: u64 = 8 * 1024 * 1024;
@@ -180,7 +181,12 @@ impl LogStore {
     ///
     /// # Errors
     /// Fails if the log cannot be read or is corrupt.
-    pub fn new(log: LogDatabase, high_water: Arc<HighWater>, metrics: Metrics) -> Result<Self, Error> {
+    pub fn new(
+        log: LogDatabase,
+        high_water: Arc<HighWater>,
+        metrics: Metrics,
+        supervisor: &Supervisor,
+    ) -> Result<Self, Error> {
         let StoredEnds {
             vote,
             purged,
@@ -204,7 +210,12 @@ impl LogStore {
             committed: None,
         };
         let log = Arc::new(log);
-        let flusher = Flusher::start(Arc::clone(&log), Arc::clone(&high_water), metrics.clone())?;
+        let flusher = Flusher::start(
+            Arc::clone(&log),
+            Arc::clone(&high_water),
+            metrics.clone(),
+            supervisor,
+        )?;
         let shared = Shared {
             flusher,
             log,

@@ -25,7 +25,7 @@ use super::snapshot::SnapshotMeta;
 use super::state_machine::{APPLIED_ROW, MEMBERSHIP_ROW, Position};
 use super::types::{LogId, StoredMembership, TypeConfig, Vote, decode, encode, log_id};
 use crate::backup::{BackupPosition, BackupSource, Chain, Header, LOG_TARGET};
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::error::Error;
 use crate::store::{Budget, RECOVERED, Seed, StateSnapshot, States, run_blocking};
 use openraft::Membership;
@@ -38,7 +38,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use ullage_model::address;
-use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::epoch;
 use ullage_model::namespace::import;
 
@@ -216,13 +215,13 @@ fn load_backup(
         segments,
     } = backup_log::replay(chain, rows, &mut progress).map_err(failed)?;
     backup_log::write(rows, import::pause_all(rows, header.log_index)?)?;
-    let new_epoch = epoch::begin(rows, header.log_index, WallTime(wall_ms()))?;
+    let new_epoch = epoch::begin(rows, header.log_index, wall_time())?;
     let ca_changes = from.ca.changes(rows, &header, new_epoch.index).map_err(failed)?;
     backup_log::write(rows, new_epoch.changes)?;
     backup_log::write(rows, ca_changes)?;
     let position = position(&header, new_epoch.index).map_err(failed)?;
     tracing::info!(
-        target: LOG_TARGET, rows = full.rows, segments, time_ms = header.time_ms, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
+        target: LOG_TARGET, rows = full.rows, segments, time_ms = header.time_ms.0, cluster = %new_epoch.cluster, epoch = new_epoch.epoch.0,
         "metadata restored"
     );
     Ok(Some(RestoredState {

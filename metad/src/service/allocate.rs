@@ -13,7 +13,7 @@ use crate::access_tokens::TokenScope;
 use crate::leader::leadership::Leadership;
 use crate::node::Metad;
 use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{ChosenRows, SpaceRequest, choose_rows, choose_rows_among, recalling_helps};
 use ullage_model::fat::rows::{LeaseRow, LeaseState, LeaseVendorRow, VendorRow, VendorState};
@@ -48,7 +48,7 @@ pub(super) struct LeaseRequest<'a> {
 #[derive(Debug, Default)]
 pub(super) struct RecallProgress {
     /// The time by which all recalled leases should have been returned.
-    deadline: Option<Duration>,
+    deadline: Option<MonotonicTime>,
 }
 
 impl Metad {
@@ -305,7 +305,7 @@ impl Metad {
         &self,
         leadership: &Leadership,
         recallable: Vec<(LeaseId, bool)>,
-    ) -> Result<Option<Duration>, MetadError> {
+    ) -> Result<Option<MonotonicTime>, MetadError> {
         for (lease, recalled) in &recallable {
             if !recalled {
                 self.propose(&Command::RecallLease { lease: *lease }).await?;

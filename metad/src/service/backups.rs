@@ -3,7 +3,7 @@
 
 use super::unavailable;
 use crate::backup::{self, BackupError, Header, HistoryMark, LogSegment, LogSegmentHeader};
-use crate::clock::wall_ms;
+use crate::clock::wall_time;
 use crate::error::Error;
 use crate::node::Metad;
 use crate::raft::applied_position;
@@ -13,6 +13,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use std::io;
 use std::ops::Range;
 use tokio::sync::mpsc;
+use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::lineage::{self, LineageRow};
 use ullage_model::fat::{cluster_ca, query};
 use ullage_protocol::metad::MetadError;
@@ -80,7 +81,7 @@ impl Metad {
             LogSegmentHeader {
                 after: after.unwrap_or(state.log_index),
                 time_ms: state.time_ms,
-                cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?.0,
+                cluster_time_ms: query::cluster_time(&rows).map_err(unavailable)?,
                 state,
                 ..LogSegmentHeader::default()
             }
@@ -126,7 +127,7 @@ fn mark(
 fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, MetadError> {
     let cluster = query::cluster(rows).map_err(unavailable)?;
     let cluster = cluster.ok_or_else(|| unavailable("the cluster has not been created yet"))?;
-    let founded_ms = query::incarnation(rows).map_err(unavailable)?.founded;
+    let founded_ms = WallTime(query::incarnation(rows).map_err(unavailable)?.founded);
     // This node's own CA follows a rotation a moment after the stored one.
     let stored = cluster_ca::get(rows).map_err(unavailable)?;
     let ca = ca.map(|own| stored.map_or(own, |row| row.current.0));
@@ -135,6 +136,6 @@ fn describe(rows: &StateSnapshot<'_>, ca: Option<[u8; 32]>) -> Result<Header, Me
         founded_ms,
         &applied_position(rows)?,
         ca,
-        wall_ms(),
+        wall_time(),
     ))
 }

@@ -525,7 +525,7 @@ impl Gauges {
             };
             let has_series = series.includes(row.vendor);
             if has_series {
-                let seen_at = wall.saturating_sub(metad.clock().now().saturating_sub(seen.at));
+                let seen_at = wall.saturating_sub(metad.clock().now().since(seen.at));
                 self.vendor_last_seen
                     .with_label_values(&[&row.name])
                     .set(to_i64(seen_at.as_secs()));

@@ -58,8 +58,7 @@ impl Metad {
                 vendor: row.vendor,
                 name: row.name.clone(),
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),
-                is_unresponsive: last_seen
-                    .is_none_or(|seen| seen.is_unready || now.saturating_sub(seen.at) > timeout)
+                is_unresponsive: last_seen.is_none_or(|seen| seen.is_unready || now.since(seen.at) > timeout)
                     || leadership.soft.reachability.verdict(row).is_some(),
             }
         };

@@ -59,7 +59,7 @@ impl Metad {
             // The gateways of a large cluster check a vendor only when its turn comes.
             Some(roster) => roster.has_reporting_gateways,
             None => {
-                now.saturating_sub(leadership.since) < FIRST_REPORTS_TIMEOUT
+                now.since(leadership.since) < FIRST_REPORTS_TIMEOUT
                     && has_reporting_gateways(&self.stale().snapshot()).map_err(unavailable)?
             }
         };

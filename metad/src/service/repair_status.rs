@@ -65,7 +65,7 @@ impl Metad {
                     .soft
                     .shutdowns
                     .last_decision(vendor)
-                    .filter(|_| now.saturating_sub(seen.at) < dead),
+                    .filter(|_| now.since(seen.at) < dead),
                 quarantined: seen.quarantined,
             }
         };

@@ -30,7 +30,7 @@ impl Metad {
                 ));
             }
             let last_seen = soft.vendor(vendor).map_or(leadership.since, |seen| seen.at);
-            if self.clock().now().saturating_sub(last_seen) >= stale || Instant::now() >= deadline {
+            if self.clock().now().since(last_seen) >= stale || Instant::now() >= deadline {
                 return Ok(ScrubResponse::Offline);
             }
             match (soft.scrubs.reported(vendor), ordered) {

@@ -19,6 +19,7 @@ use crate::error::Error;
 use crate::leader::audits::OpenAudit;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::chunks;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{AuditOutcome, ChunkRow, Contents, VendorRow, VendorState};
@@ -41,9 +42,9 @@ const REQUESTED_AUDIT_INTERVAL: Duration = Duration::from_secs(60);
 pub(super) struct AuditScheduler {
     pages: VendorPages,
     /// The time of each vendor's next audit, by the leader's clock.
-    due: BTreeMap<VendorId, Duration>,
+    due: BTreeMap<VendorId, MonotonicTime>,
     /// When each vendor's last requested audit started.
-    last_requested: BTreeMap<VendorId, Duration>,
+    last_requested: BTreeMap<VendorId, MonotonicTime>,
 }
 
 impl Task for AuditScheduler {
@@ -91,7 +92,7 @@ impl AuditScheduler {
         let (metad, audits) = (context.metad, &context.leadership.audits);
         let now = metad.clock().now();
         let last = self.last_requested.get(&vendor);
-        let is_too_soon = last.is_some_and(|at| now.saturating_sub(*at) < REQUESTED_AUDIT_INTERVAL);
+        let is_too_soon = last.is_some_and(|at| now.since(*at) < REQUESTED_AUDIT_INTERVAL);
         if is_too_soon || audits.supports_audits(vendor) != Some(true) {
             return Ok(());
         }
@@ -136,7 +137,7 @@ impl AuditScheduler {
             // The order and the response each travel with a heartbeat, so the link's allowance counts twice.
             let report = context.leadership.soft.vendor(vendor);
             let link_allowance = 2 * report.map_or(Duration::ZERO, |report| report.allowance);
-            let has_timed_out = now.saturating_sub(open.since)
+            let has_timed_out = now.since(open.since)
                 >= Duration::from_millis(metad.config().audit_timeout_ms) + link_allowance;
             let outcome = match is_online {
                 true if !has_timed_out => return Ok(false),

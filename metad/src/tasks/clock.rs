@@ -3,6 +3,7 @@
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 
@@ -13,16 +14,14 @@ const INTERVALS_PER_TICK_MAX: u32 = 2;
 /// Proposes a tick when one is due, by this node's monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct ClusterClock {
-    last_tick: Option<Duration>,
+    last_tick: Option<MonotonicTime>,
 }
 
 impl Task for ClusterClock {
     fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
         let now = context.metad.clock().now();
         let interval = Duration::from_millis(context.metad.config().tick_ms);
-        let elapsed = self
-            .last_tick
-            .map_or(Duration::ZERO, |last| now.saturating_sub(last));
+        let elapsed = self.last_tick.map_or(Duration::ZERO, |last| now.since(last));
         if self.last_tick.is_some() && elapsed < interval / 2 {
             return Ok(TaskAction::Idle);
         }

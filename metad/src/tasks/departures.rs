@@ -4,6 +4,7 @@
 use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::departure::{self, DepartureChange};
 
@@ -12,7 +13,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(super) struct Departures {
-    next_poll: Duration,
+    next_poll: MonotonicTime,
 }
 
 impl Task for Departures {

@@ -6,6 +6,7 @@ use super::{Task, TaskAction, TaskContext};
 use crate::error::Error;
 use std::collections::BTreeSet;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::reservation;
@@ -23,7 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Reservations {
     /// The reservations that remain to be checked in this round. The next one is at the end.
     round: Vec<ReservationId>,
-    checked_at: Option<Duration>,
+    checked_at: Option<MonotonicTime>,
     /// The reservations that were short of space at the last check, so that the warning is logged only once.
     short: BTreeSet<ReservationId>,
     unbacked: Unbacked,

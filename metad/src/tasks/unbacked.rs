@@ -10,6 +10,7 @@ use super::TaskContext;
 use crate::error::Error;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::Command;
 use ullage_model::fat::reservation::{self, ReservationState};
 use ullage_model::fat::rows::{ClassRow, LeaseState, VendorReservation};
@@ -23,7 +24,7 @@ const GRACE: Duration = Duration::from_secs(3);
 
 /// For each reservation and vendor, the time since which the reserved space has been missing.
 #[derive(Debug, Default)]
-pub(super) struct Unbacked(BTreeMap<ReservationId, BTreeMap<VendorId, Duration>>);
+pub(super) struct Unbacked(BTreeMap<ReservationId, BTreeMap<VendorId, MonotonicTime>>);
 
 impl Unbacked {
     /// Forgets reservations that no longer exist.
@@ -46,7 +47,7 @@ impl Unbacked {
         let mut is_overdue = |vendor| {
             let since = before.get(&vendor).copied().unwrap_or(now);
             self.0.entry(row.reservation).or_default().insert(vendor, since);
-            now.saturating_sub(since) >= GRACE + context.leadership.soft.heartbeat_stretch()
+            now.since(since) >= GRACE + context.leadership.soft.heartbeat_stretch()
         };
         let (mut less, mut useless) = (Vec::new(), Vec::new());
         for space in &row.spaces {

@@ -3,7 +3,7 @@
 
 use super::{TaskAction, TaskContext};
 use crate::leader::pacing;
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
@@ -16,7 +16,7 @@ const PAGE: usize = SMALL_CLUSTER_VENDORS + 1;
 pub(super) struct VendorPages {
     /// The lowest id of the current page.
     from: u64,
-    paused_until: Duration,
+    paused_until: MonotonicTime,
 }
 
 impl VendorPages {

@@ -49,7 +49,7 @@ impl Task for UnresponsiveVendors {
             // An unreachable vendor is as useless as an unresponsive one, so it goes through the same states.
             let unreachable = context.leadership.soft.reachability.evaluate(row, now);
             let unreachable = unreachable.map_or(Duration::ZERO, |verdict| verdict.duration(now).max(stale));
-            let silence = now.saturating_sub(last_seen).max(unreachable);
+            let silence = now.since(last_seen).max(unreachable);
             let new_state = match row.state {
                 VendorState::Healthy | VendorState::Stale if silence >= dead => VendorState::Dead,
                 VendorState::Healthy if silence >= stale => VendorState::Stale,

@@ -3,7 +3,7 @@
 use crate::environment::MonotonicClock;
 use parking_lot::Mutex;
 use std::sync::Arc;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 
 /// The limit for extrapolating cluster time past the last heartbeat response. After that, the agent's cluster
 /// time stops by design.
@@ -13,7 +13,7 @@ const MAX_EXTRAPOLATION_MS: u64 = 10_000;
 pub struct ClusterClock {
     clock: Arc<dyn MonotonicClock>,
     /// The cluster time of the last response, and the monotonic time at which it arrived.
-    last: Mutex<(ClusterTime, u64)>,
+    last: Mutex<(ClusterTime, MonotonicTime)>,
 }
 
 impl ClusterClock {
@@ -30,13 +30,13 @@ impl ClusterClock {
     pub fn advance_to(&self, time: ClusterTime) {
         let now = self.now();
         let mut last = self.last.lock();
-        *last = (time.max(now), self.clock.now_ms());
+        *last = (time.max(now), self.clock.now());
     }
 
     /// Resets the clock to the time of a new incarnation of the metadata. That time may be much earlier if an
     /// old backup was restored, and the incarnation's access tokens are dated in it.
     pub(crate) fn reset_to(&self, time: ClusterTime) {
-        *self.last.lock() = (time, self.clock.now_ms());
+        *self.last.lock() = (time, self.clock.now());
     }
 
     /// Returns the current cluster time, extrapolated at most [`MAX_EXTRAPOLATION_MS`] past the last
@@ -47,6 +47,10 @@ impl ClusterClock {
         if time == ClusterTime::default() {
             return time;
         }
-        time.plus(self.clock.now_ms().saturating_sub(at).min(MAX_EXTRAPOLATION_MS))
+        // Rounding the readings, not their difference, keeps heartbeats from losing fractions of a millisecond.
+        let millis =
+            |reading: MonotonicTime| u64::try_from(reading.since_origin().as_millis()).unwrap_or(u64::MAX);
+        let elapsed_ms = millis(self.clock.now()).saturating_sub(millis(at));
+        time.plus(elapsed_ms.min(MAX_EXTRAPOLATION_MS))
     }
 }

@@ -4,6 +4,7 @@
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::time::Instant;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::health::{Code, Finding};
 use ullage_model::health_log::FindingLog;
 
@@ -32,7 +33,10 @@ impl Findings {
     pub(crate) fn report(&self, current: &[Finding]) {
         let unreachable = current.iter().any(|finding| finding.is(Code::VendorUnreachable));
         self.unreachable.store(unreachable, Ordering::Relaxed);
-        let changes = self.log.lock().update(current, self.started.elapsed());
+        let changes = self
+            .log
+            .lock()
+            .update(current, MonotonicTime::after_origin(self.started.elapsed()));
         for Finding {
             code,
             cause,

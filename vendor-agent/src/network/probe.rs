@@ -5,6 +5,7 @@ use crate::environment::MonotonicClock;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_protocol::probe::{COOKIE_MS, PROBE_BYTES, Probe, ProbeCookie};
 use ullage_transport::network::{Datagrams, ReceivedDatagram};
 use ullage_transport::rate_limiter::RateLimiter;
@@ -33,7 +34,7 @@ impl Cookies {
     }
 
     fn slot(&self) -> u64 {
-        self.clock.now_ms() / COOKIE_MS
+        u64::try_from(self.clock.now().since_origin().as_millis()).unwrap_or(u64::MAX) / COOKIE_MS
     }
 
     fn for_slot(&self, slot: u64) -> ProbeCookie {
@@ -88,7 +89,7 @@ pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<
         let Some(reply) = cookies.reply(&buffer[..bytes], ttl) else {
             continue;
         };
-        limiter.refill(started.elapsed());
+        limiter.refill(MonotonicTime::after_origin(started.elapsed()));
         if limiter.try_charge(1)
             && let Err(error) = datagrams.send(&reply, from).await
         {
@@ -106,8 +107,8 @@ mod tests {
     struct ManualClock(AtomicU64);
 
     impl MonotonicClock for ManualClock {
-        fn now_ms(&self) -> u64 {
-            self.0.load(Ordering::Relaxed)
+        fn now(&self) -> MonotonicTime {
+            MonotonicTime::from_millis(self.0.load(Ordering::Relaxed))
         }
     }
 

@@ -225,7 +225,9 @@ impl Devices {
                 device_writer.abort();
             }
         };
-        monitor.watch(abort).inspect_err(|_| device_writer.stop())?;
+        monitor
+            .watch(&parts.supervisor, abort)
+            .inspect_err(|_| device_writer.stop())?;
         let compactor = Arc::new(Compactor::new(
             Arc::clone(&device),
             Arc::clone(&device_writer),

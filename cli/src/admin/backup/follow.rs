@@ -32,6 +32,7 @@ use ullage_admin_api::backups::{
     BackupProgress, CompletedBackup, GetBackupLog, RecordBackup, RecordBackupProgress,
 };
 use ullage_metad::backup::{BackupError, HistoryMark, LOG_TARGET, LogSegment};
+use ullage_model::cluster_time::WallTime;
 use ullage_protocol::backoff::Backoff;
 use ullage_protocol::backup::SEGMENT_BYTES_MAX;
 
@@ -68,7 +69,7 @@ struct StoredLog {
     after: u64,
     last: u64,
     /// When the log was last read, by the cluster's clock.
-    read_ms: u64,
+    read_at: WallTime,
 }
 
 enum ChainEnd {
@@ -97,7 +98,7 @@ struct Follower<'a> {
     /// The stored segments that are, or may become, the first or last after the base. Oldest first.
     segments: RefCell<Vec<ChainFile>>,
     /// The time of the newest state of this timeline that the place can restore, or 0.
-    restorable_ms: Cell<u64>,
+    restorable_until: Cell<WallTime>,
     full_backup_failed: Cell<bool>,
     prune_failed: Cell<bool>,
     stop: CancellationToken,
@@ -119,7 +120,7 @@ pub(super) async fn run(client: &Client, options: &Backup) -> anyhow::Result<()>
         full_history: RefCell::default(),
         presence_checked: Cell::new(Instant::now()),
         segments: RefCell::default(),
-        restorable_ms: Cell::new(0),
+        restorable_until: Cell::default(),
         full_backup_failed: Cell::new(false),
         prune_failed: Cell::new(false),
         stop: CancellationToken::new(),
@@ -182,11 +183,11 @@ impl Follower<'_> {
             log.last = segment.last();
             self.history.replace(segment.header.history_at_end.clone());
         }
-        log.read_ms = segment.header.state.time_ms;
+        log.read_at = segment.header.state.time_ms;
         self.log.set(Some(log));
         // Without a full backup, the log restores nothing.
         if self.base().is_some() {
-            self.restorable_ms.set(segment.header.time_ms);
+            self.restorable_until.set(segment.header.time_ms);
             self.report_progress()
                 .await
                 .context("the log is stored, but the cluster could not record the progress")?;
@@ -215,7 +216,7 @@ impl Follower<'_> {
 
     async fn report_progress(&self) -> anyhow::Result<()> {
         let body = BackupProgress {
-            time_ms: self.restorable_ms.get(),
+            time_ms: self.restorable_until.get(),
             failing: self.full_backup_failed.get() || self.prune_failed.get(),
         };
         timeout(REPORT_TIMEOUT, self.client.call(&RecordBackupProgress { body })).await??;
@@ -296,21 +297,21 @@ impl Follower<'_> {
             timeline,
             after: end.last(),
             last: end.last(),
-            read_ms: end.header.time_ms,
+            read_at: end.header.time_ms,
         };
         let mut history = end.header.history_at_end;
-        let (mut base, mut segments, mut restorable_ms) = (None, Vec::new(), 0);
-        if let Some(full) = catalog.newest_full(timeline, u64::MAX) {
-            segments = catalog.segments_after(full, u64::MAX).0;
+        let (mut base, mut segments, mut restorable_until) = (None, Vec::new(), WallTime(0));
+        if let Some(full) = catalog.newest_full(timeline, WallTime::MAX) {
+            segments = catalog.segments_after(full, WallTime::MAX).0;
             let last_segment = segments.last().copied();
-            restorable_ms = last_segment.unwrap_or(full).time_ms;
+            restorable_until = last_segment.unwrap_or(full).time_ms;
             match self.check_chain(full, last_segment).await? {
                 ChainEnd::Continues(stored) => {
                     history = stored;
                     (base, log.after, log.last) = (Some(full), full.last, last_segment.unwrap_or(full).last)
                 }
                 ChainEnd::RolledBack => {
-                    self.restorable_ms.set(restorable_ms);
+                    self.restorable_until.set(restorable_until);
                     self.full_backup_failed.set(true);
                     self.report_progress().await?;
                     bail!(
@@ -328,7 +329,7 @@ impl Follower<'_> {
         self.newest_full.set(base);
         self.history.replace(history);
         self.segments.replace(segments);
-        self.restorable_ms.set(restorable_ms);
+        self.restorable_until.set(restorable_until);
         self.log.set(Some(log));
         Ok(())
     }
@@ -424,7 +425,7 @@ impl Follower<'_> {
         while self.stop.run_until_cancelled(sleep(delay)).await.is_some() {
             let Some(log) = self.log.get() else { continue };
             let is_recent = |base: &ChainFile| {
-                Duration::from_millis(log.read_ms.saturating_sub(base.time_ms)) < self.options.full_every
+                Duration::from_millis(log.read_at.since(base.time_ms)) < self.options.full_every
             };
             let mut result = Ok(());
             if !self.base().as_ref().is_some_and(is_recent) {
@@ -523,11 +524,11 @@ impl Follower<'_> {
     async fn prune(&self, log: StoredLog) -> anyhow::Result<()> {
         let keep = self.options.keep.unwrap_or(KEEP_DEFAULT);
         let period_ms = u64::try_from(self.options.full_every.saturating_mul(keep).as_millis());
-        let since_ms = log.read_ms.saturating_sub(period_ms.unwrap_or(u64::MAX));
+        let since = log.read_at.minus(period_ms.unwrap_or(u64::MAX));
         let catalog = self.place.catalog().await?;
         // The other loops continue despite this error, because this cluster may be the one in production.
         catalog.check_only_writer(log.timeline)?;
-        let Some(rule) = catalog.retention(log.timeline, keep, since_ms) else {
+        let Some(rule) = catalog.retention(log.timeline, keep, since) else {
             return Ok(());
         };
         drop(catalog);

@@ -191,6 +191,6 @@ fn describe(name: &str, header: &Header, bytes: u64) -> Value {
         "log_index": header.log_index,
         "format_level": header.format_level,
         "release": header.release,
-        "time": ullage_s3_protocol::time::UnixMs(header.time_ms).iso8601(),
+        "time": ullage_s3_protocol::time::UnixMs(header.time_ms.0).iso8601(),
     })
 }

@@ -85,7 +85,7 @@ fn verify(source: &Source, scratch: Option<&Path>) -> anyhow::Result<Value> {
 fn replay(chain: Chain, scratch: &Path) -> anyhow::Result<Replayed> {
     let mut progress = Progress::new("Verifying", Measure::Bytes(None));
     let mut report = |done: &Replayed| {
-        let note = format!("log replayed up to {}", UnixMs(done.header.time_ms).iso8601());
+        let note = format!("log replayed up to {}", UnixMs(done.header.time_ms.0).iso8601());
         progress.set_position_with_note(done.full.bytes, if done.segments > 0 { &note } else { "" });
     };
     verify_chain(chain, scratch, &mut report).map_err(|reason| anyhow!(reason))

@@ -201,7 +201,7 @@ async fn delete_abandoned_buckets(
         };
         let is_test_bucket =
             digits.len() == SUFFIX_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let is_abandoned = bucket.created_ms.saturating_add(ABANDONED_AFTER_MS) < store_info.now.0;
+        let is_abandoned = bucket.created_ms.plus(ABANDONED_AFTER_MS).0 < store_info.now.0;
         if !is_test_bucket || !is_abandoned {
             continue;
         }

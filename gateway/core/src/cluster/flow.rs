@@ -23,6 +23,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::sync::oneshot;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 
 /// How much work a link may have in flight beyond its bandwidth-delay product.
@@ -380,13 +381,13 @@ struct State {
     round_trip: Duration,
     meter: Meter,
     /// Start of the time that the next progress is measured over.
-    measured_until: Duration,
+    measured_until: MonotonicTime,
     /// The moment up to which the link has kept up with [`RATE_MIN`].
-    kept_up_until: Duration,
+    kept_up_until: MonotonicTime,
 }
 
 impl State {
-    fn load(&self, now: Duration) -> Load {
+    fn load(&self, now: MonotonicTime) -> Load {
         Load {
             rate: self.meter.rate(now),
             buffered: self.buffered,
@@ -396,12 +397,12 @@ impl State {
             stalled_for: if self.transfers == 0 {
                 Duration::ZERO
             } else {
-                now.saturating_sub(self.kept_up_until)
+                now.since(self.kept_up_until)
             },
         }
     }
 
-    fn start(&mut self, bytes: u64, now: Duration) {
+    fn start(&mut self, bytes: u64, now: MonotonicTime) {
         if self.transfers == 0 {
             self.kept_up_until = now;
         }
@@ -422,7 +423,7 @@ impl State {
         (position, receiver)
     }
 
-    fn admit_queued(&mut self, now: Duration) {
+    fn admit_queued(&mut self, now: MonotonicTime) {
         while !self.queue.is_empty() && self.in_flight < self.load(now).limit() {
             if let Some((_, (bytes, _wakes_on_drop))) = self.queue.pop_first() {
                 self.queued -= bytes;
@@ -431,11 +432,10 @@ impl State {
         }
     }
 
-    fn progressed(&mut self, bytes: u64, is_complete: bool, now: Duration) {
+    fn progressed(&mut self, bytes: u64, is_complete: bool, now: MonotonicTime) {
         self.in_flight -= bytes;
         if self.admitted >= MEASURED_BYTES_MIN {
-            self.meter
-                .add(bytes, now.saturating_sub(self.measured_until), now);
+            self.meter.add(bytes, now.since(self.measured_until), now);
         }
         self.measured_until = now;
         // A link that only has tiny transfers to make cannot reach the minimum rate; completing them is
@@ -453,7 +453,7 @@ impl State {
 struct Meter {
     bytes: f64,
     seconds: f64,
-    updated: Duration,
+    updated: MonotonicTime,
 }
 
 #[expect(
@@ -463,7 +463,7 @@ struct Meter {
     reason = "a rate is positive and needs fewer than 53 bits"
 )]
 impl Meter {
-    fn add(&mut self, bytes: u64, took: Duration, now: Duration) {
+    fn add(&mut self, bytes: u64, took: Duration, now: MonotonicTime) {
         let decay = if self.rate(now).is_some() {
             (-took.as_secs_f64() / AVERAGED_S).exp()
         } else {
@@ -474,8 +474,8 @@ impl Meter {
         self.updated = now;
     }
 
-    fn rate(&self, now: Duration) -> Option<u64> {
-        let is_known = self.bytes > 0.0 && now.saturating_sub(self.updated) < RATE_TTL;
+    fn rate(&self, now: MonotonicTime) -> Option<u64> {
+        let is_known = self.bytes > 0.0 && now.since(self.updated) < RATE_TTL;
         is_known.then(|| ((self.bytes / self.seconds.max(1e-6)) as u64).max(1))
     }
 }

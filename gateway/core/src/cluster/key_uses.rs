@@ -10,7 +10,7 @@ use crate::limits::{KEY_USE_REPORT_INTERVAL, KEY_USE_RESOLUTION, KEY_USE_SHUTDOW
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::collections::BTreeMap;
 use std::time::Duration;
-use ullage_model::cluster_time::WallTime;
+use ullage_model::cluster_time::{MonotonicTime, WallTime};
 use ullage_model::command::SessionCommand;
 use ullage_model::ids::UserId;
 use ullage_model::levels::LIMITS_LEVEL;
@@ -32,7 +32,7 @@ impl Entry {
 struct State {
     by_key: BTreeMap<String, Entry>,
     /// Measured on the monotonic clock.
-    last_report: Duration,
+    last_report: MonotonicTime,
 }
 
 /// The recent uses of access keys at this gateway.
@@ -62,10 +62,10 @@ impl KeyUses {
     }
 
     /// Reports the new uses once per [`KEY_USE_REPORT_INTERVAL`], and forgets old ones.
-    pub async fn report_if_due(&self, session: &Session, monotonic: Duration, wall: WallTime) {
+    pub async fn report_if_due(&self, session: &Session, monotonic: MonotonicTime, wall: WallTime) {
         {
             let mut state = self.write();
-            if monotonic.saturating_sub(state.last_report) < KEY_USE_REPORT_INTERVAL {
+            if monotonic.since(state.last_report) < KEY_USE_REPORT_INTERVAL {
                 return;
             }
             state.last_report = monotonic;

@@ -26,6 +26,7 @@ use parking_lot::Mutex;
 use score::PeerBaseline;
 use std::collections::HashMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::{TrafficReport, TrafficState};
@@ -131,26 +132,26 @@ struct Path {
     /// The fraction of probes that got a reply.
     reachability: Mean,
     failures: f64,
-    failures_at: Duration,
+    failures_at: MonotonicTime,
     consecutive_failures: u32,
     /// Since when the vendor has been too busy to accept anything.
-    busy_since: Option<Duration>,
-    cooldown_until: Duration,
-    read_last_until: Duration,
+    busy_since: Option<MonotonicTime>,
+    cooldown_until: MonotonicTime,
+    read_last_until: MonotonicTime,
     in_flight: u32,
-    relay_trouble_until: Duration,
-    last_direct_transfer: Option<Duration>,
+    relay_trouble_until: MonotonicTime,
+    last_direct_transfer: Option<MonotonicTime>,
     traffic: TrafficState,
 }
 
 impl Path {
-    fn failures(&self, now: Duration) -> f64 {
-        let age = now.saturating_sub(self.failures_at).as_secs_f64();
+    fn failures(&self, now: MonotonicTime) -> f64 {
+        let age = now.since(self.failures_at).as_secs_f64();
         self.failures * 0.5_f64.powf(age / FAILURE_HALF_LIFE_S)
     }
 
     /// Returns the fraction of requests that are expected to succeed.
-    fn available(&self, now: Duration) -> f64 {
+    fn available(&self, now: MonotonicTime) -> f64 {
         (1.0 - self.failures(now)).clamp(0.0, 1.0) * self.reachability.0.unwrap_or(1.0)
     }
 
@@ -168,19 +169,19 @@ impl Path {
         }
     }
 
-    fn record_success(&mut self, now: Duration) {
+    fn record_success(&mut self, now: MonotonicTime) {
         self.failures = self.failures(now) * (1.0 - EWMA_WEIGHT);
         self.failures_at = now;
         self.consecutive_failures = 0;
         self.busy_since = None;
-        self.cooldown_until = Duration::ZERO;
-        self.read_last_until = Duration::ZERO;
+        self.cooldown_until = MonotonicTime::ORIGIN;
+        self.read_last_until = MonotonicTime::ORIGIN;
     }
 
     /// Whether the vendor is online but temporarily busy. One that stays busy is treated as offline.
-    fn is_only_busy(&self, now: Duration) -> bool {
+    fn is_only_busy(&self, now: MonotonicTime) -> bool {
         self.busy_since
-            .is_some_and(|since| now.saturating_sub(since) < BUSY_IS_OFFLINE_AFTER)
+            .is_some_and(|since| now.since(since) < BUSY_IS_OFFLINE_AFTER)
     }
 
     /// Returns the reason, if any, to avoid the vendor while others are available.
@@ -189,10 +190,10 @@ impl Path {
         state: VendorState,
         direction: Direction,
         baseline: &PeerBaseline,
-        now: Duration,
+        now: MonotonicTime,
     ) -> Option<AvoidReason> {
         let averages = self.direction(direction);
-        let is_fresh = now.saturating_sub(averages.at) < MEASUREMENT_TTL;
+        let is_fresh = now.since(averages.at) < MEASUREMENT_TTL;
         match state {
             VendorState::Dead | VendorState::Stale | VendorState::Revoked => Some(AvoidReason::State(state)),
             VendorState::Healthy if self.traffic != TrafficState::Normal => {
@@ -246,7 +247,7 @@ impl PathTable {
     }
 
     /// Records a successful direct transfer.
-    pub fn succeeded(&self, vendor: VendorId, now: Duration, transfer: TransferSample) {
+    pub fn succeeded(&self, vendor: VendorId, now: MonotonicTime, transfer: TransferSample) {
         self.with(vendor, |path| {
             path.record_success(now);
             path.last_direct_transfer = Some(now);
@@ -261,7 +262,7 @@ impl PathTable {
 
     /// When a transfer between this gateway and the vendor last succeeded.
     #[must_use]
-    pub fn last_direct_transfer(&self, vendor: VendorId) -> Option<Duration> {
+    pub fn last_direct_transfer(&self, vendor: VendorId) -> Option<MonotonicTime> {
         let paths = self.paths.lock();
         paths.get(&vendor)?.last_direct_transfer
     }
@@ -269,7 +270,7 @@ impl PathTable {
     /// Records a successful transfer through other vendors. It says little about this gateway's own path to
     /// the vendor, but if such transfers are much slower than direct ones, the vendor gets its chunks
     /// directly for a while.
-    pub fn succeeded_by_relay(&self, vendor: VendorId, now: Duration, took: Duration) {
+    pub fn succeeded_by_relay(&self, vendor: VendorId, now: MonotonicTime, took: Duration) {
         self.with(vendor, |path| {
             path.record_success(now);
             path.relayed_ms.add(took.as_secs_f64() * 1000.0);
@@ -288,7 +289,7 @@ impl PathTable {
 
     /// Records that a transfer timed out after `waited`. This lengthens later timeouts somewhat, in case the
     /// vendor is only slow.
-    pub fn timed_out(&self, vendor: VendorId, direction: Direction, now: Duration, waited: Duration) {
+    pub fn timed_out(&self, vendor: VendorId, direction: Direction, now: MonotonicTime, waited: Duration) {
         self.with(vendor, |path| {
             let averages = path.direction_mut(direction);
             averages.ms.add(waited.as_secs_f64() * 1000.0);
@@ -299,7 +300,7 @@ impl PathTable {
 
     /// Records that a read from another vendor overtook this one after `waited`. `was_silent` means that the
     /// vendor sent nothing in that time, for this read or any other.
-    pub fn overtaken(&self, vendor: VendorId, now: Duration, waited: Duration, was_silent: bool) {
+    pub fn overtaken(&self, vendor: VendorId, now: MonotonicTime, waited: Duration, was_silent: bool) {
         self.with(vendor, |path| {
             if was_silent {
                 let until = now + waited.saturating_mul(READ_LAST.factor).min(READ_LAST.max);
@@ -314,7 +315,7 @@ impl PathTable {
 
     /// Records a failed transfer, and starts or extends the vendor's cooldown unless it was only briefly
     /// busy.
-    pub fn failed(&self, vendor: VendorId, now: Duration, fault: Fault) {
+    pub fn failed(&self, vendor: VendorId, now: MonotonicTime, fault: Fault) {
         self.with(vendor, |path| {
             let weight = match fault {
                 Fault::Busy => EWMA_WEIGHT / 2.0,
@@ -359,7 +360,7 @@ impl PathTable {
 
     /// Records that another vendor could not forward a chunk to `vendor`. That may be the sender's fault, so
     /// `vendor` gets its chunks directly for a while.
-    pub fn relay_failed(&self, vendor: VendorId, now: Duration) {
+    pub fn relay_failed(&self, vendor: VendorId, now: MonotonicTime) {
         self.with(vendor, |path| {
             path.relay_trouble_until = path.relay_trouble_until.max(now + COOLDOWN.max)
         });
@@ -367,7 +368,7 @@ impl PathTable {
 
     /// Whether any of `vendors` should get its chunks directly instead of through a chain.
     #[must_use]
-    pub fn has_relay_trouble(&self, vendors: &[VendorId], now: Duration) -> bool {
+    pub fn has_relay_trouble(&self, vendors: &[VendorId], now: MonotonicTime) -> bool {
         let paths = self.paths.lock();
         vendors.iter().any(|vendor| {
             paths

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 
 /// The reads in progress in one session.
 #[derive(Debug, Default)]
@@ -25,14 +25,14 @@ pub struct Readers {
 struct State {
     next: u64,
     /// The start time of each read, keyed by the latest log index seen before its lookup and a serial number.
-    active: BTreeMap<(u64, u64), Duration>,
+    active: BTreeMap<(u64, u64), MonotonicTime>,
 }
 
 /// A registered read. Dropping it ends the registration.
 #[derive(Debug)]
 pub struct Reader {
     key: (u64, u64),
-    began: Duration,
+    began: MonotonicTime,
     readers: Arc<Readers>,
 }
 
@@ -44,7 +44,7 @@ impl Readers {
 
     /// Registers a read. Must be called before the metadata service is queried for the location of the bytes.
     #[must_use]
-    pub fn register(self: &Arc<Self>, now: Duration) -> Reader {
+    pub fn register(self: &Arc<Self>, now: MonotonicTime) -> Reader {
         let mut state = self.state.lock();
         let key = (self.latest.load(Ordering::Acquire), state.next);
         state.next += 1;
@@ -59,11 +59,11 @@ impl Readers {
     /// Returns the session's `observed_index` (see `SessionRow`): no read that began before this log index
     /// was applied is still in progress. Reads whose registration has expired are dropped and do not count.
     #[must_use]
-    pub fn observed_index(&self, now: Duration) -> u64 {
+    pub fn observed_index(&self, now: MonotonicTime) -> u64 {
         let mut state = self.state.lock();
         state
             .active
-            .retain(|_, began| now.saturating_sub(*began) < READ_REGISTRATION_TTL);
+            .retain(|_, began| now.since(*began) < READ_REGISTRATION_TTL);
         let latest = self.latest.load(Ordering::Acquire);
         state
             .active
@@ -75,8 +75,8 @@ impl Readers {
 impl Reader {
     /// Whether the registration has expired, so that it does not delay deletions any more.
     #[must_use]
-    pub fn is_expired(&self, now: Duration) -> bool {
-        now.saturating_sub(self.began) >= READ_REGISTRATION_TTL
+    pub fn is_expired(&self, now: MonotonicTime) -> bool {
+        now.since(self.began) >= READ_REGISTRATION_TTL
     }
 }
 
@@ -92,20 +92,20 @@ mod tests {
     use super::Readers;
     use crate::limits::READ_REGISTRATION_TTL;
     use std::sync::Arc;
-    use std::time::Duration;
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[test]
     fn oldest_read_holds_back_observed_index_until_it_ends_or_expires() {
         let readers = Arc::new(Readers::default());
         readers.observe(5);
-        let first = readers.register(Duration::ZERO);
+        let first = readers.register(MonotonicTime::ORIGIN);
         readers.observe(9);
-        let second = readers.register(Duration::from_secs(1));
-        assert_eq!(readers.observed_index(Duration::from_secs(2)), 5);
+        let second = readers.register(MonotonicTime::from_secs(1));
+        assert_eq!(readers.observed_index(MonotonicTime::from_secs(2)), 5);
         drop(first);
-        assert_eq!(readers.observed_index(Duration::from_secs(2)), 9);
+        assert_eq!(readers.observed_index(MonotonicTime::from_secs(2)), 9);
         readers.observe(12);
-        let late = Duration::from_secs(1) + READ_REGISTRATION_TTL;
+        let late = MonotonicTime::from_secs(1) + READ_REGISTRATION_TTL;
         assert!(second.is_expired(late));
         assert_eq!(readers.observed_index(late), 12);
     }

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::class::{BUILT_IN, built_in};
 use ullage_model::fat::cluster::STANDARD;
@@ -72,9 +72,9 @@ pub struct ClusterView {
     /// The cluster time at which the snapshot was read.
     pub cluster_time: ClusterTime,
     /// When the snapshot was received, on the gateway's monotonic clock.
-    pub received_at: Duration,
+    pub received_at: MonotonicTime,
     /// When it was requested, on the same clock. It includes every change that was completed before then.
-    pub requested_at: Duration,
+    pub requested_at: MonotonicTime,
     pub vendors: BTreeMap<VendorId, Arc<VendorInfo>>,
     /// The view has only the vendors in use: see [`Session::use_vendors`].
     pub is_partial: bool,
@@ -99,7 +99,7 @@ pub struct ClusterView {
 impl ClusterView {
     /// Builds the view from a renewal reply.
     #[must_use]
-    pub fn of(mut reply: RenewSessionReply, requested_at: Duration, received_at: Duration) -> Self {
+    pub fn of(mut reply: RenewSessionReply, requested_at: MonotonicTime, received_at: MonotonicTime) -> Self {
         let mut undefined_classes = Vec::new();
         if reply.format_level >= BUILT_IN_LEVEL
             && let Some(standard) = reply.classes.iter().find(|it| it.name == STANDARD).cloned()
@@ -256,7 +256,7 @@ impl Session {
     pub fn now(&self) -> Now {
         let view = self.view();
         let local = self.context.clock.monotonic();
-        let elapsed = local.saturating_sub(view.received_at).as_millis();
+        let elapsed = local.since(view.received_at).as_millis();
         Now {
             local,
             cluster: view.cluster_time.plus(u64::try_from(elapsed).unwrap_or(u64::MAX)),
@@ -340,7 +340,7 @@ impl Session {
                 // The command was definitely not applied. Submit it again under the next sequence, unless the
                 // time is up.
                 Reply::Abandoned | Reply::Refused(Rejection::SequenceAbandoned(_)) => {
-                    let elapsed = self.context.clock.monotonic().saturating_sub(began);
+                    let elapsed = self.context.clock.monotonic().since(began);
                     if elapsed > SUBMIT_TIMEOUT + RESOLVE_TIMEOUT {
                         break;
                     }
@@ -605,7 +605,7 @@ fn note_distant_vendors(reason: String, distant: &[(VendorId, u64)], class: &Cla
 #[derive(Debug)]
 pub struct RetryBackoff<'a> {
     clock: &'a dyn Clock,
-    deadline: Duration,
+    deadline: MonotonicTime,
     delay: Duration,
 }
 

@@ -23,7 +23,7 @@ use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
     METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
-    SESSION_RENEW_INTERVAL, VIEW_REFRESH_INTERVAL_MIN,
+    SESSION_RENEW_INTERVAL, SESSION_RENEW_OVERDUE_AFTER, VIEW_REFRESH_INTERVAL_MIN,
 };
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
@@ -31,6 +31,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::rows::LeaseState;
 use ullage_model::ids::{ClusterId, LeaseId, VendorId};
@@ -51,10 +52,10 @@ pub struct SessionKeeper {
     wake_maintenance: Notify,
     renewing: tokio::sync::Mutex<()>,
     /// The start time and the error of the last failed attempt to renew or reopen the session.
-    last_failure: Mutex<Option<(Duration, Error)>>,
+    last_failure: Mutex<Option<(MonotonicTime, Error)>>,
     /// Leases that the last renewal listed but this gateway does not hold, each with the time when it was
     /// first listed.
-    unknown_leases: Mutex<BTreeMap<LeaseId, Duration>>,
+    unknown_leases: Mutex<BTreeMap<LeaseId, MonotonicTime>>,
 }
 
 impl SessionKeeper {
@@ -120,6 +121,12 @@ impl SessionKeeper {
         Ok(session)
     }
 
+    /// Returns whether the session is being renewed on time. A quorum confirms every renewal.
+    #[must_use]
+    pub fn reaches_quorum(&self) -> bool {
+        self.view_age() < SESSION_RENEW_INTERVAL + SESSION_RENEW_OVERDUE_AFTER
+    }
+
     /// Runs the renewal and maintenance loops until dropped.
     pub async fn run(self: Arc<Self>) {
         tokio::join!(self.run_renewal(), self.run_maintenance());
@@ -177,7 +184,7 @@ impl SessionKeeper {
     ///
     /// # Errors
     /// The error of a failed attempt that began after `called_at`.
-    fn check_failure_since(&self, called_at: Duration) -> Result<(), Error> {
+    fn check_failure_since(&self, called_at: MonotonicTime) -> Result<(), Error> {
         let last_failure = self.last_failure.lock();
         match &*last_failure {
             Some((began, error)) if *began > called_at => Err(error.clone()),
@@ -186,7 +193,7 @@ impl SessionKeeper {
     }
 
     /// Records that the attempt that began at `began` failed with `error`.
-    fn record_failure(&self, began: Duration, error: Error) -> Error {
+    fn record_failure(&self, began: MonotonicTime, error: Error) -> Error {
         let mut last_failure = self.last_failure.lock();
         *last_failure = Some((began, error.clone()));
         error
@@ -272,7 +279,7 @@ impl SessionKeeper {
         })
     }
 
-    fn apply_renewal(&self, session: &Arc<Session>, reply: RenewSessionReply, requested_at: Duration) {
+    fn apply_renewal(&self, session: &Arc<Session>, reply: RenewSessionReply, requested_at: MonotonicTime) {
         let all = session.lease_pools();
         let held_leases: BTreeSet<LeaseId> =
             all.iter().flat_map(|lease_pool| lease_pool.lease_ids()).collect();
@@ -310,12 +317,12 @@ impl SessionKeeper {
         let now = self.context.clock.monotonic();
         let mut first_listed = self.unknown_leases.lock();
         let since = |lease: LeaseId| (lease, first_listed.get(&lease).copied().unwrap_or(now));
-        let listed: BTreeMap<LeaseId, Duration> = unknown_leases.into_iter().map(since).collect();
+        let listed: BTreeMap<LeaseId, MonotonicTime> = unknown_leases.into_iter().map(since).collect();
         let (orphaned, remaining) = listed
             .into_iter()
-            .partition(|(_, since)| now.saturating_sub(*since) >= METAD_ALLOCATE_TIMEOUT);
+            .partition(|(_, since)| now.since(*since) >= METAD_ALLOCATE_TIMEOUT);
         *first_listed = remaining;
-        let orphaned: BTreeMap<LeaseId, Duration> = orphaned;
+        let orphaned: BTreeMap<LeaseId, MonotonicTime> = orphaned;
         orphaned.into_keys().collect()
     }
 
@@ -372,7 +379,7 @@ impl SessionKeeper {
         self.context
             .clock
             .monotonic()
-            .saturating_sub(self.session().view().received_at)
+            .since(self.session().view().received_at)
     }
 
     async fn run_maintenance(&self) {

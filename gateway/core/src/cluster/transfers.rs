@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::limits::{TRANSFER_REPORT_INTERVAL, TRANSFER_REPORT_SHUTDOWN_TIMEOUT};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::SessionCommand;
 use ullage_model::fat::ledger::Transfers;
 use ullage_model::ids::VendorId;
@@ -26,7 +26,7 @@ struct ByteCounts {
 struct UnreportedTransfers {
     by_vendor: BTreeMap<VendorId, Vec<ByteCounts>>,
     /// The time of the last report.
-    last_report: Duration,
+    last_report: MonotonicTime,
 }
 
 /// The byte counts that have not been reported yet.
@@ -62,11 +62,9 @@ impl TransferCounters {
     }
 
     /// Takes all counts if a report is due.
-    fn take_due(&self, now: Duration) -> Vec<Transfers> {
+    fn take_due(&self, now: MonotonicTime) -> Vec<Transfers> {
         let mut unreported = self.lock();
-        if unreported.by_vendor.is_empty()
-            || now.saturating_sub(unreported.last_report) < TRANSFER_REPORT_INTERVAL
-        {
+        if unreported.by_vendor.is_empty() || now.since(unreported.last_report) < TRANSFER_REPORT_INTERVAL {
             return Vec::new();
         }
         unreported.last_report = now;
@@ -83,7 +81,7 @@ impl TransferCounters {
     }
 
     /// Sends a report if one is due.
-    pub async fn report_if_due(&self, session: &Session, now: Duration) {
+    pub async fn report_if_due(&self, session: &Session, now: MonotonicTime) {
         let due = self.take_due(now);
         if session.view().format_level < LEDGER_LEVEL {
             // Vendor ledgers do not exist below this format level.
@@ -112,7 +110,7 @@ impl TransferCounters {
 
     /// Reports the remaining counts before the session ends.
     pub async fn report_at_shutdown(&self, session: &Session) {
-        let report = self.report_if_due(session, Duration::MAX);
+        let report = self.report_if_due(session, MonotonicTime::MAX);
         if tokio::time::timeout(TRANSFER_REPORT_SHUTDOWN_TIMEOUT, report)
             .await
             .is_err()
@@ -131,6 +129,7 @@ impl TransferCounters {
 #[cfg(test)]
 mod tests {
     use super::{TRANSFER_REPORT_INTERVAL, TransferCounters, Transfers};
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::ids::VendorId;
 
     #[test]
@@ -145,11 +144,15 @@ mod tests {
             written_bytes,
             read_bytes,
         };
-        let now = TRANSFER_REPORT_INTERVAL;
-        assert_eq!(counts.take_due(now), [row("hdd", 5, 7), row("ssd", 1, 0)]);
+        let interval = TRANSFER_REPORT_INTERVAL;
+        let at = MonotonicTime::after_origin;
+        assert_eq!(
+            counts.take_due(at(interval)),
+            [row("hdd", 5, 7), row("ssd", 1, 0)]
+        );
         counts.read(VendorId(1), "hdd", 2);
-        assert_eq!(counts.take_due(now * 3 / 2), []);
-        assert_eq!(counts.take_due(now * 2), [row("hdd", 0, 2)]);
-        assert_eq!(counts.take_due(now * 9), []);
+        assert_eq!(counts.take_due(at(interval * 3 / 2)), []);
+        assert_eq!(counts.take_due(at(interval * 2)), [row("hdd", 0, 2)]);
+        assert_eq!(counts.take_due(at(interval * 9)), []);
     }
 }

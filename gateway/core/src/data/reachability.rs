@@ -76,7 +76,7 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
     };
     let has_recent_transfer = || {
         let transferred = context.paths.last_direct_transfer(vendor);
-        transferred.is_some_and(|at| context.clock.monotonic().saturating_sub(at) < CHECK_INTERVAL)
+        transferred.is_some_and(|at| context.clock.monotonic().since(at) < CHECK_INTERVAL)
     };
     let started = Instant::now();
     let result = if has_recent_transfer() { Ok(()) } else { ping.await };

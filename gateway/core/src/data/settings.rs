@@ -6,6 +6,7 @@
 mod account_quotas;
 mod builtin;
 mod identities;
+mod rate_limits;
 mod token;
 mod user;
 
@@ -17,13 +18,13 @@ use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::error::Error;
 use crate::limits::{CACHED_DOCUMENT_BYTES, CACHED_SETTINGS, SETTINGS_CACHE_TTL};
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use std::any::Any;
 use std::collections::HashMap;
 use std::ops::Deref;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 use tracing::error;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::AccountId;
 use ullage_model::ids::{BucketId, UserId};
 use ullage_model::namespace::features::BucketFeatures;
@@ -187,7 +188,7 @@ impl Deref for Bucket {
 
 #[derive(Debug)]
 struct Cached<T> {
-    at: Duration,
+    at: MonotonicTime,
     entry: Arc<T>,
     document_bytes: usize,
 }
@@ -205,7 +206,7 @@ struct Entries<T> {
 /// invalidation makes it stale.
 #[derive(Clone, Copy, Debug)]
 struct LookupStart {
-    at: Duration,
+    at: MonotonicTime,
     invalidations: u64,
 }
 
@@ -242,13 +243,13 @@ impl<T> Default for Cache<T> {
 }
 
 impl<T> Cache<T> {
-    fn get(&self, name: &str, now: Duration) -> Option<Arc<T>> {
+    fn get(&self, name: &str, now: MonotonicTime) -> Option<Arc<T>> {
         let entries = self.0.read();
         let cached = entries.by_name.get(name)?;
-        (now.saturating_sub(cached.at) < SETTINGS_CACHE_TTL).then(|| Arc::clone(&cached.entry))
+        (now.since(cached.at) < SETTINGS_CACHE_TTL).then(|| Arc::clone(&cached.entry))
     }
 
-    fn start_lookup(&self, at: Duration) -> LookupStart {
+    fn start_lookup(&self, at: MonotonicTime) -> LookupStart {
         let entries = self.0.read();
         LookupStart {
             at,
@@ -265,7 +266,7 @@ impl<T> Cache<T> {
         }
         entries.remove(name);
         if !entries.fits(document_bytes) {
-            entries.retain(|cached| at.saturating_sub(cached.at) < SETTINGS_CACHE_TTL);
+            entries.retain(|cached| at.since(cached.at) < SETTINGS_CACHE_TTL);
         }
         if entries.fits(document_bytes) {
             let cached = Cached {
@@ -311,6 +312,7 @@ pub struct SettingsCache {
     accounts: Cache<AccountRow>,
     /// Keyed by account number. Most accounts have no quota, so the absence of one is cached too.
     account_quotas: Cache<Option<AccountQuotaRow>>,
+    throttles: Mutex<rate_limits::Throttles>,
 }
 
 impl SettingsCache {
@@ -324,6 +326,7 @@ impl SettingsCache {
             token_holders: Cache::default(),
             accounts: Cache::default(),
             account_quotas: Cache::default(),
+            throttles: Mutex::default(),
         }
     }
 
@@ -396,14 +399,14 @@ impl SettingsCache {
 #[cfg(test)]
 mod tests {
     use super::{Cache, LookupStart};
-    use std::time::Duration;
+    use ullage_model::cluster_time::MonotonicTime;
 
-    const SOON: Duration = Duration::from_millis(1);
+    const SOON: MonotonicTime = MonotonicTime::from_millis(1);
 
     #[test]
     fn lookup_that_races_with_invalidation_is_returned_but_not_cached() {
         let cache = Cache::<u8>::default();
-        let lookup = cache.start_lookup(Duration::ZERO);
+        let lookup = cache.start_lookup(MonotonicTime::ORIGIN);
         cache.invalidate_name("bucket");
         assert_eq!(*cache.put("bucket", lookup, 1, 0), 1);
         assert_eq!(cache.get("bucket", SOON), None);
@@ -411,7 +414,7 @@ mod tests {
         cache.put("bucket", lookup, 2, 0);
         // The result of an older lookup arrives late.
         let earlier = LookupStart {
-            at: Duration::ZERO,
+            at: MonotonicTime::ORIGIN,
             ..lookup
         };
         cache.put("bucket", earlier, 1, 0);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ullage_admin_api::gateway::{RequestSample, RequestTotals};
 use ullage_gateway_core::environment::Clock;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_transport::supervisor::Supervisor;
 
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
@@ -55,7 +56,7 @@ impl Counters {
 struct Sampler {
     metrics: Arc<ServerMetrics>,
     clock: Arc<dyn Clock>,
-    started: Duration,
+    started: MonotonicTime,
     history: Mutex<VecDeque<RequestSample>>,
 }
 
@@ -81,7 +82,7 @@ impl Sampler {
     }
 
     fn sample(&self) -> RequestSample {
-        let uptime = self.clock.monotonic().saturating_sub(self.started);
+        let uptime = self.clock.monotonic().since(self.started);
         RequestSample {
             uptime_ms: u64::try_from(uptime.as_millis()).unwrap_or(u64::MAX),
             requests: self.metrics.requests_with(|_| true),

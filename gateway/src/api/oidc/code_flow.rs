@@ -4,6 +4,8 @@
 //! nonce and the PKCE verifier are derived from one random secret, which the browser keeps and which never
 //! appears in a URL. An authorization code is therefore useless in any other browser.
 
+use super::claims::add_user_info;
+use super::user_info::{self, UserInfo};
 use super::{Issuers, KeysError, client_for, read_document};
 use crate::config::SingleSignOn;
 use futures::future::BoxFuture;
@@ -15,14 +17,14 @@ use oauth2::basic::{
 use oauth2::{
     AsyncHttpClient, AuthType, AuthUrl, AuthorizationCode, ClientId, ClientSecret, CsrfToken,
     ExtraTokenFields, HttpRequest, HttpResponse, PkceCodeChallenge, PkceCodeVerifier, RedirectUrl,
-    RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse, TokenUrl,
+    RequestTokenError, Scope, StandardRevocableToken, StandardTokenResponse, TokenResponse as _, TokenUrl,
 };
 use reqwest::Url;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::time::Duration;
 use std::{fmt, io};
 use tracing::warn;
+use ullage_model::cluster_time::MonotonicTime;
 
 type Client = oauth2::Client<
     BasicErrorResponse,
@@ -66,6 +68,7 @@ impl From<KeysError> for FlowError {
 pub(super) struct Endpoints {
     authorization: Url,
     token: Url,
+    user_info: Option<Url>,
     authentication: AuthType,
 }
 
@@ -80,6 +83,7 @@ impl Endpoints {
         Some(Self {
             authorization: url("authorization_endpoint")?,
             token: url("token_endpoint")?,
+            user_info: url("userinfo_endpoint"),
             authentication: if has_basic {
                 AuthType::BasicAuth
             } else {
@@ -93,7 +97,10 @@ impl Endpoints {
 pub(crate) struct IdToken {
     pub(crate) text: String,
     pub(crate) subject: String,
+    /// Includes those from the UserInfo endpoint.
     pub(crate) claims: Value,
+    /// Why the provider's UserInfo endpoint contributed no claims.
+    pub(crate) user_info_problem: Option<String>,
 }
 
 /// One attempt to sign in.
@@ -103,7 +110,7 @@ pub(crate) struct CodeFlow<'a> {
     /// Random, and the same in both steps.
     pub(crate) secret: &'a str,
     /// From the monotonic clock.
-    pub(crate) now: Duration,
+    pub(crate) now: MonotonicTime,
 }
 
 impl CodeFlow<'_> {
@@ -152,7 +159,24 @@ impl CodeFlow<'_> {
                 }
                 other => provider_error(other),
             })?;
-        self.verify(&response.extra_fields().id_token).await
+        let mut token = self.verify(&response.extra_fields().id_token).await?;
+        let user_info = match endpoints.user_info {
+            None => return Ok(token),
+            Some(url) if self.is_listed(&url) => {
+                let client = client_for(&url, &certificates).map_err(provider_error)?;
+                let fetch = user_info::fetch(&client, url, response.access_token().secret(), &token.subject);
+                fetch.await.map_err(provider_error)?
+            }
+            Some(url) => {
+                let origin = url.origin().ascii_serialization();
+                UserInfo::Unavailable(format!("{origin} is not in oidc_issuers"))
+            }
+        };
+        match user_info {
+            UserInfo::Claims(claims) => add_user_info(&mut token.claims, claims),
+            UserInfo::Unavailable(reason) => token.user_info_problem = Some(reason),
+        }
+        Ok(token)
     }
 
     /// Validates an ID token as section 3.1.3.7 requires.
@@ -198,6 +222,7 @@ impl CodeFlow<'_> {
             text: text.to_owned(),
             subject: subject.ok_or_else(|| invalid("it has no subject"))?.to_owned(),
             claims,
+            user_info_problem: None,
         })
     }
 
@@ -209,14 +234,20 @@ impl CodeFlow<'_> {
         let endpoints = cache.endpoints.clone().ok_or_else(|| {
             provider_error("the discovery document has no valid authorization_endpoint or token_endpoint")
         })?;
-        let origin = endpoints.token.origin();
-        if !self.issuers.listed().iter().any(|url| url.origin() == origin) {
+        if !self.is_listed(&endpoints.token) {
             return Err(provider_error(format!(
                 "the issuer's token endpoint is at {}: add it to oidc_issuers to allow calling it",
-                origin.ascii_serialization()
+                endpoints.token.origin().ascii_serialization()
             )));
         }
         Ok(endpoints)
+    }
+
+    fn is_listed(&self, endpoint: &Url) -> bool {
+        self.issuers
+            .listed()
+            .iter()
+            .any(|url| url.origin() == endpoint.origin())
     }
 
     fn client(&self) -> Result<Client, FlowError> {
@@ -264,8 +295,18 @@ impl<'c> AsyncHttpClient<'c> for Transport {
             let mut response = HttpResponse::default();
             *response.status_mut() = received.status();
             response.headers_mut().clone_from(received.headers());
-            *response.body_mut() = read_document(received).await.map_err(io::Error::other)?;
+            *response.body_mut() = without_expiry(read_document(received).await.map_err(io::Error::other)?);
             Ok(response)
         })
     }
+}
+
+/// Removes `expires_in` from a token response. The gateway does not need it, and Entra ID may send it as a
+/// string, which `oauth2` rejects.
+fn without_expiry(body: Vec<u8>) -> Vec<u8> {
+    let Ok(Value::Object(mut fields)) = serde_json::from_slice(&body) else {
+        return body;
+    };
+    fields.remove("expires_in");
+    Value::Object(fields).to_string().into_bytes()
 }

@@ -2,21 +2,26 @@
 //! are ever contacted, whatever URLs appear in tokens, providers or discovery documents. Redirects are not
 //! followed. `code_flow.rs` obtains ID tokens for the console under the same rules.
 
+mod claims;
 mod code_flow;
 mod jwk;
+mod user_info;
 
+pub(crate) use claims::ClaimSet;
 pub(crate) use code_flow::{CodeFlow, FlowError, IdToken};
 
 use crate::oidc_files::{BearerToken, OidcFiles};
 use code_flow::Endpoints;
 use jsonwebtoken::DecodingKey;
 use jwk::{Key, signing_key};
-use reqwest::{Certificate, Url};
+use reqwest::Url;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::warn;
+use ullage_model::cluster_time::MonotonicTime;
+use ullage_transport::trusted_cas::TrustedCas;
 
 /// How long keys are cached. A key that its issuer withdraws is still accepted for up to this long.
 const KEY_CACHE_TTL: Duration = Duration::from_secs(600);
@@ -54,8 +59,8 @@ pub(crate) struct Issuers {
 struct IssuerKeyCache {
     keys: Vec<Key>,
     endpoints: Option<Endpoints>,
-    expires: Duration,
-    next_fetch: Duration,
+    expires: MonotonicTime,
+    next_fetch: MonotonicTime,
 }
 
 impl Issuers {
@@ -74,7 +79,7 @@ impl Issuers {
         &self,
         issuer: &str,
         id: Option<&str>,
-        now: Duration,
+        now: MonotonicTime,
     ) -> Result<Vec<DecodingKey>, KeysError> {
         let cache = self.current(issuer, id, now).await?;
         let matching = cache.keys.iter().filter(|key| has_id(key, id));
@@ -86,7 +91,7 @@ impl Issuers {
         &self,
         issuer: &str,
         id: Option<&str>,
-        now: Duration,
+        now: MonotonicTime,
     ) -> Result<OwnedMutexGuard<IssuerKeyCache>, KeysError> {
         let Some((url, cache)) = self
             .caches
@@ -179,7 +184,7 @@ async fn fetch_keys(
     Ok((keys, Endpoints::of(&discovery)))
 }
 
-async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToken>) -> FetchResult<Value> {
+async fn fetch(url: Url, certificates: &TrustedCas, token: Option<&BearerToken>) -> FetchResult<Value> {
     let is_plain = url.scheme() == "http";
     let mut request = client_for(&url, certificates)?.get(url);
     if let Some(token) = token.filter(|_| !is_plain) {
@@ -196,17 +201,18 @@ async fn fetch(url: Url, certificates: &[Certificate], token: Option<&BearerToke
     Ok(serde_json::from_slice(&read_document(response).await?)?)
 }
 
-fn client_for(url: &Url, certificates: &[Certificate]) -> reqwest::Result<reqwest::Client> {
+fn client_for(url: &Url, certificates: &TrustedCas) -> std::io::Result<reqwest::Client> {
     let client = reqwest::Client::builder()
         .redirect(reqwest::redirect::Policy::none())
         .timeout(FETCH_TIMEOUT);
-    if url.scheme() == "http" {
+    let client = if url.scheme() == "http" {
         // Minimal systems have no CA certificates, and a proxy could tamper with keys that are fetched
         // without TLS.
-        client.tls_certs_only([]).no_proxy().build()
+        client.tls_certs_only([]).no_proxy()
     } else {
-        client.tls_certs_merge(certificates.iter().cloned()).build()
-    }
+        client.tls_backend_preconfigured(certificates.client_config()?)
+    };
+    client.build().map_err(std::io::Error::other)
 }
 
 async fn read_document(mut response: reqwest::Response) -> FetchResult<Vec<u8>> {

@@ -28,7 +28,7 @@ use ullage_metad::config::MetadConfig;
 use ullage_metad::node::{EnrolmentIssuer, Metad as Service, MetadParts};
 use ullage_metad::raft::GroupConfig;
 use ullage_metad::store::{Budget, DataDirectory, DiskBehaviour, MemoryDisk, StateSnapshot};
-use ullage_model::cluster_time::{ClusterTime, WallTime};
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
 use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::Command;
 use ullage_model::fat::legacy::ClassRow1;
@@ -337,12 +337,12 @@ impl LeaderClock {
 }
 
 impl Clock for LeaderClock {
-    fn now(&self) -> Duration {
-        self.started.elapsed()
+    fn now(&self) -> MonotonicTime {
+        MonotonicTime::after_origin(self.started.elapsed())
     }
 
     fn wall(&self) -> WallTime {
-        let elapsed_ms = self.now().as_millis() as u64;
+        let elapsed_ms = self.now().since_origin().as_millis() as u64;
         WallTime(self.wall_at_start.0 + elapsed_ms + self.ahead_ms.load(Ordering::Relaxed))
     }
 }

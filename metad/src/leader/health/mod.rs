@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::fat::offline::Offline;
 use ullage_model::fat::rows::ChunkCounts;
 use ullage_model::health::{Finding, HealthReport, Unreadable};
@@ -36,7 +36,7 @@ pub(crate) struct HealthState {
     pub(crate) classes: Mutex<ClassSearch>,
     pub(crate) name_conflicts: Mutex<NameConflicts>,
     /// When a second agent of each vendor was last rejected, and that agent's address.
-    pub(crate) rejected_clones: Mutex<BTreeMap<VendorId, (Duration, String)>>,
+    pub(crate) rejected_clones: Mutex<BTreeMap<VendorId, (MonotonicTime, String)>>,
     /// The last renewal of each session before a newer one with the same stored gateway ID appeared.
     pub(crate) superseded_sessions: Mutex<BTreeMap<SessionId, ClusterTime>>,
     /// The other nodes whose disks are full; `None` before the first poll.

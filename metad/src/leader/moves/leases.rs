@@ -7,7 +7,7 @@
 //! before it expires, or as soon as there is nothing to move.
 
 use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::limits::LEASE_MS;
 
@@ -39,7 +39,7 @@ struct MoveLease {
 pub(crate) struct MoveLeases {
     leases: Vec<MoveLease>,
     /// The recent lease requests that found no space: the class, the vendors and the time.
-    rejections: Vec<(String, Vec<VendorId>, Duration)>,
+    rejections: Vec<(String, Vec<VendorId>, MonotonicTime)>,
 }
 
 impl MoveLeases {
@@ -96,17 +96,17 @@ impl MoveLeases {
     }
 
     /// Records that no space was found for `class` at any of `targets`.
-    pub(crate) fn record_rejection(&mut self, class: &str, targets: Vec<VendorId>, now: Duration) {
+    pub(crate) fn record_rejection(&mut self, class: &str, targets: Vec<VendorId>, now: MonotonicTime) {
         self.rejections
-            .retain(|(_, _, at)| now.saturating_sub(*at) < LEASE_RETRY_DELAY);
+            .retain(|(_, _, at)| now.since(*at) < LEASE_RETRY_DELAY);
         self.rejections.push((class.to_owned(), targets, now));
     }
 
     /// Whether it is worth requesting a lease for `class` at `targets` now.
-    pub(crate) fn may_request(&self, class: &str, targets: &[VendorId], now: Duration) -> bool {
-        let is_recent = |(rejected_class, vendors, since): &(String, Vec<VendorId>, Duration)| {
+    pub(crate) fn may_request(&self, class: &str, targets: &[VendorId], now: MonotonicTime) -> bool {
+        let is_recent = |(rejected_class, vendors, since): &(String, Vec<VendorId>, MonotonicTime)| {
             rejected_class == class
-                && now.saturating_sub(*since) < LEASE_RETRY_DELAY
+                && now.since(*since) < LEASE_RETRY_DELAY
                 && targets.iter().all(|target| vendors.contains(target))
         };
         !self.rejections.iter().any(is_recent)
@@ -148,7 +148,8 @@ impl MoveLeases {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterTime, Duration, LeaseId, MoveLeases, VendorId};
+    use super::{ClusterTime, LeaseId, MoveLeases, VendorId};
+    use ullage_model::cluster_time::MonotonicTime;
 
     const A: VendorId = VendorId(1);
     const B: VendorId = VendorId(2);
@@ -215,13 +216,13 @@ mod tests {
     #[test]
     fn rejected_lease_request_is_not_repeated_immediately() {
         let mut leases = MoveLeases::default();
-        leases.record_rejection("STANDARD", vec![A], Duration::from_secs(10));
-        assert!(!leases.may_request("STANDARD", &[A], Duration::from_secs(11)));
+        leases.record_rejection("STANDARD", vec![A], MonotonicTime::from_secs(10));
+        assert!(!leases.may_request("STANDARD", &[A], MonotonicTime::from_secs(11)));
         assert!(
-            leases.may_request("STANDARD", &[A, B], Duration::from_secs(11)),
+            leases.may_request("STANDARD", &[A, B], MonotonicTime::from_secs(11)),
             "another vendor may have space"
         );
-        assert!(leases.may_request("OTHER", &[A], Duration::from_secs(11)));
-        assert!(leases.may_request("STANDARD", &[A], Duration::from_secs(12)));
+        assert!(leases.may_request("OTHER", &[A], MonotonicTime::from_secs(11)));
+        assert!(leases.may_request("STANDARD", &[A], MonotonicTime::from_secs(12)));
     }
 }

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficReport;
 use ullage_protocol::agent::Heartbeat;
@@ -37,15 +38,15 @@ const SLOWER_FACTOR: u64 = 4;
 struct Meter {
     bytes: u64,
     busy: Duration,
-    counted_until: Duration,
+    counted_until: MonotonicTime,
     rate: Option<u64>,
 }
 
 impl Meter {
-    fn add(&mut self, bytes: u64, since: Duration, now: Duration) {
+    fn add(&mut self, bytes: u64, since: MonotonicTime, now: MonotonicTime) {
         self.rate = self.rate(now);
         self.bytes = self.bytes.saturating_add(bytes);
-        self.busy += now.saturating_sub(self.counted_until.max(since));
+        self.busy += now.since(self.counted_until.max(since));
         self.counted_until = now;
         if self.busy >= SAMPLE_TIME {
             let sample = u128::from(self.bytes) * 1000 / self.busy.as_millis();
@@ -55,9 +56,8 @@ impl Meter {
         }
     }
 
-    fn rate(&self, now: Duration) -> Option<u64> {
-        self.rate
-            .filter(|_| now.saturating_sub(self.counted_until) < RATE_TTL)
+    fn rate(&self, now: MonotonicTime) -> Option<u64> {
+        self.rate.filter(|_| now.since(self.counted_until) < RATE_TTL)
     }
 }
 
@@ -70,7 +70,7 @@ struct VendorLink {
 }
 
 impl VendorLink {
-    fn rate(&self, meter: &Meter, limit: Option<u64>, now: Duration) -> u64 {
+    fn rate(&self, meter: &Meter, limit: Option<u64>, now: MonotonicTime) -> u64 {
         let unmeasured = if self.is_distant { ASSUMED_RATE } else { FAST_RATE };
         let rate = meter.rate(now).unwrap_or(unmeasured);
         rate.min(limit.unwrap_or(u64::MAX)).min(FAST_RATE)
@@ -116,8 +116,8 @@ impl VendorLinks {
         &mut self,
         (from, to): (VendorId, VendorId),
         bytes: u64,
-        since: Duration,
-        now: Duration,
+        since: MonotonicTime,
+        now: MonotonicTime,
     ) {
         if let Some(link) = self.0.get_mut(&from).filter(|link| link.is_distant) {
             link.sent.add(bytes, since, now);
@@ -126,13 +126,13 @@ impl VendorLinks {
     }
 
     /// Like [`VendorLinks::arrived`], for bytes whose sender is not known.
-    pub(super) fn received(&mut self, to: VendorId, bytes: u64, since: Duration, now: Duration) {
+    pub(super) fn received(&mut self, to: VendorId, bytes: u64, since: MonotonicTime, now: MonotonicTime) {
         if let Some(link) = self.0.get_mut(&to).filter(|link| link.is_distant) {
             link.received.add(bytes, since, now);
         }
     }
 
-    pub(super) fn send_rate(&self, vendor: VendorId, now: Duration) -> u64 {
+    pub(super) fn send_rate(&self, vendor: VendorId, now: MonotonicTime) -> u64 {
         let link = self.0.get(&vendor);
         link.map_or(FAST_RATE, |link| {
             link.rate(&link.sent, link.traffic.upload_rate, now)
@@ -140,14 +140,14 @@ impl VendorLinks {
     }
 
     /// Whether `vendor`, which is sending `load`, may be given another move.
-    pub(super) fn can_send(&self, vendor: VendorId, load: Load, now: Duration) -> bool {
+    pub(super) fn can_send(&self, vendor: VendorId, load: Load, now: MonotonicTime) -> bool {
         load.fits(self.send_rate(vendor, now))
     }
 
     /// Whether `vendor`, which is receiving `load` from sources whose rates add up to `offered`, may be given
     /// another move. While slow sources are the bottleneck, its measured rate says nothing about its own
     /// link.
-    pub(super) fn can_receive(&self, vendor: VendorId, load: Load, offered: u64, now: Duration) -> bool {
+    pub(super) fn can_receive(&self, vendor: VendorId, load: Load, offered: u64, now: MonotonicTime) -> bool {
         self.0.get(&vendor).is_none_or(|link| {
             let rate = link.rate(&link.received, link.traffic.download_rate, now);
             load.fits(rate) || offered < 2 * rate
@@ -155,7 +155,7 @@ impl VendorLinks {
     }
 
     /// Keeps the best sources. It is better to wait for one of them than to occupy a slow link for minutes.
-    pub(crate) fn keep_best(&self, candidates: &mut Vec<Candidate>, now: Duration) {
+    pub(crate) fn keep_best(&self, candidates: &mut Vec<Candidate>, now: MonotonicTime) {
         let rate = |candidate: &Candidate| self.send_rate(candidate.vendor, now);
         let has_limits = |it: &Candidate| {
             self.0
@@ -179,14 +179,15 @@ fn prefer(candidates: &mut Vec<Candidate>, good: impl Fn(&Candidate) -> bool) {
 
 #[cfg(test)]
 mod tests {
-    use super::{Candidate, Duration, FAST_RATE, Heartbeat, Load, RATE_TTL, VendorId, VendorLinks};
+    use super::{Candidate, FAST_RATE, Heartbeat, Load, RATE_TTL, VendorId, VendorLinks};
+    use ullage_model::cluster_time::MonotonicTime;
 
     const LOCAL: VendorId = VendorId(1);
     const SLOW: VendorId = VendorId(2);
     const UNMEASURED: VendorId = VendorId(3);
     const LIMITED: VendorId = VendorId(4);
     const OTHER_SLOW: VendorId = VendorId(5);
-    const NOW: Duration = Duration::from_secs(10);
+    const NOW: MonotonicTime = MonotonicTime::from_secs(10);
     const MIB: u64 = 1024 * 1024;
 
     /// Returns links on which `SLOW` and `OTHER_SLOW` have sent to `LOCAL` at 1 Mbit/s.
@@ -205,7 +206,12 @@ mod tests {
         for second in 1..=10 {
             // Two moves at a time share each link.
             for from in [SLOW, SLOW, OTHER_SLOW, OTHER_SLOW] {
-                links.arrived((from, LOCAL), 62_500, Duration::ZERO, Duration::from_secs(second));
+                links.arrived(
+                    (from, LOCAL),
+                    62_500,
+                    MonotonicTime::ORIGIN,
+                    MonotonicTime::from_secs(second),
+                );
             }
         }
         links

@@ -24,6 +24,7 @@ mod tally;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::{ChunkLocation, MoveReason, Selection};
 use ullage_model::ids::{ChunkId, CopyId, SessionId, VendorId};
 use ullage_model::limits::SENDS_PER_REPLY;
@@ -66,7 +67,7 @@ pub(crate) struct InFlight {
     /// The vendor whose copy is deleted once the new copy is committed.
     pub(crate) instead_of: Option<VendorId>,
     /// When the move was planned.
-    pub(crate) since: Duration,
+    pub(crate) since: MonotonicTime,
     pub(crate) progress: Progress,
     /// The result has been reported, and is being committed to the FAT.
     pub(crate) is_committing: bool,
@@ -87,7 +88,7 @@ pub(crate) struct Inner {
     /// The keys of `in_flight` for each of [`InFlight::vendors`].
     by_vendor: BTreeMap<VendorId, BTreeSet<ChunkLocation>>,
     /// When a move last failed, by source and target. A rebuilder that failed is both.
-    failed: BTreeMap<(VendorId, VendorId), Duration>,
+    failed: BTreeMap<(VendorId, VendorId), MonotonicTime>,
     /// The vendors' transfer rates.
     pub(crate) links: VendorLinks,
     pub(crate) rebuilders: Rebuilders,
@@ -130,13 +131,13 @@ impl Inner {
     }
 
     /// Whether a move between these vendors failed recently.
-    pub(crate) fn has_failed(&self, from: VendorId, to: VendorId, now: Duration) -> bool {
+    pub(crate) fn has_failed(&self, from: VendorId, to: VendorId, now: MonotonicTime) -> bool {
         let at = self.failed.get(&(from, to));
-        at.is_some_and(|at| now.saturating_sub(*at) < FAILURE_BACKOFF)
+        at.is_some_and(|at| now.since(*at) < FAILURE_BACKOFF)
     }
 
     /// Records a failure whose cause may also affect other moves between the same vendors.
-    pub(crate) fn fail(&mut self, copy: &InFlight, now: Duration) {
+    pub(crate) fn fail(&mut self, copy: &InFlight, now: MonotonicTime) {
         if copy.is_rebuild() {
             self.rebuilders.failed(copy.placed.vendor, copy.place, now);
         }
@@ -144,9 +145,8 @@ impl Inner {
     }
 
     /// Records that a transfer between these vendors failed.
-    pub(crate) fn fail_between(&mut self, from: VendorId, to: VendorId, now: Duration) {
-        self.failed
-            .retain(|_, at| now.saturating_sub(*at) < FAILURE_BACKOFF);
+    pub(crate) fn fail_between(&mut self, from: VendorId, to: VendorId, now: MonotonicTime) {
+        self.failed.retain(|_, at| now.since(*at) < FAILURE_BACKOFF);
         self.failed.insert((from, to), now);
     }
 
@@ -276,9 +276,9 @@ impl Drop for MoveCommitGuard<'_> {
 #[cfg(test)]
 mod tests {
     use super::{
-        ChunkLocation, Duration, InFlight, MovePlacement, MoveReason, Moves, Selection, SendOrder,
-        SendResult, VendorId,
+        ChunkLocation, InFlight, MovePlacement, MoveReason, Moves, Selection, SendOrder, SendResult, VendorId,
     };
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::ids::{BlobId, ChunkId, CopyId, Digest, LeaseId, SessionId};
     use ullage_protocol::agent::Heartbeat;
     use ullage_protocol::chunk::{ChunkHeader, ChunkRejection};
@@ -294,7 +294,7 @@ mod tests {
         index: 0,
     };
 
-    fn start_move(at: Duration) -> (Moves, SendResult) {
+    fn start_move(at: MonotonicTime) -> (Moves, SendResult) {
         let (moves, lease) = (Moves::default(), LeaseId(7));
         let chunk = ChunkId { lease, counter: 1 };
         let copy = CopyId { chunk, lease };
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn move_ends_if_vendor_disconnects_while_its_result_is_committed() {
-        let (moves, sent) = start_move(Duration::ZERO);
+        let (moves, sent) = start_move(MonotonicTime::ORIGIN);
         let guard = moves.begin_commit(FROM, &sent);
         assert!(guard.is_some() && moves.lock().is_moving(PLACE));
         assert!(
@@ -356,7 +356,7 @@ mod tests {
     /// Returns the second at which a move is aborted if `reporter` reports `bytes_per_s` and the move never
     /// finishes.
     fn aborted_at(reporter: VendorId, bytes_per_s: u64) -> Option<u64> {
-        let (moves, sent) = start_move(Duration::ZERO);
+        let (moves, sent) = start_move(MonotonicTime::ORIGIN);
         (1..3600).find(|second| {
             let mut heartbeat = Heartbeat::new(reporter, Vec::new());
             heartbeat.line.sending.push(SendProgress {
@@ -365,7 +365,7 @@ mod tests {
                 lease: sent.lease,
                 received_bytes: second * bytes_per_s,
             });
-            let (mut inner, now) = (moves.lock(), Duration::from_secs(*second));
+            let (mut inner, now) = (moves.lock(), MonotonicTime::from_secs(*second));
             inner.heartbeat(&heartbeat, now);
             inner.abort_stalled(now, |_| true);
             !inner.is_moving(PLACE)
@@ -390,7 +390,7 @@ mod tests {
 
     #[test]
     fn moves_of_offline_vendors_time_out_sooner() {
-        let at = Duration::from_secs;
+        let at = MonotonicTime::from_secs;
         let is_still_moving = |is_online: bool, now| {
             let (moves, _) = start_move(at(1));
             moves.lock().abort_stalled(now, |_| is_online);

@@ -4,6 +4,7 @@ use super::links::{Load, MEASURED_BYTES_MIN};
 use super::{IN_FLIGHT_PER_VENDOR, InFlight, Inner};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::ids::VendorId;
 use ullage_protocol::agent::Heartbeat;
@@ -18,7 +19,7 @@ pub(crate) struct Progress {
     is_started: bool,
     bytes: u64,
     /// The value of `bytes` at the last full step, and the time of that step.
-    step: Option<(u64, Duration)>,
+    step: Option<(u64, MonotonicTime)>,
 }
 
 impl InFlight {
@@ -29,7 +30,7 @@ impl InFlight {
 
 impl Inner {
     /// Records a heartbeat's report on the vendor's link and on the moves that it is carrying out.
-    pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: Duration) {
+    pub(crate) fn heartbeat(&mut self, heartbeat: &Heartbeat, now: MonotonicTime) {
         self.links.heartbeat(heartbeat);
         for report in &heartbeat.line.sending {
             let is_reported = |it: &&InFlight| {
@@ -63,7 +64,7 @@ impl Inner {
 
     /// Records that `bytes` of the move at `place` have arrived in total. Bytes beyond its length do not
     /// count.
-    pub(crate) fn advance(&mut self, place: ChunkLocation, bytes: u64, now: Duration) {
+    pub(crate) fn advance(&mut self, place: ChunkLocation, bytes: u64, now: MonotonicTime) {
         let Some(copy) = self.in_flight.get_mut(&place) else {
             return;
         };
@@ -88,7 +89,7 @@ impl Inner {
     }
 
     /// Whether `vendor` may be given another move to send.
-    pub(crate) fn can_send(&self, vendor: VendorId, now: Duration) -> bool {
+    pub(crate) fn can_send(&self, vendor: VendorId, now: MonotonicTime) -> bool {
         let mut load = Load::default();
         for copy in self.involving(vendor).filter(|it| it.is_sent_by(vendor)) {
             load.moves += 1;
@@ -98,7 +99,7 @@ impl Inner {
     }
 
     /// Whether `vendor` may be given another move to receive.
-    pub(crate) fn can_receive(&self, vendor: VendorId, now: Duration) -> bool {
+    pub(crate) fn can_receive(&self, vendor: VendorId, now: MonotonicTime) -> bool {
         let (mut load, mut sources) = (Load::default(), BTreeMap::new());
         for copy in self.involving(vendor).filter(|it| it.placed.vendor == vendor) {
             load.moves += 1;
@@ -112,13 +113,13 @@ impl Inner {
     }
 
     /// Aborts the moves that have made no progress for too long.
-    pub(crate) fn abort_stalled(&mut self, now: Duration, is_online: impl Fn(VendorId) -> bool) {
+    pub(crate) fn abort_stalled(&mut self, now: MonotonicTime, is_online: impl Fn(VendorId) -> bool) {
         let is_overdue = |it: &&InFlight| {
             let timeout = match is_online(it.executor()) && is_online(it.placed.vendor) {
                 true => MOVE_STALL_TIMEOUT,
                 false => OFFLINE_STALL_TIMEOUT,
             };
-            now.saturating_sub(it.progress.step.map_or(it.since, |(_, at)| at)) >= timeout
+            now.since(it.progress.step.map_or(it.since, |(_, at)| at)) >= timeout
         };
         let overdue = self.in_flight.values().filter(is_overdue);
         let overdue: Vec<ChunkLocation> = overdue.map(|it| it.place).collect();

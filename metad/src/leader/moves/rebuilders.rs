@@ -7,6 +7,7 @@
 use super::FAILURE_BACKOFF;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::ChunkLocation;
 use ullage_model::ids::VendorId;
 
@@ -20,9 +21,9 @@ pub(crate) struct Rebuilders {
     /// The vendors whose last heartbeat showed that their release understands rebuild orders.
     capable: BTreeSet<VendorId>,
     /// The number of consecutive failures of a vendor, and the time of the last one.
-    failures: BTreeMap<VendorId, (u32, Duration)>,
+    failures: BTreeMap<VendorId, (u32, MonotonicTime)>,
     /// When a vendor last failed to rebuild a shard of a chunk.
-    failed_chunks: BTreeMap<(ChunkLocation, VendorId), Duration>,
+    failed_chunks: BTreeMap<(ChunkLocation, VendorId), MonotonicTime>,
 }
 
 impl Rebuilders {
@@ -42,24 +43,29 @@ impl Rebuilders {
         self.failures.remove(&vendor);
     }
 
-    pub(crate) fn failed(&mut self, vendor: VendorId, place: ChunkLocation, now: Duration) {
+    pub(crate) fn failed(&mut self, vendor: VendorId, place: ChunkLocation, now: MonotonicTime) {
         let count = self.failures.get(&vendor).map_or(0, |(count, _)| *count);
         self.failures.insert(vendor, (count.saturating_add(1), now));
         self.failed_chunks
-            .retain(|_, at| now.saturating_sub(*at) < FAILURE_BACKOFF);
+            .retain(|_, at| now.since(*at) < FAILURE_BACKOFF);
         self.failed_chunks.insert((place, vendor), now);
     }
 
     /// Removes the targets that have just failed for the chunk at `place`, and those that keep failing unless
     /// no other is left.
-    pub(crate) fn keep_reliable(&self, targets: &mut Vec<VendorId>, place: ChunkLocation, now: Duration) {
+    pub(crate) fn keep_reliable(
+        &self,
+        targets: &mut Vec<VendorId>,
+        place: ChunkLocation,
+        now: MonotonicTime,
+    ) {
         targets.retain(|vendor| {
             let at = self.failed_chunks.get(&(place, *vendor));
-            at.is_none_or(|at| now.saturating_sub(*at) >= FAILURE_BACKOFF)
+            at.is_none_or(|at| now.since(*at) >= FAILURE_BACKOFF)
         });
         let is_reliable = |vendor: &VendorId| {
             let failures = self.failures.get(vendor);
-            failures.is_none_or(|(count, at)| *count < FAILURES_MAX || now.saturating_sub(*at) >= AVOID_FOR)
+            failures.is_none_or(|(count, at)| *count < FAILURES_MAX || now.since(*at) >= AVOID_FOR)
         };
         if targets.iter().any(is_reliable) {
             targets.retain(is_reliable);
@@ -69,7 +75,8 @@ impl Rebuilders {
 
 #[cfg(test)]
 mod tests {
-    use super::{AVOID_FOR, ChunkLocation, Duration, FAILURE_BACKOFF, FAILURES_MAX, Rebuilders, VendorId};
+    use super::{AVOID_FOR, ChunkLocation, FAILURE_BACKOFF, FAILURES_MAX, Rebuilders, VendorId};
+    use ullage_model::cluster_time::MonotonicTime;
     use ullage_model::ids::{BlobId, SessionId};
 
     const BAD: VendorId = VendorId(1);
@@ -85,7 +92,7 @@ mod tests {
 
     #[test]
     fn rebuilder_that_keeps_failing_is_the_last_choice() {
-        let (mut rebuilders, start) = (Rebuilders::default(), Duration::ZERO);
+        let (mut rebuilders, start) = (Rebuilders::default(), MonotonicTime::ORIGIN);
         let kept = |rebuilders: &Rebuilders, targets: &[VendorId], index, now| {
             let mut targets = targets.to_vec();
             rebuilders.keep_reliable(&mut targets, place(index), now);
@@ -93,14 +100,14 @@ mod tests {
         };
         rebuilders.failed(BAD, place(0), start);
         assert_eq!(kept(&rebuilders, &[BAD], 0, start), []);
-        assert_eq!(kept(&rebuilders, &[BAD], 0, FAILURE_BACKOFF), [BAD]);
+        assert_eq!(kept(&rebuilders, &[BAD], 0, start + FAILURE_BACKOFF), [BAD]);
         assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [BAD, GOOD]);
         for index in 1..FAILURES_MAX {
             rebuilders.failed(BAD, place(index), start);
         }
         assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [GOOD]);
         assert_eq!(kept(&rebuilders, &[BAD], 9, start), [BAD]);
-        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, AVOID_FOR), [BAD, GOOD]);
+        assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start + AVOID_FOR), [BAD, GOOD]);
         rebuilders.succeeded(BAD);
         assert_eq!(kept(&rebuilders, &[BAD, GOOD], 9, start), [BAD, GOOD]);
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::MoveReason;
 use ullage_model::ids::VendorId;
 
@@ -21,26 +22,26 @@ pub(crate) struct Tally {
 /// The bytes of the current window and of the previous one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Rate {
-    started: Duration,
+    started: MonotonicTime,
     bytes: u64,
     before: u64,
 }
 
 impl Rate {
-    fn add(&mut self, bytes: u64, now: Duration) {
+    fn add(&mut self, bytes: u64, now: MonotonicTime) {
         *self = self.at(now);
         self.bytes += bytes;
     }
 
     /// Returns the recent rate in bytes per second.
-    fn per_second(self, now: Duration) -> u64 {
+    fn per_second(self, now: MonotonicTime) -> u64 {
         let rate = self.at(now);
         let before = if rate.before > 0 {
             WINDOW.as_secs_f64()
         } else {
             0.0
         };
-        let seconds = now.saturating_sub(rate.started).as_secs_f64() + before;
+        let seconds = now.since(rate.started).as_secs_f64() + before;
         #[expect(
             clippy::cast_precision_loss,
             clippy::cast_possible_truncation,
@@ -52,8 +53,8 @@ impl Rate {
     }
 
     /// Advances to a new window if the current one has ended.
-    fn at(self, now: Duration) -> Self {
-        let elapsed = now.saturating_sub(self.started);
+    fn at(self, now: MonotonicTime) -> Self {
+        let elapsed = now.since(self.started);
         if elapsed < WINDOW {
             return self;
         }
@@ -67,7 +68,7 @@ impl Rate {
 
 impl Tally {
     /// Records a committed move of `bytes` plaintext bytes that `from` sent.
-    pub(crate) fn moved(&mut self, reason: MoveReason, from: VendorId, bytes: u64, now: Duration) {
+    pub(crate) fn moved(&mut self, reason: MoveReason, from: VendorId, bytes: u64, now: MonotonicTime) {
         let done = self.done.entry(reason).or_default();
         done.0 += 1;
         done.1 += bytes;
@@ -89,25 +90,26 @@ impl Tally {
     }
 
     /// Returns the recent send rate of `vendor`, in plaintext bytes per second.
-    pub(crate) fn rate(&self, vendor: VendorId, now: Duration) -> u64 {
+    pub(crate) fn rate(&self, vendor: VendorId, now: MonotonicTime) -> u64 {
         self.rates.get(&vendor).map_or(0, |rate| rate.per_second(now))
     }
 
     /// Returns the recent combined rate of all drains, in plaintext bytes per second.
-    pub(crate) fn drain_rate(&self, now: Duration) -> u64 {
+    pub(crate) fn drain_rate(&self, now: MonotonicTime) -> u64 {
         self.drains.per_second(now)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, MoveReason, Tally, VendorId};
+    use super::{MoveReason, Tally, VendorId};
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[test]
     fn rate_reflects_only_recent_moves() {
         let mut tally = Tally::default();
         let vendor = VendorId(1);
-        let at = Duration::from_secs;
+        let at = MonotonicTime::from_secs;
         assert_eq!(tally.rate(vendor, at(1)), 0);
         for second in 100..110 {
             tally.moved(MoveReason::Repair, vendor, 1000, at(second));

@@ -22,7 +22,9 @@ use crate::raft::snapshot_sender::Verifier;
 use crate::raft::state_machine::{APPLIED_ROW, RAFT_ROWS, StateMachine};
 use crate::raft::status::Leadership;
 use crate::raft::types::TypeConfig;
-use crate::raft::{auto_promotion, comparison, condition, formation, log_check, scrub, succession, tasks};
+use crate::raft::{
+    auto_promotion, comparison, condition, discovery, formation, log_check, scrub, succession, tasks,
+};
 use crate::store::{Budget, DataDirectory, LogDatabase, States, Steps, run_blocking};
 use futures::future::BoxFuture;
 use openraft::impls::BasicNode;
@@ -102,7 +104,8 @@ impl Group {
         let (log, states) = open_stores(&data, &budget, &steps).await?;
         let states = Arc::new(states);
         let (open, closed) = mpsc::channel(1);
-        let mut log = LogStore::new(log, Arc::clone(data.high_water()), metrics.clone())?
+        let tasks = Supervisor::default();
+        let mut log = LogStore::new(log, Arc::clone(data.high_water()), metrics.clone(), &tasks)?
             .with_health(health.clone())
             .with_guard(open.clone());
         let log_database = log.database();
@@ -136,7 +139,7 @@ impl Group {
         let network = Network::new(link.clone());
         let raft = Raft::new(identity.node, raft_config, network, log.clone(), state_machine).await;
         let raft = raft.map_err(stopped)?;
-        let log_trimmer = spawn_log_trimmer(config, &raft, log, &states);
+        let log_trimmer = spawn_log_trimmer(&tasks, config, &raft, log, &states);
         let lease = Duration::from_millis(config.election_max_ms);
         let quorum = Quorum::new(identity.node, link.clone(), lease);
         let core = Arc::new(Core {
@@ -162,7 +165,6 @@ impl Group {
         });
         Divergence::attach(&core, &log_database);
         let stop = watch::Sender::new(false);
-        let tasks = log_trimmer.task.sibling();
         let leadership = start_tasks(&tasks, &core, Weak::clone(&log_database), peers, &stop);
         Ok(Self {
             core,
@@ -252,6 +254,7 @@ async fn open_stores(
 }
 
 fn spawn_log_trimmer(
+    supervisor: &Supervisor,
     config: &GroupConfig,
     raft: &Raft<TypeConfig, StateMachine>,
     log: LogStore,
@@ -270,7 +273,7 @@ fn spawn_log_trimmer(
         retention,
     };
     let (stop, stopping) = oneshot::channel();
-    let task = Supervisor::default();
+    let task = supervisor.sibling();
     task.spawn("log trimming", trimmer.run(stopping));
     StoppableTask { stop, task }
 }
@@ -317,6 +320,10 @@ fn start_tasks(
         spawn(
             "succession",
             Box::pin(succession::run(Arc::clone(core), peers.first.clone())),
+        );
+        spawn(
+            "peer discovery",
+            Box::pin(discovery::run(Arc::clone(core), peers.first.clone())),
         );
         spawn(
             "formation",

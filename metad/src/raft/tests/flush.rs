@@ -119,6 +119,21 @@ async fn failed_sync_is_permanent() {
 }
 
 #[tokio::test]
+async fn panic_of_sync_thread_reaches_supervisor() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let steps = Steps::hooked(|step| {
+        assert_ne!(step, Step::LogSync, "injected panic");
+        Ok(())
+    });
+    let mut stores = open(data_dir.path(), &steps).unwrap();
+    append(&mut stores.log, commands(0..1)).await.unwrap_err();
+    // Dropping the log joins the thread.
+    drop(stores.log);
+    let failure = stores.tasks.failure().unwrap().to_string();
+    assert!(failure.contains("\"raft-log-sync\" panicked"), "{failure}");
+}
+
+#[tokio::test]
 async fn failed_vote_write_stops_the_log() {
     let data_dir = tempfile::tempdir().unwrap();
     let steps = Steps::hooked(|step| match step {

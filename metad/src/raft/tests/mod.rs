@@ -23,6 +23,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 use ullage_model::store::{Change, Column, Read, StoreError};
+use ullage_transport::supervisor::Supervisor;
 
 /// A state machine that appends each command to the row keyed by its first byte, in one hot and one cold
 /// column.
@@ -56,6 +57,7 @@ pub(super) struct Stores {
     pub(super) machine: StateMachine,
     pub(super) states: Arc<States>,
     pub(super) digests: Arc<DigestPoints>,
+    pub(super) tasks: Supervisor,
 }
 
 pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Error> {
@@ -68,7 +70,8 @@ pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Erro
         RAFT_ROWS,
     )?);
     let log = LogDatabase::open(&data_dir.join("raft-log"), &budget, steps.clone())?;
-    let log = LogStore::new(log, Arc::default(), metrics.clone())?;
+    let tasks = Supervisor::default();
+    let log = LogStore::new(log, Arc::default(), metrics.clone(), &tasks)?;
     let digests = Arc::new(DigestPoints::default());
     let machine = StateMachine::new(
         Arc::clone(&states),
@@ -81,6 +84,7 @@ pub(super) fn open(data_dir: &Path, steps: &Steps) -> Result<Stores, crate::Erro
         machine,
         states,
         digests,
+        tasks,
     })
 }
 

@@ -18,6 +18,7 @@ use crate::leader::moves::Inner;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::moves;
 use ullage_model::fat::rows::{ChunkLocation, ClassRow, Health, MoveReason, StoredChunk, VendorState};
 use ullage_model::fat::{chunks, placement, query};
@@ -44,7 +45,7 @@ const PAUSE_AFTER_PASS: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor {
     after: Option<CopyId>,
-    paused_until: Duration,
+    paused_until: MonotonicTime,
 }
 
 /// The devices of one device class at one vendor. All amounts are bytes.

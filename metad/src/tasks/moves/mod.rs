@@ -36,7 +36,7 @@ use send::{MoveRoute, SendOutcome};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::chunks;
 use ullage_model::fat::move_controls::{self, MoveControlsRow};
@@ -102,7 +102,7 @@ struct RepairQueueScan {
     /// The number of chunks that were skipped because their vendors are expected back.
     postponed: u64,
     /// When the rate limit first blocked this pass.
-    throttled: Option<Duration>,
+    throttled: Option<MonotonicTime>,
     /// The number of chunks on their last copy at the previous step.
     last_copies: u64,
     /// The value of `waiting` before the last-copy chunks were reopened, so that no chunk is counted twice.
@@ -135,21 +135,21 @@ impl RepairQueueScan {
 pub(super) struct MovePlanner {
     pending: PendingMoveCommand,
     sequence: u64,
-    renewed: Duration,
+    renewed: MonotonicTime,
     scan: RepairQueueScan,
     /// During a look-ahead: the position to return to, and the number of pages examined so far.
     lookahead: Option<(RepairQueueScan, usize)>,
     /// When the last look-ahead ended.
-    lookahead_ended: Duration,
+    lookahead_ended: MonotonicTime,
     /// When the last complete pass ended.
-    pass_ended: Option<Duration>,
+    pass_ended: Option<MonotonicTime>,
     /// When the planner last found no moves in flight and none to start. This avoids reading the vendors'
     /// rows in every round.
-    idle: Option<Duration>,
+    idle: Option<MonotonicTime>,
     /// Where rebalancing continues among the copies of each vendor.
     cursors: BTreeMap<VendorId, balance::Cursor>,
     /// Rebalancing of a large cluster pauses until then.
-    balance_paused_until: Duration,
+    balance_paused_until: MonotonicTime,
     /// The operator's controls as of the last step.
     controls: MoveControlsRow,
     /// Both limiters start empty, so that a leader change allows no extra burst. Failed moves are not refunded,
@@ -164,7 +164,7 @@ struct PlannerInputs<'a, R> {
     rows: &'a R,
     vendors: &'a Vendors,
     roster: &'a Roster,
-    now: Duration,
+    now: MonotonicTime,
 }
 
 /// The result of a planning step.
@@ -183,7 +183,7 @@ impl Task for MovePlanner {
         // Lock before taking the snapshot, so that every move that is no longer in flight is reflected in the
         // snapshot.
         let mut inner = context.leadership.moves.lock();
-        if (self.idle).is_some_and(|idle| now.saturating_sub(idle) < RESCAN_INTERVAL) {
+        if (self.idle).is_some_and(|idle| now.since(idle) < RESCAN_INTERVAL) {
             return Ok(TaskAction::Idle);
         }
         self.idle = None;
@@ -303,7 +303,7 @@ impl MovePlanner {
         inputs: &PlannerInputs<'_, impl Read>,
     ) -> Option<(Command, PendingMoveCommand)> {
         let session = inner.session.filter(|_| inner.len() > 0)?;
-        if inputs.now.saturating_sub(self.renewed) >= SESSION_RENEWAL_INTERVAL {
+        if inputs.now.since(self.renewed) >= SESSION_RENEWAL_INTERVAL {
             self.renewed = inputs.now;
             let command = Command::RenewSession {
                 session,
@@ -323,7 +323,7 @@ impl MovePlanner {
         ))
     }
 
-    fn apply_controls(&mut self, controls: MoveControlsRow, inner: &mut Inner, now: Duration) {
+    fn apply_controls(&mut self, controls: MoveControlsRow, inner: &mut Inner, now: MonotonicTime) {
         if controls.repair != self.controls.repair {
             // The recorded reasons for skipping chunks are out of date.
             (self.scan, self.lookahead, self.pass_ended) = (RepairQueueScan::default(), None, None);
@@ -365,7 +365,7 @@ impl MovePlanner {
         }
         let counts = query::chunk_counts(inputs.rows)?;
         let pause = pause_between_passes(&counts, inner.postponed);
-        if (self.pass_ended).is_some_and(|pass_ended| inputs.now.saturating_sub(pass_ended) < pause) {
+        if (self.pass_ended).is_some_and(|pass_ended| inputs.now.since(pass_ended) < pause) {
             return Ok(false);
         }
         self.pass_ended = None;
@@ -488,7 +488,7 @@ impl MovePlanner {
                 return Ok(PlanOutcome::Enough);
             }
             if busy && self.lookahead.is_none() {
-                if inputs.now.saturating_sub(self.lookahead_ended) < LOOKAHEAD_INTERVAL {
+                if inputs.now.since(self.lookahead_ended) < LOOKAHEAD_INTERVAL {
                     // Retry these chunks after a vendor has reported the result of its moves.
                     return Ok(PlanOutcome::Enough);
                 }
@@ -531,10 +531,10 @@ impl MovePlanner {
 
     /// Handles a scan that the rate limit has stopped at a page that will be read again. `waiting` holds the
     /// counts from before that page.
-    fn wait_for_allowance(&mut self, inner: &mut Inner, waiting: BTreeMap<String, u64>, now: Duration) {
+    fn wait_for_allowance(&mut self, inner: &mut Inner, waiting: BTreeMap<String, u64>, now: MonotonicTime) {
         let counted = std::mem::replace(&mut self.scan.waiting, waiting);
         self.end_lookahead(now);
-        if now.saturating_sub(*self.scan.throttled.get_or_insert(now)) >= THROTTLED_SCAN_TIMEOUT {
+        if now.since(*self.scan.throttled.get_or_insert(now)) >= THROTTLED_SCAN_TIMEOUT {
             inner.waiting = counted;
             self.scan = RepairQueueScan::default();
         }
@@ -542,7 +542,7 @@ impl MovePlanner {
 
     /// Ends a look-ahead, and returns to the first chunk whose vendors were busy. Returns false if no
     /// look-ahead was running.
-    fn end_lookahead(&mut self, now: Duration) -> bool {
+    fn end_lookahead(&mut self, now: MonotonicTime) -> bool {
         let Some((scan, _)) = self.lookahead.take() else {
             return false;
         };

@@ -5,6 +5,7 @@ use super::{MovePlanner, PendingMoveCommand, PlannerInputs};
 use crate::access_tokens::TokenScope;
 use crate::error::Error;
 use crate::leader::moves::{Candidate, InFlight, Inner, MovePlacement, Order, Progress};
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::choice::{SpaceRequest, choose_rows_among};
 use ullage_model::fat::moves::Vendors;
@@ -208,7 +209,7 @@ fn choose_endpoints(
     inner: &Inner,
     route: &MoveRoute,
     vendors: &Vendors,
-    now: std::time::Duration,
+    now: MonotonicTime,
 ) -> Result<((CopyId, VendorId), Vec<VendorId>), SendOutcome> {
     let reachable = |from: VendorId| {
         let targets = route.targets.iter().copied();

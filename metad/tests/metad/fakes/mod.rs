@@ -19,7 +19,7 @@ use ullage_metad::config::MetadConfig;
 use ullage_metad::node::{DEFAULT_CLASS, Metad};
 use ullage_metad::store::Budget;
 use ullage_model::checksum::Etag;
-use ullage_model::cluster_time::{ClusterTime, WallTime};
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime, WallTime};
 use ullage_model::codec;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::query::{CopyVerdict, CopyVerdictRequest};
@@ -86,13 +86,14 @@ impl TestClock {
 }
 
 impl Clock for TestClock {
-    fn now(&self) -> Duration {
+    fn now(&self) -> MonotonicTime {
         assert!(!self.panics.load(Ordering::SeqCst), "injected panic");
-        self.began.elapsed() + Duration::from_millis(self.forward_ms.load(Ordering::SeqCst))
+        MonotonicTime::after_origin(self.began.elapsed())
+            + Duration::from_millis(self.forward_ms.load(Ordering::SeqCst))
     }
 
     fn wall(&self) -> WallTime {
-        WallTime(self.wall.0 + u64::try_from(self.now().as_millis()).unwrap())
+        WallTime(self.wall.0 + u64::try_from(self.now().since_origin().as_millis()).unwrap())
     }
 }
 

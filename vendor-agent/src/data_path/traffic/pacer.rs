@@ -9,6 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_transport::rate_limiter::RateLimiter;
 
 /// A slice takes this fraction of a second on the link.
@@ -84,7 +85,9 @@ impl Pacer {
             .unwrap_or(usize::MAX)
             .saturating_mul(weight);
         let slice = bytes.split_to(bytes.len().min(max_bytes));
-        state.limiter.refill(self.created.elapsed());
+        state
+            .limiter
+            .refill(MonotonicTime::after_origin(self.created.elapsed()));
         let delay = state.limiter.delay();
         state.limiter.charge(slice.len() as u64);
         (slice, delay)

@@ -16,6 +16,7 @@
 use crate::error::{AgentError, DeviceError};
 use crate::storage::device::{Device, Fault, Space};
 use crate::workers::Workers;
+use futures::FutureExt as _;
 use parking_lot::Condvar;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use ullage_model::ids::DeviceId;
+use ullage_transport::supervisor::Supervisor;
 
 /// The interval of the watchdog.
 pub(crate) const TICK: Duration = Duration::from_secs(1);
@@ -111,12 +113,16 @@ impl Monitor {
     }
 
     /// Starts the watchdog, which runs until the monitor is dropped or it has called `on_hang`.
-    pub(crate) fn watch(self: &Arc<Self>, on_hang: impl FnOnce() + Send + 'static) -> Result<(), AgentError> {
+    pub(crate) fn watch(
+        self: &Arc<Self>,
+        supervisor: &Supervisor,
+        on_hang: impl FnOnce() + Send + 'static,
+    ) -> Result<(), AgentError> {
         if self.threads.is_none() {
             return Ok(());
         }
         let weak = Arc::downgrade(self);
-        let watchdog = move || {
+        let watchdog = async move {
             loop {
                 std::thread::sleep(TICK);
                 let Some(monitor) = weak.upgrade() else { return };
@@ -133,7 +139,11 @@ impl Monitor {
             }
         };
         let name = format!("watchdog-{}", self.device.id().0);
-        let started = std::thread::Builder::new().name(name.clone()).spawn(watchdog);
+        let watchdog = supervisor.supervise(&name, Box::pin(watchdog));
+        // The loop blocks instead of awaiting, so one poll runs it to its end.
+        let started = std::thread::Builder::new()
+            .name(name.clone())
+            .spawn(move || watchdog.now_or_never());
         started
             .map(drop)
             .map_err(|source| AgentError::Thread { name, source })

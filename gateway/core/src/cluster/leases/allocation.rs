@@ -3,7 +3,7 @@
 use super::{LeasePool, Now, find};
 use crate::limits::TOKEN_EXPIRY_MARGIN_MS;
 use std::sync::Arc;
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{LeaseId, VendorId};
 use ullage_protocol::chunk::AccessToken;
@@ -25,7 +25,7 @@ pub struct Placement {
     pub(super) stage: Stage,
     pub(super) class: String,
     pub(super) lease_pool: Arc<LeasePool>,
-    pub(super) local: Duration,
+    pub(super) local: MonotonicTime,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +54,7 @@ impl Placement {
     }
 
     /// Records that the access token is being sent to the vendor.
-    pub fn sent(&mut self, now: Duration) {
+    pub fn sent(&mut self, now: MonotonicTime) {
         self.stage = Stage::Sent;
         self.local = now;
     }

@@ -22,14 +22,14 @@ use crate::limits::{
     DIRTY_LEASE_TIMEOUT, LEASE_BYTES, LEASE_GROWS_BELOW, LEASE_IDLE_TIMEOUT, LEASE_RENEW_MARGIN_MS,
     LEASES_PER_CLASS, NEXT_LEASE_MARGIN_MS, TOKEN_EXPIRY_MARGIN_MS,
 };
+use std::time::Duration;
 
 use allocation::Stage;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::Notify;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::codec;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::ClassRow;
@@ -46,7 +46,7 @@ pub use reserved::{ReservationKey, ReservationPools};
 #[derive(Clone, Copy, Debug)]
 pub struct Now {
     /// The gateway's monotonic clock.
-    pub local: Duration,
+    pub local: MonotonicTime,
     /// Cluster time, extrapolated.
     pub cluster: ClusterTime,
 }
@@ -64,9 +64,9 @@ struct ClassLeases {
     /// The bytes per vendor to request in the next lease.
     request_bytes: u64,
     requesting: bool,
-    rejection: Option<(Duration, Error)>,
+    rejection: Option<(MonotonicTime, Error)>,
     changed: Arc<Notify>,
-    used_at: Duration,
+    used_at: MonotonicTime,
 }
 
 impl Default for ClassLeases {
@@ -77,7 +77,7 @@ impl Default for ClassLeases {
             requesting: false,
             rejection: None,
             changed: Arc::new(Notify::new()),
-            used_at: Duration::ZERO,
+            used_at: MonotonicTime::ORIGIN,
         }
     }
 }
@@ -89,11 +89,11 @@ struct Lease {
     locked: u64,
     token_deadline: ClusterTime,
     deadline: ClusterTime,
-    opened: Duration,
+    opened: MonotonicTime,
     next_chunk: u32,
     /// The number of copies placed under this lease that are neither committed nor abandoned.
     outstanding: u32,
-    dirty_since: Option<Duration>,
+    dirty_since: Option<MonotonicTime>,
     /// A retiring lease accepts no more copies, and is returned when none are outstanding.
     retiring: bool,
 }
@@ -259,7 +259,7 @@ impl LeasePool {
     /// Returns when the newest lease of `class` was received, and its vendors. These are either all the
     /// vendors that were available, or enough of them.
     #[must_use]
-    pub fn newest(&self, class: &str) -> Option<(Duration, Vec<VendorId>)> {
+    pub fn newest(&self, class: &str) -> Option<(MonotonicTime, Vec<VendorId>)> {
         let classes = self.lock();
         let newest = classes
             .get(class)?
@@ -290,7 +290,7 @@ impl LeasePool {
     /// Marks `class` as in use, so that its leases are not returned as idle. Returns a handle that is
     /// notified when a lease request succeeds or fails.
     #[must_use]
-    pub fn mark_in_use(&self, class: &str, now: Duration) -> Arc<Notify> {
+    pub fn mark_in_use(&self, class: &str, now: MonotonicTime) -> Arc<Notify> {
         let mut classes = self.lock();
         let entry = match classes.get_mut(class) {
             Some(entry) => entry,
@@ -302,7 +302,7 @@ impl LeasePool {
 
     /// Returns the error of the last lease request, if it is still cached.
     #[must_use]
-    pub fn cached_rejection(&self, class: &str, now: Duration) -> Option<Error> {
+    pub fn cached_rejection(&self, class: &str, now: MonotonicTime) -> Option<Error> {
         let classes = self.lock();
         let (until, reason) = classes.get(class)?.rejection.as_ref()?;
         (now < *until).then(|| reason.clone())
@@ -330,7 +330,7 @@ impl LeasePool {
             .filter(|lease| lease.accepts_copies(now))
             .map(|lease| lease.opened)
             .max();
-        if newest.is_some_and(|opened| now.local.saturating_sub(opened) < LEASE_GROWS_BELOW) {
+        if newest.is_some_and(|opened| now.local.since(opened) < LEASE_GROWS_BELOW) {
             entry.request_bytes = (entry.request_bytes * 2).min(LEASE_BYTES.max);
         }
         Some(entry.request_bytes)
@@ -496,11 +496,11 @@ impl ClassLeases {
 
     fn due_actions(&mut self, class: &str, now: Now, due_actions: &mut Vec<LeaseAction>) {
         // Copies that are queued for a slow vendor may need the access tokens of a successor lease.
-        let idle = now.local.saturating_sub(self.used_at) > LEASE_IDLE_TIMEOUT
+        let idle = now.local.since(self.used_at) > LEASE_IDLE_TIMEOUT
             && self.leases.iter().all(|lease| lease.outstanding == 0);
         let min_space = disk_space(FRAME_BYTES, 1);
         for lease in &mut self.leases {
-            let age = |since: Duration| now.local.saturating_sub(since);
+            let age = |since: MonotonicTime| now.local.since(since);
             let expiring = now.cluster.plus(TOKEN_EXPIRY_MARGIN_MS) >= lease.token_deadline;
             let dirty = lease
                 .dirty_since

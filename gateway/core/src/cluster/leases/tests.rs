@@ -6,7 +6,7 @@ use crate::limits::DIRTY_LEASE_TIMEOUT;
 use bytes::Bytes;
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_model::cluster_time::ClusterTime;
+use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::{LeaseId, VendorId};
 use ullage_model::signature::{PublicKey, Signature};
@@ -15,7 +15,7 @@ use ullage_protocol::metad::{ProvisionalFat, ProvisionalRow};
 
 fn now(seconds: u64) -> Now {
     Now {
-        local: Duration::from_secs(seconds),
+        local: MonotonicTime::from_secs(seconds),
         cluster: ClusterTime(seconds * 1000),
     }
 }
@@ -82,7 +82,7 @@ fn unsent_space_is_reused_but_sent_space_is_not() {
     assert!(pool.take(&class(None), VendorId(1), 60_000, now(1)).is_none());
     drop(placement);
     let mut placement = pool.take(&class(None), VendorId(1), 60_000, now(1)).unwrap();
-    placement.sent(Duration::from_secs(1));
+    placement.sent(MonotonicTime::from_secs(1));
     drop(placement);
     assert!(pool.take(&class(None), VendorId(1), 60_000, now(1)).is_none());
     assert!(pool.due_actions(now(2)).is_empty());
@@ -100,7 +100,7 @@ fn unsent_space_is_reused_but_sent_space_is_not() {
 fn lease_with_uncommitted_chunks_is_renewed_instead_of_returned() {
     let pool = pool(100_000);
     let mut placement = pool.take(&class(None), VendorId(1), 60_000, now(1)).unwrap();
-    placement.sent(Duration::from_secs(1));
+    placement.sent(MonotonicTime::from_secs(1));
     let actions = pool.due_actions(now(50));
     assert_eq!(
         actions,
@@ -131,11 +131,11 @@ fn rejection_is_cached_briefly() {
         Err((Duration::from_millis(500), Error::NoSpace("full".to_owned()))),
     );
     assert_eq!(
-        pool.cached_rejection("A", Duration::from_millis(499)),
+        pool.cached_rejection("A", MonotonicTime::from_millis(499)),
         Some(Error::NoSpace("full".to_owned()))
     );
     assert!(pool.begin_request("A", now(0)).is_none());
-    assert_eq!(pool.cached_rejection("A", Duration::from_millis(500)), None);
+    assert_eq!(pool.cached_rejection("A", MonotonicTime::from_millis(500)), None);
     assert!(pool.begin_request("A", now(1)).is_some());
 }
 

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 use ullage_protocol::chunk::ChunkRejection;
 use ullage_protocol::metad::EmptyMessage;
@@ -28,7 +29,7 @@ const COOKIE_REFRESH_AFTER: Duration = Duration::from_millis(COOKIE_MS / 2);
 type PendingProbes = Arc<Mutex<HashMap<u64, oneshot::Sender<ProbeReply>>>>;
 
 struct ProbeReply {
-    at: Duration,
+    at: MonotonicTime,
     probe: Probe,
     /// The IP TTL that remained in the reply.
     ttl: Option<u8>,
@@ -56,7 +57,7 @@ impl std::fmt::Debug for ProbeReply {
 #[derive(Clone, Debug, Default)]
 struct ProbeState {
     address: String,
-    cookie: Option<(ProbeCookie, Duration)>,
+    cookie: Option<(ProbeCookie, MonotonicTime)>,
     /// Whether the vendor has been replying to UDP probes.
     replies_to_udp: bool,
     /// The number of consecutive UDP probes without a reply.
@@ -126,7 +127,7 @@ impl PathProber {
     ) -> Result<PathMeasurement, ChunkRejection> {
         let now = self.clock.monotonic();
         let cookie = match state.cookie {
-            Some((cookie, at)) if now.saturating_sub(at) < COOKIE_REFRESH_AFTER => cookie,
+            Some((cookie, at)) if now.since(at) < COOKIE_REFRESH_AFTER => cookie,
             _ => {
                 let cookie = self.cookie(target).await?;
                 state.cookie = Some((cookie, now));
@@ -164,7 +165,7 @@ impl PathProber {
             let cookie = self.cookie(target).await?;
             let now = self.clock.monotonic();
             state.cookie = Some((cookie, now));
-            round_trip = round_trip.min(now.saturating_sub(began));
+            round_trip = round_trip.min(now.since(began));
         }
         Ok(PathMeasurement {
             round_trip,
@@ -211,7 +212,7 @@ impl PathProber {
             .filter(|ttl_left| *ttl_left > 0)
             .or(reply.ttl);
         Ok(Some(PathMeasurement {
-            round_trip: reply.at.saturating_sub(began),
+            round_trip: reply.at.since(began),
             hops: ttl_left.and_then(|ttl_left| DATAGRAM_TTL.checked_sub(ttl_left)),
             lost: 0,
         }))

@@ -2,6 +2,7 @@
 
 use super::EWMA_WEIGHT;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 
 /// The number of samples that are kept for percentiles.
 const RECENT_SAMPLES: usize = 32;
@@ -23,11 +24,11 @@ pub(super) struct Averages {
     pub(super) bytes_per_s: Mean,
     pub(super) recent: RecentSamples,
     /// The time of the latest sample.
-    pub(super) at: Duration,
+    pub(super) at: MonotonicTime,
 }
 
 impl Averages {
-    pub(super) fn add(&mut self, took: Duration, now: Duration) {
+    pub(super) fn add(&mut self, took: Duration, now: MonotonicTime) {
         self.ms.add(took.as_secs_f64() * 1000.0);
         self.recent.add(took);
         self.at = now;

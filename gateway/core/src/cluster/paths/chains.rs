@@ -5,6 +5,7 @@ use super::{Path, PathTable};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 
 /// The vendors at both ends of a slow link get their chunks directly for this long.
@@ -44,7 +45,7 @@ impl PathTable {
     }
 
     /// Records that `vendor` was at one end of a link that slowed a chain down.
-    pub fn relay_was_slow(&self, vendor: VendorId, now: Duration) {
+    pub fn relay_was_slow(&self, vendor: VendorId, now: MonotonicTime) {
         self.with(vendor, |path| path.relay_trouble_until = now + SLOW_LINK_AVOIDED);
     }
 }

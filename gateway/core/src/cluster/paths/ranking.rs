@@ -5,7 +5,7 @@ use super::score::{self, PeerBaseline};
 use super::{Direction, Path, PathTable};
 use crate::cluster::flow::Flows;
 use std::fmt;
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::traffic::TrafficState;
@@ -136,7 +136,7 @@ impl PathView {
 impl PathTable {
     /// Whether `vendor` seems to be offline, given its `state` according to the metadata service.
     #[must_use]
-    pub fn seems_offline(&self, vendor: VendorId, state: VendorState, now: Duration) -> bool {
+    pub fn seems_offline(&self, vendor: VendorId, state: VendorState, now: MonotonicTime) -> bool {
         let ranking = self.rank(&[(vendor, state)], Direction::Write, now);
         ranking
             .avoided
@@ -147,7 +147,12 @@ impl PathTable {
     /// Ranks `vendors` by their scores in one direction. Each is passed with its state according to the
     /// metadata service.
     #[must_use]
-    pub fn rank(&self, vendors: &[(VendorId, VendorState)], direction: Direction, now: Duration) -> Ranking {
+    pub fn rank(
+        &self,
+        vendors: &[(VendorId, VendorState)],
+        direction: Direction,
+        now: MonotonicTime,
+    ) -> Ranking {
         let paths = self.paths.lock();
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);
@@ -182,7 +187,7 @@ impl PathTable {
 
     /// Returns the paths to `vendors` for display to operators.
     #[must_use]
-    pub fn view(&self, vendors: &[(VendorId, VendorState)], now: Duration) -> Vec<PathView> {
+    pub fn view(&self, vendors: &[(VendorId, VendorState)], now: MonotonicTime) -> Vec<PathView> {
         let paths = self.paths.lock();
         let unknown = Path::default();
         let path_of = |vendor: &VendorId| paths.get(vendor).unwrap_or(&unknown);

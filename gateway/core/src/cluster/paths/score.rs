@@ -2,7 +2,7 @@
 
 use super::averages::Averages;
 use super::{Direction, OUTLIER_FACTOR, OUTLIER_MS, Path, SCORE_MAX, SLOW_BYTES_PER_S};
-use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 
 /// The best and median measurements among the vendors that are being compared.
 pub(super) struct PeerBaseline {
@@ -51,7 +51,7 @@ impl PeerBaseline {
 
 /// Returns 1000 for a vendor without failures that is as near and as fast as the best of its peers. Missing
 /// measurements count as good.
-pub(super) fn score(path: &Path, direction: Direction, baseline: &PeerBaseline, now: Duration) -> u16 {
+pub(super) fn score(path: &Path, direction: Direction, baseline: &PeerBaseline, now: MonotonicTime) -> u16 {
     let averages = path.direction(direction);
     let availability = path.available(now);
     // Add 1 ms to both sides (0.2 ms for probes), because smaller differences are noise.

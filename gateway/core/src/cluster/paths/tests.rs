@@ -3,10 +3,11 @@
 use super::{AvoidReason, Direction, Fault, PathTable, SCORE_MAX, TransferSample};
 use crate::limits::{StallTimeouts, TRANSFER_STALL_TIMEOUT};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 
-const NOW: Duration = Duration::from_secs(1000);
+const NOW: MonotonicTime = MonotonicTime::from_secs(1000);
 
 fn healthy(vendors: &[u64]) -> Vec<(VendorId, VendorState)> {
     vendors

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::VendorId;
 use ullage_protocol::metad::{MetadError, RenewSessionReply, RenewSessionRequest, VendorSelection};
 
@@ -20,7 +21,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 #[derive(Debug, Default)]
 pub(crate) struct VendorsInUse {
     /// When each vendor in the view was last needed.
-    last_needed: Mutex<BTreeMap<VendorId, Duration>>,
+    last_needed: Mutex<BTreeMap<VendorId, MonotonicTime>>,
     /// The vendors for the next lookup.
     missing: Mutex<BTreeSet<VendorId>>,
     /// Held during a renewal or a lookup, so that neither discards the result of the other.
@@ -29,13 +30,13 @@ pub(crate) struct VendorsInUse {
 
 impl VendorsInUse {
     /// Forgets idle vendors, and returns the others for a renewal.
-    pub(crate) fn selection(&self, now: Duration) -> VendorSelection {
+    pub(crate) fn selection(&self, now: MonotonicTime) -> VendorSelection {
         let mut last_needed = self.last_needed.lock();
-        last_needed.retain(|_, at| now.saturating_sub(*at) < IDLE_TIMEOUT);
+        last_needed.retain(|_, at| now.since(*at) < IDLE_TIMEOUT);
         VendorSelection::InUse(last_needed.keys().copied().collect())
     }
 
-    fn record(&self, vendors: impl Iterator<Item = VendorId>, now: Duration) {
+    fn record(&self, vendors: impl Iterator<Item = VendorId>, now: MonotonicTime) {
         self.last_needed
             .lock()
             .extend(vendors.map(|vendor| (vendor, now)));
@@ -127,15 +128,19 @@ impl ClusterView {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, IDLE_TIMEOUT, VendorId, VendorSelection, VendorsInUse};
+    use super::{IDLE_TIMEOUT, VendorId, VendorSelection, VendorsInUse};
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[test]
     fn renewals_omit_idle_vendors() {
         let in_use = VendorsInUse::default();
-        in_use.record([VendorId(1), VendorId(2)].into_iter(), Duration::ZERO);
-        in_use.record([VendorId(2)].into_iter(), IDLE_TIMEOUT / 2);
+        in_use.record([VendorId(1), VendorId(2)].into_iter(), MonotonicTime::ORIGIN);
+        in_use.record(
+            [VendorId(2)].into_iter(),
+            MonotonicTime::ORIGIN + IDLE_TIMEOUT / 2,
+        );
         assert_eq!(
-            in_use.selection(IDLE_TIMEOUT),
+            in_use.selection(MonotonicTime::ORIGIN + IDLE_TIMEOUT),
             VendorSelection::InUse(vec![VendorId(2)])
         );
     }

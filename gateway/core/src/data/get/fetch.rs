@@ -37,6 +37,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::time::Instant;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::{ChunkRow, CopyKind, CopyRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::limits::FRAME_BYTES;
@@ -240,7 +241,7 @@ struct FetchAttempt<'a> {
 struct QueuedRequest<'a> {
     copy: &'a CopyRow,
     admission: Admission,
-    since: Duration,
+    since: MonotonicTime,
 }
 
 enum Event {
@@ -425,12 +426,7 @@ impl<'a> FetchAttempt<'a> {
         // The queue of a frozen vendor does not move. Its requests in flight record the failure.
         let frozen = self.queued.take_if(|queued| {
             let load = context.flows.load(queued.copy.vendor, Direction::Read);
-            has_stalled(
-                &context.paths,
-                queued.copy.vendor,
-                &load,
-                now.saturating_sub(queued.since),
-            )
+            has_stalled(&context.paths, queued.copy.vendor, &load, now.since(queued.since))
         });
         if let Some(QueuedRequest { copy, .. }) = frozen {
             self.tried.push(copy);
@@ -499,7 +495,7 @@ impl<'a> FetchAttempt<'a> {
     }
 
     /// Starts decoding if all requests for the shard are stalled or behind, and the hedge budget allows it.
-    fn hedge_by_decoding(&mut self, now: Duration) {
+    fn hedge_by_decoding(&mut self, now: MonotonicTime) {
         let Some(shard) = self.decodable_shard() else {
             return;
         };

@@ -172,7 +172,7 @@ impl<'a> Gather<'a> {
                 return Ok(permit);
             }
             let load = context.flows.load(copy.vendor, Direction::Read);
-            let waited = context.clock.monotonic().saturating_sub(since);
+            let waited = context.clock.monotonic().since(since);
             if has_stalled(&context.paths, copy.vendor, &load, waited) {
                 return Err(Interruption::Failed(ReadFault::Unresponsive));
             }

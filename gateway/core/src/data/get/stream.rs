@@ -21,6 +21,7 @@ use crate::limits::{
     READ_BLOCK_BYTES, READ_BLOCKS_IN_FLIGHT, READ_REGISTRATION_TTL, SENT_COPIED_BYTES,
 };
 use crate::memory::MemoryPermit;
+use crate::tenant::{self, Tenant};
 use bytes::Bytes;
 use futures::{FutureExt as _, Stream, stream};
 use parking_lot::Mutex;
@@ -43,6 +44,9 @@ const SESSIONS_PER_READ: u32 = 3;
 /// How long a block is polled only by its client before it gets its own task. This is well below the one
 /// second after which a link counts as stalled.
 const INLINE_TIME: Duration = Duration::from_millis(200);
+
+/// The bytes that a read with a rate limit delivers at a time.
+const THROTTLED_STEP_BYTES: u64 = 4 * FRAME_BYTES;
 
 /// How far a block may extend.
 #[derive(Clone, Copy)]
@@ -76,6 +80,8 @@ impl Object {
             window: Arc::default(),
             registration: None,
             small_buffers: BufferGate::default(),
+            tenant: self.tenant,
+            charged: first,
             sessions: 1,
             failed: false,
         }
@@ -104,6 +110,9 @@ pub struct ObjectStream {
     registration: Option<WindowRegistration>,
     /// Tracks the small buffers that are delivered while memory is scarce.
     small_buffers: BufferGate,
+    tenant: Tenant,
+    /// The offset up to which the account's rate limit allows bytes to be delivered.
+    charged: u64,
     sessions: u32,
     failed: bool,
 }
@@ -140,10 +149,14 @@ impl ObjectStream {
         }
         // The window stays idle during this wait, because the stream is still waiting for the client.
         self.small_buffers.wait_until_dropped().await;
+        if let Some(until) = self.charge() {
+            Box::pin(tokio::time::sleep_until(until)).await;
+        }
+        self.window.evict_if_preempted();
         if self.window.mark_active() {
             self.scheduled = self.delivered;
         }
-        let next = self.next_or_fail().await;
+        let next = tenant::scope(self.tenant.user, self.next_or_fail()).await;
         self.failed = next.is_err();
         if self.failed || self.delivered == self.end {
             // No read-ahead is left. Bytes that have been delivered keep their own memory.
@@ -194,6 +207,21 @@ impl ObjectStream {
         }
     }
 
+    /// Charges the next bytes to the account's rate limit, and returns until when they must wait. The steps
+    /// are small, so that concurrent reads take turns before their clients time out.
+    fn charge(&mut self) -> Option<tokio::time::Instant> {
+        let Some(throttle) = &self.tenant.throttle else {
+            self.charged = self.end;
+            return None;
+        };
+        if self.charged > self.delivered {
+            return None;
+        }
+        let bytes = self.remaining().min(THROTTLED_STEP_BYTES);
+        self.charged += bytes;
+        throttle.charge(bytes)
+    }
+
     fn is_expired(&self) -> bool {
         let now = self.engine.context.clock.monotonic();
         self.registered_read.reader.is_expired(now)
@@ -203,11 +231,12 @@ impl ObjectStream {
     /// delivered cannot be evicted even if the client never consumes them, so under memory pressure the
     /// client gets small copied buffers, and the block stays in the window where it can be evicted.
     fn next_buffer(&self) -> Option<Bytes> {
+        let allowed = usize::try_from(self.charged - self.delivered).unwrap_or(usize::MAX);
         if self.engine.read_memory.is_scarce() {
-            let next_buffer = self.window.split_head(SENT_COPIED_BYTES)?;
+            let next_buffer = self.window.split_head(allowed.min(SENT_COPIED_BYTES))?;
             Some(self.small_buffers.copy(&next_buffer))
         } else {
-            self.window.split_head(usize::MAX)
+            self.window.split_head(allowed)
         }
     }
 
@@ -295,7 +324,7 @@ impl ObjectStream {
             let session = Arc::clone(&self.registered_read.session);
             let mut fetching = fetch(engine, session, block, Arc::clone(&memory), stripe_memory);
             if !is_head || self.scheduled < self.end {
-                fetching = in_background(fetching);
+                fetching = in_background(tenant::scope(self.tenant.user, fetching).boxed());
             }
             self.window.push(fetching, Some(&memory));
         }
@@ -371,7 +400,7 @@ impl ObjectStream {
         let began = context.clock.monotonic();
         let own = loop {
             let admitted = self.reserve_memory(needed).await;
-            let waited = context.clock.monotonic().saturating_sub(began);
+            let waited = context.clock.monotonic().since(began);
             match admitted {
                 Err(Error::SlowDown(_))
                     if self.registration.is_some()

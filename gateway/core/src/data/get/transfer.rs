@@ -13,6 +13,7 @@ use futures::{StreamExt as _, TryFutureExt as _};
 use std::ops::Range;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::damage::DamagedCopy;
 use ullage_model::fat::rows::{ChunkRow, CopyRow};
 use ullage_model::ids::VendorId;
@@ -63,12 +64,12 @@ pub(super) struct ReadTransfer<'a, S = FrameDecryptor<'a>> {
     permit: Permit,
     stored: StoredStream,
     sink: S,
-    began: Duration,
+    began: MonotonicTime,
     /// The time that the link needed for its bytes in flight when the request began; zero if it had not been
     /// measured.
     expected: Duration,
     /// When the last frame was completed, or when the request began.
-    last_frame: Duration,
+    last_frame: MonotonicTime,
     /// Plaintext bytes that it has added to the block.
     contributed: u64,
 }
@@ -142,31 +143,31 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
     }
 
     /// Records in the path table how long the vendor was given before the request timed out.
-    pub(super) fn record_timeout(&self, now: Duration) {
+    pub(super) fn record_timeout(&self, now: MonotonicTime) {
         let waited = self.pace(now).stalled_for;
         let paths = &self.engine.context.paths;
         paths.timed_out(self.copy.vendor, Direction::Read, now, waited);
     }
 
     /// Whether the vendor has stalled as a whole, or serves only other requests.
-    pub(super) fn has_timed_out(&self, now: Duration) -> bool {
+    pub(super) fn has_timed_out(&self, now: MonotonicTime) -> bool {
         let load = self.permit.load();
         has_stalled(
             &self.engine.context.paths,
             self.copy.vendor,
             &load,
-            now.saturating_sub(self.began),
-        ) || now.saturating_sub(self.last_frame) >= READ_STARVATION_TIMEOUT + 4 * time_in_flight(&load)
+            now.since(self.began),
+        ) || now.since(self.last_frame) >= READ_STARVATION_TIMEOUT + 4 * time_in_flight(&load)
     }
 
-    pub(super) fn pace(&self, now: Duration) -> Pace {
+    pub(super) fn pace(&self, now: MonotonicTime) -> Pace {
         let load = self.permit.load();
-        let elapsed = now.saturating_sub(self.began);
+        let elapsed = now.since(self.began);
         Pace {
             elapsed,
             allowed: self.engine.context.paths.hedge_after(self.copy.vendor)
                 + 2 * (load.round_trip + self.expected),
-            remaining: time_in_flight(&load).max(now.saturating_sub(self.last_frame)),
+            remaining: time_in_flight(&load).max(now.since(self.last_frame)),
             stalled_for: load.stalled_for,
             round_trip: load.round_trip,
         }
@@ -178,7 +179,7 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         let transfer = paths::TransferSample {
             direction: Direction::Read,
             bytes: self.contributed,
-            took: now.saturating_sub(self.began),
+            took: now.since(self.began),
         };
         context.paths.succeeded(self.copy.vendor, now, transfer);
         context.metrics.reads.with_label_values(&["good"]).inc();
@@ -191,7 +192,7 @@ impl<'a, S: FrameSink> ReadTransfer<'a, S> {
         }
         let context = &self.engine.context;
         let now = context.clock.monotonic();
-        let waited = now.saturating_sub(self.began);
+        let waited = now.since(self.began);
         let was_silent = self.contributed == 0 && self.permit.load().stalled_for >= waited;
         context.paths.overtaken(self.copy.vendor, now, waited, was_silent);
     }

@@ -27,6 +27,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 
 /// A block that is being fetched.
 pub type BlockFuture = BoxFuture<'static, Result<Bytes, Error>>;
@@ -49,7 +50,7 @@ struct State {
     /// All memory reserved for this read.
     reserved: Vec<Weak<MemoryPermit>>,
     /// When the client last received bytes, unless it has requested more since.
-    idle_since: Option<Duration>,
+    idle_since: Option<MonotonicTime>,
     evicted: bool,
 }
 
@@ -75,7 +76,7 @@ impl ReadWindow {
     }
 
     /// Records that the client has received bytes.
-    pub fn mark_idle(&self, now: Duration) {
+    pub fn mark_idle(&self, now: MonotonicTime) {
         self.state().idle_since = Some(now);
     }
 
@@ -137,9 +138,14 @@ impl ReadWindow {
         })
     }
 
-    /// Drops all bytes and memory of a window whose client has been idle for
-    /// `READ_IDLE_TIMEOUT_UNDER_PRESSURE`, which the caller checks. Returns the number of bytes of memory
-    /// that were freed.
+    /// Evicts the window if its tenant is above its share and another tenant is waiting.
+    pub fn evict_if_preempted(&self) {
+        if self.own().is_some_and(|own| own.is_preempted()) {
+            self.evict();
+        }
+    }
+
+    /// Drops all bytes and memory of an idle window. Returns the number of bytes of memory that were freed.
     fn evict(&self) -> u64 {
         let Some(mut state) = self.0.try_lock() else {
             return 0;
@@ -167,7 +173,7 @@ impl ReadWindow {
     }
 
     /// Returns since when the window has been idle, or `None` if it cannot be evicted.
-    fn idle_since(&self) -> Option<Duration> {
+    fn idle_since(&self) -> Option<MonotonicTime> {
         let state = self.0.try_lock()?;
         let holds = state.own.is_some() || !state.in_flight.is_empty() || !state.head.is_empty();
         state.idle_since.filter(|_| holds)
@@ -189,7 +195,7 @@ struct RegistryState {
     next: u64,
     windows: BTreeMap<u64, Arc<ReadWindow>>,
     /// The time of the last scan, if it found no window to evict.
-    last_empty_scan: Option<Duration>,
+    last_empty_scan: Option<MonotonicTime>,
 }
 
 /// How long to skip further scans after one that found nothing to evict.
@@ -216,7 +222,7 @@ impl WindowRegistry {
     }
 
     /// Evicts the windows of idle clients, longest idle first, until `bytes` of memory have been freed.
-    pub fn reclaim(&self, bytes: u64, now: Duration) {
+    pub fn reclaim(&self, bytes: u64, now: MonotonicTime) {
         let mut idle = {
             let mut state = self.state();
             if state.last_empty_scan.is_some_and(|at| now < at + SCAN_PAUSE) {
@@ -329,7 +335,7 @@ mod tests {
         let windows = Arc::new(WindowRegistry::default());
         let readers: Vec<_> = (0..4).map(|_| window_with_memory(&budget, 1024)).collect();
         let mut registered: Vec<_> = readers.iter().map(|window| windows.register(window)).collect();
-        let at = |second| Duration::from_secs(second);
+        let at = MonotonicTime::from_secs;
         readers[0].mark_idle(at(3));
         readers[1].mark_idle(at(1));
         readers[2].mark_idle(at(2));

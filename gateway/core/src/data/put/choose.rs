@@ -20,6 +20,7 @@ use crate::data::put::zones;
 use crate::error::Error;
 use crate::limits::SPACE_WAIT_TIMEOUT;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::capacity::{self, VendorSpace};
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorState};
@@ -114,7 +115,7 @@ pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, 
         };
         let online = Limits::of(class).capacity(&[], &view.sites(vendors.iter().filter(is_online)));
         let online = u32::try_from(online).unwrap_or(u32::MAX);
-        Some((online, now.saturating_sub(opened) < MORE_VENDORS_RETRY_AFTER))
+        Some((online, now.since(opened) < MORE_VENDORS_RETRY_AFTER))
     };
     match count() {
         Some((online, is_recent)) if online >= class.copies || is_recent => return Ok(online),
@@ -214,9 +215,8 @@ fn runs_low(plan: &Plan, space: u64) -> bool {
     let too_few = Limits::of(class).capacity(&[], &sites) < class.copies as usize
         || placement::zones(rows.map(|info| &info.row)) < placement::required_zones(class);
     // A recent lease already lists all the vendors that were available.
-    let is_recent = |(opened, _): &(Duration, Vec<VendorId>)| {
-        now.local.saturating_sub(*opened) < MORE_VENDORS_RETRY_AFTER
-    };
+    let is_recent =
+        |(opened, _): &(MonotonicTime, Vec<VendorId>)| now.local.since(*opened) < MORE_VENDORS_RETRY_AFTER;
     (too_few && !lease_pool.newest(&class.name).as_ref().is_some_and(is_recent))
         || lease_pool.is_low(&class.name, now)
 }
@@ -441,8 +441,7 @@ mod tests {
     use bytes::Bytes;
     use std::collections::BTreeMap;
     use std::sync::Arc;
-    use std::time::Duration;
-    use ullage_model::cluster_time::ClusterTime;
+    use ullage_model::cluster_time::{ClusterTime, MonotonicTime};
     use ullage_model::fat::rows::Characteristics;
     use ullage_model::fat::rows::{ClassRow, InlineRow, PlacementConstraints, VendorRow, VendorState};
     use ullage_model::ids::VendorId;
@@ -480,8 +479,8 @@ mod tests {
         };
         ClusterView {
             cluster_time: ClusterTime(0),
-            received_at: Duration::ZERO,
-            requested_at: Duration::ZERO,
+            received_at: MonotonicTime::ORIGIN,
+            requested_at: MonotonicTime::ORIGIN,
             vendors: zones.iter().enumerate().map(info).collect(),
             classes: BTreeMap::new(),
             undefined_classes: Vec::new(),

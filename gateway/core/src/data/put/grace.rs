@@ -10,6 +10,7 @@ use super::transfer::WriteTransfer;
 use crate::cluster::session::ClusterView;
 use crate::limits::QUORUM_GRACE_MIN;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::ClassRow;
 use ullage_model::ids::VendorId;
@@ -27,22 +28,22 @@ pub(super) fn is_quorum(class: &ClassRow, view: &ClusterView, stored: &[VendorId
 /// The grace period of one chunk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Grace {
-    quorum_at: Duration,
+    quorum_at: MonotonicTime,
     length: Duration,
 }
 
 impl Grace {
     /// Starts the period for a chunk that began at `began` and reached its quorum `now`.
-    pub(super) fn new(began: Duration, now: Duration) -> Self {
+    pub(super) fn new(began: MonotonicTime, now: MonotonicTime) -> Self {
         Self {
             quorum_at: now,
-            length: now.saturating_sub(began).max(QUORUM_GRACE_MIN),
+            length: now.since(began).max(QUORUM_GRACE_MIN),
         }
     }
 
     /// When the period ends for a copy that was started at `since`. A replacement for a failed copy gets a
     /// full period.
-    pub(super) fn end(&self, since: Duration) -> Duration {
+    pub(super) fn end(&self, since: MonotonicTime) -> MonotonicTime {
         self.quorum_at.max(since) + self.length
     }
 
@@ -51,8 +52,8 @@ impl Grace {
         &self,
         transfer: &WriteTransfer,
         vendor: VendorId,
-        since: Duration,
-        now: Duration,
+        since: MonotonicTime,
+        now: MonotonicTime,
     ) -> bool {
         let is_over = now >= self.end(since);
         if transfer.is_queued() {

@@ -40,6 +40,7 @@ use futures::future::BoxFuture;
 use futures::stream::SelectAll;
 use std::borrow::Cow;
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::rows::{ChunkNote, ChunkRow, Selection, StripeShape, VendorState};
 use ullage_model::ids::{ChunkId, CopyId, VendorId};
 use ullage_model::rejection::{Rejection, ReservationProblem};
@@ -145,7 +146,7 @@ struct PendingCopy {
     placement: Placement,
     shard: Option<u8>,
     /// When the copy was queued. Reset when it is sent.
-    since: Duration,
+    since: MonotonicTime,
     transfer: usize,
     /// Whether an earlier hop forwards the copy to its vendor.
     relayed: bool,
@@ -265,13 +266,13 @@ impl<'a> ChunkSender<'a> {
             .iter()
             .filter_map(|it| Some(self.grace?.end(it.since)));
         let next = due.chain(grace_ends.filter(|end| *end > now)).min()?;
-        Some(next.saturating_sub(now))
+        Some(next.since(now))
     }
 
     /// Starts the grace period once the write quorum is stored, and aborts the copies that are too slow for
     /// it. This does not count as a failure of their vendors. Any data that they have received is deleted
     /// when the lease closes.
-    fn abandon_slow_copies(&mut self, began: Duration) {
+    fn abandon_slow_copies(&mut self, began: MonotonicTime) {
         if self.pending.is_empty() || self.validated.len() < self.plan.class.write_quorum as usize {
             return;
         }
@@ -294,7 +295,7 @@ impl<'a> ChunkSender<'a> {
             if !transfer.is_queued() && !it.relayed {
                 context
                     .paths
-                    .timed_out(vendor, Direction::Write, now, now.saturating_sub(it.since));
+                    .timed_out(vendor, Direction::Write, now, now.since(it.since));
             }
             tracing::debug!(%vendor, chunk = %self.row.chunk, "abandoning a slow copy; repair will replace it");
             context.metrics.copies_abandoned.inc();
@@ -462,7 +463,7 @@ impl<'a> ChunkSender<'a> {
         context.metrics.sent_bytes.inc_by(bytes);
         let device_class = &pending.placement.device_class;
         context.transfers.written(vendor, device_class, bytes);
-        let took = now.saturating_sub(pending.since);
+        let took = now.since(pending.since);
         if pending.relayed {
             context.paths.succeeded_by_relay(vendor, now, took);
             return;
@@ -568,7 +569,7 @@ impl<'a> ChunkSender<'a> {
             .position(|it| it.placement.vendor == vendor && is_sent(it.transfer))
     }
 
-    fn now(&self) -> Duration {
+    fn now(&self) -> MonotonicTime {
         self.engine.context.clock.monotonic()
     }
 }

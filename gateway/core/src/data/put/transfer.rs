@@ -22,6 +22,7 @@ use prometheus::IntGauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::ids::{Digest, VendorId};
 use ullage_model::limits::CHUNK_BYTES_DEFAULT;
 use ullage_protocol::chunk::{ChunkHeader, ChunkPart, ChunkRejection, HopReport};
@@ -64,7 +65,7 @@ pub(super) type Events = BoxStream<'static, Event>;
 enum HopOutcome {
     Pending,
     /// Its receipt arrived at this time.
-    Stored(Duration),
+    Stored(MonotonicTime),
     /// The hop failed to store the copy because of a local problem.
     Failed,
     /// The chunk did not reach the hop, or the hop's report did not reach the gateway.
@@ -76,7 +77,7 @@ struct Hop {
     outcome: HopOutcome,
     received_bytes: u64,
     /// When it last reported that it had received only a part of the chunk.
-    receiving_at: Option<Duration>,
+    receiving_at: Option<MonotonicTime>,
 }
 
 /// A queued or running transfer. Dropping it aborts the transfer.
@@ -88,11 +89,11 @@ pub(super) struct WriteTransfer {
     bytes: u64,
     broken_link_reported: bool,
     /// When it left the queue.
-    sent_at: Option<Duration>,
+    sent_at: Option<MonotonicTime>,
     /// Held until the first hop has an outcome.
     permit: Option<Permit>,
     /// The moment up to which the hops' reports have kept up with the minimum rate.
-    moved_at: Duration,
+    moved_at: MonotonicTime,
     /// When the connection last accepted bytes after its buffers were full, in µs; 0 if it has not.
     accepted_at: Arc<AtomicU64>,
     stall_timeout: Duration,
@@ -140,7 +141,7 @@ impl WriteTransfer {
             broken_link_reported: false,
             sent_at: None,
             permit: None,
-            moved_at: Duration::ZERO,
+            moved_at: MonotonicTime::ORIGIN,
             accepted_at: Arc::default(),
             stall_timeout,
             allowance: Duration::ZERO,
@@ -206,15 +207,15 @@ impl WriteTransfer {
     }
 
     /// When `vendor` was last seen to be in the middle of receiving the chunk.
-    pub(super) fn receiving_at(&self, vendor: VendorId) -> Option<Duration> {
+    pub(super) fn receiving_at(&self, vendor: VendorId) -> Option<MonotonicTime> {
         let hop = self.hops.iter().find(|hop| hop.vendor == vendor)?;
         hop.receiving_at
             .or(self.accepted_at().filter(|_| vendor == self.first))
     }
 
-    fn accepted_at(&self) -> Option<Duration> {
+    fn accepted_at(&self) -> Option<MonotonicTime> {
         let micros = self.accepted_at.load(Ordering::Relaxed);
-        (micros > 0).then(|| Duration::from_micros(micros))
+        (micros > 0).then(|| MonotonicTime::after_origin(Duration::from_micros(micros)))
     }
 
     /// Records a progress report. Only new bytes within the chunk's length count, so false reports cannot
@@ -244,12 +245,12 @@ impl WriteTransfer {
 
     /// Takes both ends of a link out of chains if the hop at `at` is still receiving long after its sender
     /// has stored.
-    fn check_lag(&self, at: usize, now: Duration) {
+    fn check_lag(&self, at: usize, now: MonotonicTime) {
         let (from, to) = (&self.hops[at - 1], &self.hops[at]);
         let (HopOutcome::Stored(stored_at), Some(sent_at)) = (&from.outcome, self.sent_at) else {
             return;
         };
-        if now.saturating_sub(*stored_at) > stored_at.saturating_sub(sent_at).max(LAG_MIN) {
+        if now.since(*stored_at) > stored_at.since(sent_at).max(LAG_MIN) {
             tracing::debug!(from = %from.vendor, to = %to.vendor, "forwarding between two vendors is slow; sending chunks to both directly for now");
             self.context.paths.relay_was_slow(from.vendor, now);
             self.context.paths.relay_was_slow(to.vendor, now);
@@ -258,7 +259,7 @@ impl WriteTransfer {
 
     /// Returns the time at which the transfer is aborted unless it makes progress, or `None` while it is
     /// queued.
-    pub(super) fn deadline(&self, now: Duration) -> Option<Duration> {
+    pub(super) fn deadline(&self, now: MonotonicTime) -> Option<MonotonicTime> {
         self.sent_at?;
         let stall_timeout = self.stall_timeout + self.allowance;
         let Some(permit) = &self.permit else {
@@ -266,7 +267,7 @@ impl WriteTransfer {
         };
         let load = permit.load();
         let timeout = stall_timeout.max(self.transfer_allowance(&load));
-        let link_moved_at = now.saturating_sub(load.stalled_for);
+        let link_moved_at = now.minus(load.stalled_for);
         let has_reported = permit.remaining() < self.bytes;
         Some(if has_reported {
             (self.moved_at + timeout).min(link_moved_at + stall_timeout)
@@ -276,7 +277,7 @@ impl WriteTransfer {
     }
 
     /// Whether it has stalled, even allowing for the vendor's current round trip.
-    pub(super) fn is_overdue(&mut self, now: Duration) -> bool {
+    pub(super) fn is_overdue(&mut self, now: MonotonicTime) -> bool {
         if self.deadline(now).is_none_or(|due| due > now) {
             return false;
         }
@@ -356,7 +357,7 @@ impl WriteTransfer {
         }
     }
 
-    fn now(&self) -> Duration {
+    fn now(&self) -> MonotonicTime {
         self.context.clock.monotonic()
     }
 }
@@ -418,6 +419,6 @@ fn parts(
     stream::iter(taken).boxed()
 }
 
-fn micros(at: Duration) -> u64 {
-    u64::try_from(at.as_micros()).unwrap_or(u64::MAX)
+fn micros(at: MonotonicTime) -> u64 {
+    u64::try_from(at.since_origin().as_micros()).unwrap_or(u64::MAX)
 }

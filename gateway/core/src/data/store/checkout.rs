@@ -97,7 +97,7 @@ impl Store {
         let number = || u128::from(context.random.number());
         let id = CheckoutId(number() << 64 | number());
         let view = self.view();
-        let since = context.clock.monotonic().saturating_sub(view.received_at);
+        let since = context.clock.monotonic().since(view.received_at);
         let since = u64::try_from(since.as_millis()).unwrap_or(u64::MAX);
         let offer = Offer {
             id,

@@ -25,8 +25,8 @@ pub(super) struct Session {
     /// The sealed token of the access key, if that is temporary.
     pub(super) session_token: Option<String>,
     id: u64,
-    began_ms: u64,
-    renewed_ms: u64,
+    began: WallTime,
+    renewed: WallTime,
 }
 
 impl Session {
@@ -36,22 +36,22 @@ impl Session {
             access_key: access_key.to_owned(),
             session_token: None,
             id,
-            began_ms: now.0,
-            renewed_ms: now.0,
+            began: now,
+            renewed: now,
         }
     }
 
     pub(super) fn renew(&mut self, now: WallTime) {
-        self.renewed_ms = now.0;
+        self.renewed = now;
     }
 
     /// Returns the time until the session expires, or 0 if it has expired.
     pub(super) fn remaining_ms(&self, now: WallTime) -> u64 {
         let end = self
-            .renewed_ms
-            .saturating_add(IDLE_TIMEOUT_MS)
-            .min(self.began_ms.saturating_add(LIFETIME_MS));
-        end.saturating_sub(now.0)
+            .renewed
+            .plus(IDLE_TIMEOUT_MS)
+            .min(self.began.plus(LIFETIME_MS));
+        end.since(now)
     }
 
     /// Returns the cookie's value: `KEY.ID.START_TIME.RENEWAL_TIME[.SESSION_TOKEN].MAC`.
@@ -60,8 +60,8 @@ impl Session {
             "{}.{}.{}.{}",
             BASE64.encode(&self.access_key),
             self.id,
-            self.began_ms,
-            self.renewed_ms
+            self.began.0,
+            self.renewed.0
         );
         if let Some(token) = &self.session_token {
             fields = format!("{fields}.{token}");
@@ -76,8 +76,8 @@ impl Session {
         Some(Self {
             access_key: String::from_utf8(BASE64.decode(fields.next()?).ok()?).ok()?,
             id: fields.next()?.parse().ok()?,
-            began_ms: fields.next()?.parse().ok()?,
-            renewed_ms: fields.next()?.parse().ok()?,
+            began: WallTime(fields.next()?.parse().ok()?),
+            renewed: WallTime(fields.next()?.parse().ok()?),
             session_token: fields.next().map(str::to_owned),
         })
     }
@@ -92,7 +92,7 @@ impl Session {
         mac(
             "ullage console token 1",
             secret,
-            &format!("{}.{}", self.id, self.began_ms),
+            &format!("{}.{}", self.id, self.began.0),
         )
     }
 }

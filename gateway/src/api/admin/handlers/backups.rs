@@ -11,7 +11,6 @@ use ullage_admin_api::backups::{
 };
 use ullage_admin_api::{ReceivedRequest, Request as _};
 use ullage_gateway_core::cluster::metad_client::BackupBytes;
-use ullage_model::cluster_time::WallTime;
 use ullage_model::fat::backup_progress::BackupProgressRow;
 use ullage_model::levels::{BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL};
 use ullage_protocol::members::MembersRequest;
@@ -54,7 +53,7 @@ fn binary_response(bytes: BackupBytes) -> Response<ResponseBody> {
 
 async fn record_progress(call: &Call, request: RecordBackupProgress) -> Result<RecordedBackup> {
     let row = BackupProgressRow {
-        time: WallTime(request.body.time_ms),
+        time: request.body.time_ms,
         failing: request.body.failing,
     };
     set_progress(call, Some(row)).await
@@ -79,7 +78,7 @@ async fn record(call: &Call, request: RecordBackup) -> Result<RecordedBackup> {
     let members = call.store.members(MembersRequest::List).await?;
     let noted = members.format_level.is_some_and(|level| level >= BACKUP_LEVEL);
     if noted {
-        call.store.record_backup(WallTime(request.body.time_ms)).await?;
+        call.store.record_backup(request.body.time_ms).await?;
     }
     Ok(RecordedBackup { noted })
 }

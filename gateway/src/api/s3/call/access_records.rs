@@ -12,8 +12,8 @@ use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 use parking_lot::{Mutex, MutexGuard};
 use std::sync::Arc;
-use std::time::Duration;
 use ullage_gateway_core::data::settings::Bucket;
+use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::namespace::rows::BucketDocumentKind;
 use ullage_s3_protocol::responses::DeleteOutcome;
 use ullage_s3_protocol::time::UnixMs;
@@ -125,7 +125,7 @@ pub(crate) struct CompletedRequest<'a> {
     pub(crate) ids: &'a RequestIds,
     pub(crate) progress: &'a Progress,
     /// When the request arrived, on the monotonic clock.
-    pub(crate) started: Duration,
+    pub(crate) started: MonotonicTime,
     pub(crate) error: Option<ErrorCode>,
 }
 
@@ -199,7 +199,7 @@ impl CompletedRequest<'_> {
             ..
         } = self.parts;
         let target = record::redact_secrets(uri.path_and_query().map_or("/", |target| target.as_str()));
-        let turn_around = self.shared.clock.monotonic().saturating_sub(self.started);
+        let turn_around = self.shared.clock.monotonic().since(self.started);
         let ago_ms = u64::try_from(turn_around.as_millis()).unwrap_or(u64::MAX);
         let error = self.error.map(|code| code.as_str().to_owned());
         Record {
@@ -246,7 +246,7 @@ fn header_text(headers: &HeaderMap, name: &str) -> Option<String> {
 /// Access log records that are written on drop.
 struct PendingLogRecords {
     shared: Arc<ApiContext>,
-    started: Duration,
+    started: MonotonicTime,
     record: Record,
     subjects: Vec<Subject>,
 }
@@ -259,7 +259,7 @@ impl PendingLogRecords {
 
 impl Drop for PendingLogRecords {
     fn drop(&mut self) {
-        let total = self.shared.clock.monotonic().saturating_sub(self.started);
+        let total = self.shared.clock.monotonic().since(self.started);
         for subject in &self.subjects {
             let line = self.record.line(subject, total);
             self.shared

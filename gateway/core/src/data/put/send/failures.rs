@@ -136,7 +136,7 @@ impl ChunkSender<'_> {
         for (transfer, silence_limit) in overdue {
             if let Some(at) = self.pending.iter().position(|it| it.transfer == transfer) {
                 let pending = self.pending.remove(at);
-                let (vendor, waited) = (pending.placement.vendor, now.saturating_sub(pending.since));
+                let (vendor, waited) = (pending.placement.vendor, now.since(pending.since));
                 let paths = &self.engine.context.paths;
                 // The link may have stalled before this transfer began.
                 paths.timed_out(vendor, Direction::Write, now, waited.max(silence_limit));
