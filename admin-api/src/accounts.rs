@@ -1,4 +1,4 @@
-//! Accounts, their quotas, and the keys of their root users.
+//! Accounts, their quotas and rate limits, and the keys of their root users.
 
 use crate::route::routes;
 use crate::users::Deleted;
@@ -24,6 +24,9 @@ routes! {
 
     /// Sets or removes the quota for all buckets of an account together.
     SetAccountQuota = PUT "/v1/accounts/quota", Root, body(AccountQuota = json) -> AccountUsage;
+
+    /// Replaces the limits on an account's requests and bytes per second at each gateway.
+    SetAccountRateLimit = PUT "/v1/accounts/rate-limit", Root, body(AccountRateLimit = json) -> AccountUsage;
 }
 
 /// An account, which owns buckets and users.
@@ -68,6 +71,10 @@ pub struct AccountUsage {
     pub bytes: Option<u64>,
     /// The limit on `bytes`, or null for no limit.
     pub quota_bytes: Option<u64>,
+    /// The limit on S3 requests per second at each gateway, or null for no limit.
+    pub requests_per_second: Option<u64>,
+    /// The limit on uploaded plus downloaded bytes per second at each gateway, or null for no limit.
+    pub bytes_per_second: Option<u64>,
 }
 
 /// An account to create.
@@ -111,4 +118,19 @@ pub struct AccountQuota {
     #[serde(deserialize_with = "units::bytes")]
     #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Quantity>"))]
     pub bytes: Option<u64>,
+}
+
+/// The new rate limits of an account. A limit that is null or absent is removed.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
+pub struct AccountRateLimit {
+    /// The account's name or ID.
+    pub account: String,
+    /// S3 requests per second at each gateway, at least 1.
+    pub requests_per_second: Option<u64>,
+    /// Uploaded plus downloaded bytes per second at each gateway, at least 64 KiB.
+    #[serde(default, deserialize_with = "units::rate")]
+    #[cfg_attr(test, schemars(with = "Option<crate::contract_tests::Quantity>"))]
+    pub bytes_per_second: Option<u64>,
 }

@@ -262,6 +262,14 @@ tests:
           - {labels: '{alertname="UllageS3ErrorBudget", severity="critical"}', value: 1}
           - {labels: '{alertname="UllageS3SlowDown", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 8h, exp_samples: []}
+  # The same responses, caused by an account's rate limit.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_gateway_requests_total{operation="PutObject",status="200"}', values: '0+90x30'}
+      - {series: 'ullage_gateway_requests_total{operation="PutObject",status="503"}', values: '0+10x30'}
+      - {series: 'ullage_gateway_refusals_total{reason="rate_limit"}', values: '0+10x30'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 30m, exp_samples: []}
   # A bucket reaches its quota.
   - interval: 1m
     input_series:

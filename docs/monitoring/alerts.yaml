@@ -8,24 +8,33 @@
 groups:
   - name: ullage-shares
     rules:
+      # Requests that an account's rate limit rejected are subtracted, because the operator intended that.
       - record: ullage:s3_error_share:5m
         expr: |
-          sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status=~"5.."}[5m]))
+          sum by (cluster, namespace) (
+            rate(ullage_gateway_requests_total{status=~"5.."}[5m]) or -rate(ullage_gateway_refusals_total{reason="rate_limit"}[5m])
+          )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[5m]))
       - record: ullage:s3_error_share:30m
         expr: |
-          sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status=~"5.."}[30m]))
+          sum by (cluster, namespace) (
+            rate(ullage_gateway_requests_total{status=~"5.."}[30m]) or -rate(ullage_gateway_refusals_total{reason="rate_limit"}[30m])
+          )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[30m]))
       - record: ullage:s3_error_share:1h
         expr: |
-          sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status=~"5.."}[1h]))
+          sum by (cluster, namespace) (
+            rate(ullage_gateway_requests_total{status=~"5.."}[1h]) or -rate(ullage_gateway_refusals_total{reason="rate_limit"}[1h])
+          )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[1h]))
       - record: ullage:s3_error_share:6h
         expr: |
-          sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status=~"5.."}[6h]))
+          sum by (cluster, namespace) (
+            rate(ullage_gateway_requests_total{status=~"5.."}[6h]) or -rate(ullage_gateway_refusals_total{reason="rate_limit"}[6h])
+          )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[6h]))
       - record: ullage:free_share
@@ -305,7 +314,9 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/S3ErrorBudget.md
       - alert: UllageS3SlowDown
         expr: |
-          sum by (cluster, namespace) (rate(ullage_gateway_requests_total{status="503"}[5m]))
+          sum by (cluster, namespace) (
+            rate(ullage_gateway_requests_total{status="503"}[5m]) or -rate(ullage_gateway_refusals_total{reason="rate_limit"}[5m])
+          )
           /
           sum by (cluster, namespace) (rate(ullage_gateway_requests_total[5m]))
           > 0.05
@@ -440,7 +451,7 @@ groups:
             or ullage_gateway_certificate_expiry_timestamp_seconds{use="cluster"}
           ) - time() < 3 * 86400
           or
-          ullage_gateway_certificate_expiry_timestamp_seconds{use="s3"} - time() < 14 * 86400
+          ullage_gateway_certificate_expiry_timestamp_seconds{use=~"s3|admin"} - time() < 14 * 86400
         for: 1h
         labels: {severity: warning}
         annotations:

@@ -2,7 +2,7 @@
 //! necessary.
 
 use tracing::{error, warn};
-use ullage_gateway_core::error::{Error, METAD_OVERLOADED};
+use ullage_gateway_core::error::{AbortReason, Error, METAD_OVERLOADED};
 use ullage_model::fat::class::BUILT_IN;
 use ullage_model::ids::ReservationId;
 use ullage_model::limits;
@@ -48,7 +48,12 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             .with_cause(Refusal::Vendors)
         }
         Error::SlowDown(METAD_OVERLOADED) => S3Error::from(ErrorCode::SlowDown).with_cause(Refusal::Metad),
-        Error::SlowDown(_) => ErrorCode::SlowDown.into(),
+        Error::SlowDown(_) | Error::ReadAborted(AbortReason::MemoryTimeout) => ErrorCode::SlowDown.into(),
+        Error::ReadAborted(AbortReason::ShuttingDown) => S3Error::new(
+            ErrorCode::ServiceUnavailable,
+            "The server is shutting down. Try again in a moment.",
+        )
+        .with_cause(Refusal::NotReady),
         Error::SlowBody => ErrorCode::RequestTimeout.into(),
         Error::BodyLength { .. } => ErrorCode::IncompleteBody.into(),
         Error::Unavailable(reason) => {
@@ -229,6 +234,21 @@ mod tests {
         );
         let full = Rejection::WindowFull;
         assert_eq!(s3_error(Error::Rejected(full)).code(), ErrorCode::SlowDown);
+    }
+
+    #[test]
+    fn read_aborted_by_overload_or_shutdown_is_a_temporary_error() {
+        for (reason, code, refusal) in [
+            (AbortReason::MemoryTimeout, ErrorCode::SlowDown, Refusal::Memory),
+            (
+                AbortReason::ShuttingDown,
+                ErrorCode::ServiceUnavailable,
+                Refusal::NotReady,
+            ),
+        ] {
+            let error = s3_error(Error::ReadAborted(reason));
+            assert_eq!((error.code(), error.refusal()), (code, Some(refusal)));
+        }
     }
 
     #[test]

@@ -91,5 +91,9 @@ pub const UNREADABLE_LEVEL: u32 = 7;
 
 /// An import's final pass can apply confirmed deletions.
 pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
+/// An import's sealed secret may include a session token and options.
+pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.
 pub const LINEAGE_LEVEL: u32 = 8;
+/// Accounts can have limits on their requests and bytes per second.
+pub const RATE_LIMITS_LEVEL: u32 = 8;

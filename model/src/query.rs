@@ -11,7 +11,7 @@ use crate::fat::what_if::WhatIf;
 use crate::ids::{BucketId, CopyId, ManifestId, ReservationId, UploadRef, UserId, VendorId, VersionName};
 use crate::levels::{
     ADMIN_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, IMPORT_LEVEL, LIMITS_LEVEL, MOVE_CONTROLS_LEVEL,
-    RESERVATION_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL,
+    RATE_LIMITS_LEVEL, RESERVATION_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL,
 };
 use crate::namespace::encryption::EncryptionQuery;
 use crate::namespace::grants::GrantsQuery;
@@ -236,6 +236,7 @@ impl Query {
             | Self::LostObjects { .. }
             | Self::PlacementHistory(_)
             | Self::Space => RESERVATION_LEVEL,
+            Self::Limits(LimitsQuery::RateLimits) => RATE_LIMITS_LEVEL,
             Self::Limits(_) | Self::Identity(IdentityQuery::AccessKey(_) | IdentityQuery::Summary(_)) => {
                 LIMITS_LEVEL
             }
@@ -307,7 +308,9 @@ impl Query {
                 | Self::Lifecycle(_)
                 | Self::Outbox(_)
                 | Self::Reports(_)
-                | Self::Limits(LimitsQuery::AccountUsage | LimitsQuery::ReservationLimits)
+                | Self::Limits(
+                    LimitsQuery::AccountUsage | LimitsQuery::ReservationLimits | LimitsQuery::RateLimits
+                )
         ) || matches!(self, Self::Usage(buckets) if buckets.len() > 1)
             || matches!(self, Self::Identity(request) if request.reads_many_rows())
             || matches!(self, Self::Encryption(request) if request.reads_many_rows())

@@ -3,13 +3,14 @@
 use super::Credentials;
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
+use super::units::Unit;
 use clap::{Args, Subcommand};
 use serde_json::Value;
 use ullage_admin_api::accounts::{
-    AccountQuota, AccountUsage, CreateAccount, DeleteAccount, ListAccounts, NewAccount, NewRootKey,
-    ReplaceAccountKey, SetAccountQuota,
+    AccountQuota, AccountRateLimit, AccountUsage, CreateAccount, DeleteAccount, ListAccounts, NewAccount,
+    NewRootKey, ReplaceAccountKey, SetAccountQuota, SetAccountRateLimit,
 };
-use ullage_model::units::parse_bytes;
+use ullage_model::units::{parse_bytes, parse_rate};
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AccountCommand {
@@ -23,7 +24,7 @@ pub(super) enum AccountCommand {
         #[command(flatten)]
         keys: NewKeys,
     },
-    /// List all accounts with their usage and quotas.
+    /// List all accounts with their usage, quotas and rate limits.
     List,
     /// Limit the total size of all buckets in an account. Writes that exceed the quota fail with
     /// QuotaExceeded (403); existing objects are kept.
@@ -36,6 +37,20 @@ pub(super) enum AccountCommand {
         bytes: Option<u64>,
         /// Remove the quota.
         #[arg(long, conflicts_with = "bytes")]
+        none: bool,
+    },
+    /// Limit an account's S3 traffic at each gateway. This replaces both of its previous limits.
+    RateLimit {
+        /// The account's number or name.
+        account: String,
+        /// Requests per second. Further requests fail with SlowDown (503) [default: no limit].
+        #[arg(long, value_name = "N", required_unless_present_any = ["bytes", "none"])]
+        requests: Option<u64>,
+        /// Uploads plus downloads, such as 50MiB/s or 1Gbit/s. Faster transfers are delayed [default: no limit].
+        #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+        bytes: Option<u64>,
+        /// Remove both limits.
+        #[arg(long, conflicts_with_all = ["requests", "bytes"])]
         none: bool,
     },
     /// Replace the access key of an account's root user. Its previous keys stop working.
@@ -93,6 +108,19 @@ pub(super) async fn run(client: &Client, command: &AccountCommand, out: Printer)
             };
             client.call_raw(&SetAccountQuota { body }).await?.json
         }
+        AccountCommand::RateLimit {
+            account,
+            requests,
+            bytes,
+            ..
+        } => {
+            let body = AccountRateLimit {
+                account: account.clone(),
+                requests_per_second: *requests,
+                bytes_per_second: *bytes,
+            };
+            client.call_raw(&SetAccountRateLimit { body }).await?.json
+        }
         AccountCommand::Delete { account } => {
             let account = account.clone();
             client.call_raw(&DeleteAccount { account }).await?.json
@@ -131,6 +159,10 @@ async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
             ("CANONICAL ID", |it| it.identity.canonical_id.cell()),
             ("BYTES", |it| Cell::bytes(it.bytes)),
             ("QUOTA", |it| Cell::bytes(it.quota_bytes)),
+            ("REQUESTS/S", |it| it.requests_per_second.cell()),
+            ("BANDWIDTH", |it| {
+                Cell::with_unit(it.bytes_per_second, Unit::BytesPerSecond)
+            }),
         ],
     );
     out.table(&accounts.json, &table)

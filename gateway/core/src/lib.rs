@@ -13,3 +13,4 @@ pub mod kek;
 pub mod limits;
 pub mod memory;
 pub mod metrics;
+pub mod tenant;

@@ -21,6 +21,15 @@ pub const POOLED_BUFFER_BYTES_MIN: usize = 256 * 1024;
 pub const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of requests that wait for memory at once.
 pub const ADMISSION_QUEUE: usize = 1024;
+/// How long a request waits for memory before a tenant above its share must release some.
+pub const PREEMPTION_DELAY: Duration = Duration::from_secs(2);
+/// The time for which an account's unused rate accumulates.
+pub const RATE_LIMIT_BURST: Duration = Duration::from_secs(1);
+/// An account's new requests are rejected while its transfers pause for longer than this. It is below the 60 s
+/// timeout of the AWS SDKs.
+pub const THROTTLE_DELAY_MAX: Duration = Duration::from_secs(30);
+/// The lowest limit on an account's bytes per second. Below it, a few concurrent transfers would time out.
+pub const THROTTLE_BYTES_PER_S_MIN: u64 = 64 * 1024;
 /// The maximum number of chunks of one body in flight. Every upload has memory for one, and borrows it for
 /// the others.
 pub const CHUNKS_IN_FLIGHT: usize = 4;
@@ -120,6 +129,8 @@ pub struct SequenceLimits {
     pub renew_at: u64,
     pub wait_at: u64,
 }
+/// A renewal that is this late means that the metadata service is unavailable. An election is shorter.
+pub const SESSION_RENEW_OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// How often the session is renewed.
 pub const SESSION_RENEW_INTERVAL: Duration = Duration::from_millis(SESSION_MS / 3);
 /// A session may have expired if its last successful renewal is this old.

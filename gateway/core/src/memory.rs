@@ -1,60 +1,83 @@
 //! Memory budgets for request and response bodies, and a pool of buffers to hold them. This module only
 //! accounts for bytes and never inspects them.
+//!
+//! Memory is charged to the current [`tenant`]. When a budget is used up, tenants get their [`Shares`] in three
+//! steps: a request within its share uses the reserve; released memory goes to the waiting tenant that holds
+//! the least; and after `PREEMPTION_DELAY`, transfers of a tenant above its share are preempted.
 
 use crate::error::Error;
-use crate::limits::{ADMISSION_QUEUE, ADMISSION_TIMEOUT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES};
+use crate::limits::{
+    ADMISSION_QUEUE, ADMISSION_TIMEOUT, POOLED_BUFFER_BYTES_MIN, POOLED_BYTES, PREEMPTION_DELAY,
+    PRESSURE_POLL_INTERVAL,
+};
+use crate::tenant::{self, Shares};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use ullage_model::ids::UserId;
 
-/// The number of bytes that one semaphore permit represents. Permit counts are 32-bit, so single bytes would
-/// not do.
-const BYTES_PER_PERMIT: u64 = 1024;
+/// Reservations are rounded up to a multiple of this, which covers the overhead of tiny buffers.
+const UNIT_BYTES: u64 = 1024;
 
 /// A memory budget in bytes. An admitted request reserves everything that it needs to make progress up front,
 /// so holders never wait for each other.
 #[derive(Debug)]
 pub struct Budget {
-    permits: Arc<Semaphore>,
-    total: u32,
-    waiting: AtomicUsize,
-    pressure: Mutex<Pressure>,
+    state: Arc<Mutex<State>>,
+    total: u64,
     rejection_reason: &'static str,
 }
 
-/// The unmet demand of the waiting requests.
-#[derive(Debug, Default)]
-struct Pressure {
-    /// The permits that they are waiting for.
+#[derive(Debug)]
+struct State {
+    memory: Shares,
+    /// The places in `queues`, which one tenant must not be able to fill either.
+    places: Shares,
+    /// Each user's waiting requests, oldest first. No queue is empty.
+    queues: BTreeMap<UserId, VecDeque<Waiter>>,
+    next_ticket: u64,
+    /// The bytes that all waiting requests need.
     wanted: u64,
-    /// How many of those permits holders have been instructed to release.
+    /// How many of those bytes idle holders have been instructed to release.
     promised: u64,
+}
+
+#[derive(Debug)]
+struct Waiter {
+    ticket: u64,
+    bytes: u64,
+    /// The earliest time at which the next transfer is preempted for this request.
+    preempts_at: Instant,
+    admitted: Arc<Notify>,
 }
 
 /// Reserved memory, which is released on drop.
 #[derive(Debug)]
 pub struct MemoryPermit {
-    permits: Option<OwnedSemaphorePermit>,
+    state: Arc<Mutex<State>>,
+    user: UserId,
+    bytes: u64,
 }
 
 impl MemoryPermit {
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.permits.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64 * BYTES_PER_PERMIT
+        self.bytes
     }
 
     /// Moves up to `bytes` into a separate permit.
     #[must_use]
     pub fn split(&mut self, bytes: u64) -> Self {
-        let permits = usize::try_from(bytes.div_ceil(BYTES_PER_PERMIT)).unwrap_or(usize::MAX);
+        let bytes = bytes.min(self.bytes).next_multiple_of(UNIT_BYTES);
+        self.bytes -= bytes;
         Self {
-            permits: self
-                .permits
-                .as_mut()
-                .and_then(|held| held.split(permits.min(held.num_permits()))),
+            state: Arc::clone(&self.state),
+            user: self.user,
+            bytes,
         }
     }
 
@@ -68,12 +91,40 @@ impl MemoryPermit {
                 &self.0
             }
         }
-        if let Some(permits) = &mut self.permits {
-            let needed =
-                usize::try_from((bytes.len() as u64).div_ceil(BYTES_PER_PERMIT)).unwrap_or(usize::MAX);
-            drop(permits.split(permits.num_permits().saturating_sub(needed)));
+        let needed = self.split(bytes.len() as u64);
+        Bytes::from_owner(ReservedBytes(bytes, needed))
+    }
+
+    /// Returns whether the holder must release this permit now, because its tenant is above its share and
+    /// another tenant has waited for `PREEMPTION_DELAY`.
+    #[must_use]
+    pub fn is_preempted(&self) -> bool {
+        let State { memory, queues, .. } = &mut *self.state.lock();
+        for (user, queue) in queues {
+            // With this margin the two tenants cannot swap places and preempt each other in turn.
+            if let Some(waiter) = queue.front_mut()
+                && self.bytes > 0
+                && memory.crowds_out(self.user, *user, self.bytes + waiter.bytes)
+                && waiter.preempts_at <= Instant::now()
+            {
+                // A holder needs a moment to release its memory. Small ones leave the waiter short, so they
+                // delay the next preemption less.
+                let holders = u32::try_from(waiter.bytes.div_ceil(self.bytes)).unwrap_or(u32::MAX);
+                waiter.preempts_at = Instant::now() + PRESSURE_POLL_INTERVAL / holders;
+                return true;
+            }
         }
-        Bytes::from_owner(ReservedBytes(bytes, self))
+        false
+    }
+}
+
+impl Drop for MemoryPermit {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            let mut state = self.state.lock();
+            state.memory.release(self.user, self.bytes);
+            state.admit_waiters();
+        }
     }
 }
 
@@ -81,31 +132,38 @@ impl Budget {
     /// Creates a budget of `bytes`. `rejection_reason` is the error text for requests that are not admitted.
     #[must_use]
     pub fn new(bytes: u64, rejection_reason: &'static str) -> Self {
-        let total = u32::try_from(bytes / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1);
+        let total = (bytes / UNIT_BYTES).clamp(1, u32::MAX.into()) * UNIT_BYTES;
+        let state = State {
+            memory: Shares::new(total),
+            places: Shares::new(ADMISSION_QUEUE as u64),
+            queues: BTreeMap::new(),
+            next_ticket: 0,
+            wanted: 0,
+            promised: 0,
+        };
         Self {
-            permits: Arc::new(Semaphore::new(total as usize)),
+            state: Arc::new(Mutex::new(state)),
             total,
-            waiting: AtomicUsize::new(0),
-            pressure: Mutex::default(),
             rejection_reason,
         }
     }
 
     /// Returns whether a holder that is making no progress must release its permit now because other
-    /// requests are waiting. Only as many holders get `true` as the waiting requests need.
+    /// requests are waiting. Only as many holders get `true` as the waiting requests need. A holder within its
+    /// share does not yield to the requests of a heavier tenant.
     #[must_use]
     pub fn must_yield(&self, held: &MemoryPermit) -> bool {
-        let permits = held.bytes() / BYTES_PER_PERMIT;
-        let mut pressure = self.pressure.lock();
-        let must = permits > 0 && pressure.promised < pressure.wanted;
+        let mut state = self.state.lock();
+        let has_claim = |waiter: &UserId| !state.memory.crowds_out(*waiter, held.user, held.bytes);
+        let must = held.bytes > 0 && state.promised < state.wanted && state.queues.keys().any(has_claim);
         if must {
-            pressure.promised += permits;
+            state.promised += held.bytes;
         }
         must
     }
 
-    /// Reserves `bytes`, waiting briefly in FIFO order if necessary. The caller must hold no other
-    /// permit from this budget.
+    /// Reserves `bytes`, waiting briefly if necessary. One user's requests are admitted in FIFO order. The
+    /// caller must hold no other permit from this budget.
     ///
     /// # Errors
     /// `Error::SlowDown` if the wait times out or too many requests are already waiting.
@@ -113,94 +171,159 @@ impl Budget {
         if let Some(permit) = self.try_reserve(bytes) {
             return Ok(permit);
         }
-        let permits = self.permits_for(bytes);
-        let _waiting = AdmissionWaiter::enter(self, permits).ok_or(Error::SlowDown(self.rejection_reason))?;
-        let admitted = Arc::clone(&self.permits).acquire_many_owned(permits);
-        match tokio::time::timeout(ADMISSION_TIMEOUT, admitted).await {
-            Ok(Ok(permits)) => Ok(MemoryPermit {
-                permits: Some(permits),
-            }),
-            Ok(Err(_)) | Err(_) => Err(Error::SlowDown(self.rejection_reason)),
-        }
+        let rejected = || Error::SlowDown(self.rejection_reason);
+        let mut request = self.enqueue(self.rounded(bytes)).ok_or_else(rejected)?;
+        let admitted = tokio::time::timeout(ADMISSION_TIMEOUT, request.admitted.notified()).await;
+        admitted.map_err(|_| rejected())?;
+        Ok(request.permit.split(u64::MAX))
     }
 
     /// Reserves `bytes` if they are free now and no request is waiting.
     #[must_use]
     pub fn try_reserve(&self, bytes: u64) -> Option<MemoryPermit> {
-        let permits = self.permits_for(bytes);
-        if permits == 0 {
-            return Some(MemoryPermit { permits: None });
-        }
-        if self.waiting.load(Ordering::Relaxed) > 0 {
-            return None;
-        }
-        let permits = Arc::clone(&self.permits).try_acquire_many_owned(permits).ok()?;
-        Some(MemoryPermit {
-            permits: Some(permits),
-        })
+        self.reserve_leaving(bytes, |_, _| 0)
     }
 
     /// Like [`Budget::try_reserve`], but only if half of the budget remains free. Memory that is borrowed
-    /// only for speed may be held for a long time, and must not block the admission of other requests.
+    /// only for speed may be held for a long time, and must not block the admission of other requests. A user
+    /// within half of its share need only leave a third, so that another tenant cannot borrow everything.
     #[must_use]
     pub fn try_borrow(&self, bytes: u64) -> Option<MemoryPermit> {
-        let free = u64::try_from(self.permits.available_permits()).unwrap_or(u64::MAX);
-        let left = free.checked_sub(self.permits_for(bytes).into())?;
-        (left >= u64::from(self.total) / 2)
-            .then(|| self.try_reserve(bytes))
-            .flatten()
+        self.reserve_leaving(bytes, |memory, user| {
+            let is_light = memory.held(user) + self.rounded(bytes) <= memory.share(user) / 2;
+            self.total / if is_light { 3 } else { 2 }
+        })
     }
 
-    /// Returns whether less than a quarter of the budget is free, which is half of what borrowers leave.
+    /// Returns whether less than a quarter of the budget is free, which is less than borrowers leave.
     #[must_use]
     pub fn is_scarce(&self) -> bool {
-        self.permits.available_permits() < self.total as usize / 4
+        self.state.lock().memory.free() < self.total / 4
     }
 
-    /// Returns the size of the budget in bytes.
+    /// Returns the size of the budget in bytes, without the reserve.
     #[must_use]
     pub fn total(&self) -> u64 {
-        u64::from(self.total) * BYTES_PER_PERMIT
+        self.total
     }
 
     /// Returns the number of bytes that are currently reserved.
     #[must_use]
     pub fn in_use(&self) -> u64 {
-        let free = self.permits.available_permits() as u64;
-        u64::from(self.total).saturating_sub(free) * BYTES_PER_PERMIT
+        self.state.lock().memory.used()
     }
 
-    fn permits_for(&self, bytes: u64) -> u32 {
-        u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
-            .unwrap_or(u32::MAX)
-            .min(self.total)
+    fn reserve_leaving(&self, bytes: u64, left: impl Fn(&Shares, UserId) -> u64) -> Option<MemoryPermit> {
+        let user = tenant::current().user;
+        let bytes = self.rounded(bytes);
+        if bytes > 0 {
+            let mut state = self.state.lock();
+            if !state.queues.is_empty() || state.memory.free() < bytes + left(&state.memory, user) {
+                return None;
+            }
+            state.memory.take(user, bytes);
+        }
+        Some(self.permit(user, bytes))
     }
-}
 
-struct AdmissionWaiter<'a> {
-    budget: &'a Budget,
-    permits: u64,
-}
-
-impl<'a> AdmissionWaiter<'a> {
-    fn enter(budget: &'a Budget, permits: u32) -> Option<Self> {
-        if budget.waiting.fetch_add(1, Ordering::Relaxed) >= ADMISSION_QUEUE {
-            budget.waiting.fetch_sub(1, Ordering::Relaxed);
+    /// Returns `None` if the queue is full.
+    fn enqueue(&self, bytes: u64) -> Option<QueuedRequest> {
+        let user = tenant::current().user;
+        let mut state = self.state.lock();
+        if !state.places.fits(user, 1) {
             return None;
         }
-        let permits = u64::from(permits);
-        budget.pressure.lock().wanted += permits;
-        Some(Self { budget, permits })
+        let ticket = state.next_ticket;
+        let admitted = Arc::new(Notify::new());
+        state.next_ticket += 1;
+        state.places.take(user, 1);
+        state.wanted += bytes;
+        state.queues.entry(user).or_default().push_back(Waiter {
+            ticket,
+            bytes,
+            preempts_at: Instant::now() + PREEMPTION_DELAY,
+            admitted: Arc::clone(&admitted),
+        });
+        state.admit_waiters();
+        Some(QueuedRequest {
+            ticket,
+            admitted,
+            permit: self.permit(user, bytes),
+        })
+    }
+
+    fn permit(&self, user: UserId, bytes: u64) -> MemoryPermit {
+        MemoryPermit {
+            state: Arc::clone(&self.state),
+            user,
+            bytes,
+        }
+    }
+
+    fn rounded(&self, bytes: u64) -> u64 {
+        bytes.min(self.total).next_multiple_of(UNIT_BYTES)
     }
 }
 
-impl Drop for AdmissionWaiter<'_> {
+impl State {
+    fn admit_waiters(&mut self) {
+        while let Some((user, ticket)) = self.next_admissible()
+            && let Some(waiter) = self.dequeue(user, ticket)
+        {
+            self.memory.take(user, waiter.bytes);
+            waiter.admitted.notify_one();
+        }
+    }
+
+    /// Chooses the request of the tenant that holds the least. If it does not fit, only requests for the
+    /// reserve may overtake it, so that a heavy tenant's small requests cannot starve it.
+    fn next_admissible(&self) -> Option<(UserId, u64)> {
+        let fronts = || {
+            self.queues
+                .iter()
+                .filter_map(|(user, queue)| Some((*user, queue.front()?)))
+        };
+        fronts()
+            .min_by_key(|(user, waiter)| (self.memory.rank(*user), waiter.ticket))
+            .filter(|(user, waiter)| self.memory.fits(*user, waiter.bytes))
+            .or_else(|| {
+                fronts().find(|(user, waiter)| {
+                    waiter.bytes > self.memory.free() && self.memory.fits_share(*user, waiter.bytes)
+                })
+            })
+            .map(|(user, waiter)| (user, waiter.ticket))
+    }
+
+    /// Returns `None` if the request has been admitted already.
+    fn dequeue(&mut self, user: UserId, ticket: u64) -> Option<Waiter> {
+        let queue = self.queues.get_mut(&user)?;
+        let waiter = queue.remove(queue.binary_search_by_key(&ticket, |it| it.ticket).ok()?)?;
+        if queue.is_empty() {
+            self.queues.remove(&user);
+        }
+        self.places.release(user, 1);
+        self.wanted -= waiter.bytes;
+        self.promised = self.promised.saturating_sub(waiter.bytes);
+        Some(waiter)
+    }
+}
+
+/// A request's place in the queue. Dropping it leaves the queue, or releases the memory if the request was
+/// admitted in the meantime.
+struct QueuedRequest {
+    ticket: u64,
+    admitted: Arc<Notify>,
+    /// Backed by memory only once the request has been admitted.
+    permit: MemoryPermit,
+}
+
+impl Drop for QueuedRequest {
     fn drop(&mut self) {
-        let mut pressure = self.budget.pressure.lock();
-        pressure.wanted -= self.permits;
-        pressure.promised = pressure.promised.saturating_sub(self.permits);
-        drop(pressure);
-        self.budget.waiting.fetch_sub(1, Ordering::Relaxed);
+        let mut state = self.permit.state.lock();
+        if state.dequeue(self.permit.user, self.ticket).is_some() {
+            self.permit.bytes = 0;
+            state.admit_waiters();
+        }
     }
 }
 
@@ -298,8 +421,29 @@ impl Drop for PooledBuffer {
 mod tests {
     use super::{Budget, BufferPool};
     use crate::error::Error;
+    use crate::tenant::scope;
     use bytes::Bytes;
+    use futures::FutureExt as _;
     use std::sync::Arc;
+    use ullage_model::ids::UserId;
+
+    #[tokio::test(start_paused = true)]
+    async fn light_user_overtakes_a_full_queue_and_cancelled_requests_leak_nothing() {
+        let budget = Budget::new(4096, "full");
+        let mut held = budget.admit(4096).await.unwrap();
+        let enqueue = |user| {
+            let mut request = Box::pin(scope(UserId(user), budget.admit(1024)));
+            request.as_mut().now_or_never().is_none().then_some(request)
+        };
+        let heavy: Vec<_> = std::iter::from_fn(|| enqueue(0)).collect();
+        assert_eq!(heavy.len(), 1024);
+        let light = enqueue(1).unwrap();
+        drop(held.split(1024));
+        let light = light.await.unwrap();
+        assert!(!budget.must_yield(&light) && budget.must_yield(&held));
+        drop((held, light, heavy));
+        assert_eq!(budget.in_use(), 0);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn full_budget_waits_and_then_rejects() {

@@ -46,6 +46,10 @@ pub struct Metrics {
     pub transfers_queued: IntGauge,
     /// Copies that were resent, by the reason why the previous attempt failed.
     pub copies_resent: IntCounterVec,
+    /// Requests that a rate limit rejected, by account.
+    pub throttled_requests: IntCounterVec,
+    /// Bytes that a rate limit delayed, by account.
+    pub throttled_bytes: IntCounterVec,
     /// Receipts that failed validation.
     pub receipts_rejected: IntCounter,
     /// Stored bytes sent to vendors, counting each copy.
@@ -188,6 +192,18 @@ impl Metrics {
                 "ullage_gateway_copies_resent_total",
                 "Copies that were resent, by the reason why the previous attempt failed.",
                 ("reason", &RESEND_REASONS),
+            )?,
+            throttled_requests: counters(
+                registry,
+                "ullage_gateway_throttled_requests_total",
+                "S3 requests that an account's rate limit rejected.",
+                ("account", &[]),
+            )?,
+            throttled_bytes: counters(
+                registry,
+                "ullage_gateway_throttled_bytes_total",
+                "Bytes of object data that an account's rate limit delayed.",
+                ("account", &[]),
             )?,
             receipts_rejected: counter(
                 registry,

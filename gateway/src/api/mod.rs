@@ -4,6 +4,7 @@
 
 pub mod admin;
 pub mod audit;
+pub(crate) mod connection_shares;
 pub mod context;
 pub mod iam;
 mod identity;

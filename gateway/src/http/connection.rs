@@ -1,20 +1,28 @@
 //! A connection with a write timeout. A client that reads nothing for [`WRITE_STALL_TIMEOUT`] is
 //! disconnected, so that the data waiting for it does not stay in memory. Read timeouts are enforced
 //! elsewhere.
+//!
+//! The HTTP server keeps a buffer as large as a connection's reads, even while the connection is idle. That
+//! memory is outside the budgets, so reads become smaller when many connections have sent large bodies.
 
-use super::limits::WRITE_STALL_TIMEOUT;
+use super::limits::{BULK_READ_BYTES, READ_BYTES_MIN, WRITE_STALL_TIMEOUT};
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
+
+/// The number of open connections that have read [`READ_BYTES_MIN`] at once.
+static BULK_READERS: AtomicUsize = AtomicUsize::new(0);
 
 /// A TCP connection with a write timeout. The timer runs only while a write is blocked.
 pub(super) struct WriteTimeoutStream {
     stream: TcpStream,
     stalled: Option<Pin<Box<Sleep>>>,
+    is_bulk_reader: bool,
 }
 
 impl WriteTimeoutStream {
@@ -22,6 +30,7 @@ impl WriteTimeoutStream {
         Self {
             stream,
             stalled: None,
+            is_bulk_reader: false,
         }
     }
 
@@ -50,7 +59,22 @@ impl AsyncRead for WriteTimeoutStream {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let limit = (BULK_READ_BYTES / BULK_READERS.load(Ordering::Relaxed).max(1)).max(READ_BYTES_MIN);
+        let before = buffer.filled().len();
+        let polled = Pin::new(&mut (&mut self.stream).take(limit as u64)).poll_read(cx, buffer);
+        if !self.is_bulk_reader && buffer.filled().len() - before >= READ_BYTES_MIN {
+            self.is_bulk_reader = true;
+            BULK_READERS.fetch_add(1, Ordering::Relaxed);
+        }
+        polled
+    }
+}
+
+impl Drop for WriteTimeoutStream {
+    fn drop(&mut self) {
+        if self.is_bulk_reader {
+            BULK_READERS.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 }
 

@@ -8,6 +8,11 @@ use ullage_s3_protocol::limits::{HEADER_BYTES_MAX, TARGET_BYTES_MAX};
 pub const HEAD_BYTES_MAX: usize = 64 * 1024;
 /// The maximum number of bytes that are read or buffered for one connection at a time.
 pub const CONNECTION_BUFFER_BYTES: usize = 256 * 1024;
+/// The bytes that all connections with large request bodies read at a time, together.
+pub const BULK_READ_BYTES: usize = 64 * CONNECTION_BUFFER_BYTES;
+/// The bytes that one connection may always read at a time. It is just below a power of two, because a read that
+/// fills the HTTP server's buffer doubles it.
+pub const READ_BYTES_MIN: usize = 31 * 1024;
 /// The time allowed for receiving a request's headers, counted from the end of the previous request. This is
 /// therefore also the idle timeout of a connection.
 pub const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,6 +6,7 @@ use super::graceful_shutdown::ShutdownSignals;
 use super::limits::{
     ACCEPT_RETRY_DELAY, CONNECTION_BUFFER_BYTES, HEAD_BYTES_MAX, HEADER_READ_TIMEOUT, TLS_HANDSHAKE_TIMEOUT,
 };
+use crate::api::connection_shares::{self, ConnectionShares};
 use crate::api::context::Api;
 use crate::proxies::{Peer, TrustedProxies};
 use http::{HeaderValue, header};
@@ -24,6 +25,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
+use ullage_s3_protocol::Endpoint;
 use ullage_s3_protocol::limits::HEADERS_MAX;
 use ullage_transport::network::BoxStream;
 use ullage_transport::public_tls::PublicTls;
@@ -35,6 +37,8 @@ pub(super) struct ListenerOptions {
     pub(super) tls: Option<PublicTls>,
     /// The proxies whose `X-Forwarded-*` headers are trusted.
     pub(super) proxies: Arc<TrustedProxies>,
+    /// The domains whose host names select a bucket or a website.
+    pub(super) domains: Arc<Endpoint>,
     pub(super) signals: ShutdownSignals,
     pub(super) connections_max: usize,
 }
@@ -47,6 +51,7 @@ pub(super) async fn serve<A: Api>(
     options: ListenerOptions,
 ) {
     let slots = Arc::new(Semaphore::new(options.connections_max));
+    let shares = ConnectionShares::new(options.connections_max);
     let tasks = TaskTracker::new();
     let ShutdownSignals { closing, abort, .. } = options.signals.clone();
     loop {
@@ -60,9 +65,10 @@ pub(super) async fn serve<A: Api>(
         };
         let open = OpenConnection::new(connections.clone());
         let (api, options, abort) = (Arc::clone(&api), options.clone(), abort.clone());
+        let shares = shares.clone();
         tasks.spawn(async move {
             tokio::select! {
-                () = connection(stream, address, api, options) => {}
+                () = shares.scope(connection(stream, address, api, options)) => {}
                 () = abort.cancelled() => {}
             }
             drop((open, slot));
@@ -132,15 +138,21 @@ async fn serve_requests<A: Api>(
     api: Arc<A>,
     options: ListenerOptions,
 ) {
-    let ListenerOptions { proxies, signals, .. } = options;
+    let ListenerOptions {
+        proxies,
+        domains,
+        signals,
+        ..
+    } = options;
     let draining = signals.draining;
-    let service = service_fn(move |request| {
+    let service = service_fn(move |mut request| {
         let (api, draining) = (Arc::clone(&api), Arc::clone(&draining));
+        proxies.restore_host(&mut request, peer, &domains);
         let client = proxies.client(request.headers(), peer);
         async move {
             let mut response = api.respond(request, client).await;
-            if draining.load(Ordering::Acquire) {
-                // Close the connection, so that the client sends its next request to another gateway.
+            // A draining gateway's client sends its next request to another gateway.
+            if draining.load(Ordering::Acquire) || connection_shares::must_close() {
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(header::CONNECTION, close);
             }

@@ -10,6 +10,7 @@ mod network_links;
 mod outcomes;
 mod slow_reads;
 mod slow_writes;
+mod tenants;
 mod traffic;
 mod vendors;
 

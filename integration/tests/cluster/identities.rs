@@ -267,6 +267,7 @@ const ADMIN_RULES: &[(&str, &str, AdminAccess)] = &[
     ("DELETE", "/v1/accounts", AdminAccess::Root),
     ("PUT", "/v1/accounts/key", AdminAccess::Root),
     ("PUT", "/v1/accounts/quota", AdminAccess::Root),
+    ("PUT", "/v1/accounts/rate-limit", AdminAccess::Root),
     ("GET", "/v1/repair", AdminAccess::Root),
     ("PUT", "/v1/repair", AdminAccess::Root),
     ("GET", "/v1/rebalance", AdminAccess::Root),
@@ -825,7 +826,7 @@ async fn plain_http_serves_only_health_and_metrics() -> anyhow::Result<()> {
     let expected = PUBLIC.to_vec();
     ensure!(ullage_metad::http::PUBLIC_ROUTES.to_vec() == expected);
     ensure!(ullage_vendor_agent::PUBLIC_ROUTES.to_vec() == expected);
-    ensure!(gateway_admin::PUBLIC_ROUTES.to_vec() == expected);
+    ensure!(gateway_admin::PUBLIC_ROUTES.to_vec() == [&expected[..], &["/health/cluster"]].concat());
     let (cluster, _) = start().await?;
     let nodes = cluster.metads.iter().zip(std::iter::repeat(9311));
     let nodes = nodes.chain(cluster.agents.iter().zip(std::iter::repeat(9321)));

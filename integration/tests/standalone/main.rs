@@ -33,4 +33,5 @@ mod secrecy;
 mod service_config;
 mod slow_reader;
 mod systemd;
+mod tenants;
 mod typed_input;

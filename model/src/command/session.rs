@@ -272,7 +272,8 @@ impl SessionCommand {
             | Self::Lifecycle(_)
             | Self::Outbox(_)
             | Self::Reports(_) => FEATURES_LEVEL,
-            Self::Limits(_) | Self::RecordKeyUses(_) => LIMITS_LEVEL,
+            Self::RecordKeyUses(_) => LIMITS_LEVEL,
+            Self::Limits(command) => command.level(),
             Self::Import(command) => command.level(),
             Self::Admin(_) => ADMIN_LEVEL,
             Self::SetBucketDocument { kind, .. } => kind.level(),

@@ -50,6 +50,14 @@ pub(crate) fn account_quota(account: AccountId) -> Bytes {
     join(&[ACCOUNT_QUOTAS, &account.0.to_be_bytes()])
 }
 
+/// `Column::Buckets`: the prefix of [`account_rate_limit`].
+pub(crate) const ACCOUNT_RATE_LIMITS: &[u8] = b"Qs";
+
+/// `Column::Buckets`: `Qs`, account number. The value is the account's limits per second.
+pub(crate) fn account_rate_limit(account: AccountId) -> Bytes {
+    join(&[ACCOUNT_RATE_LIMITS, &account.0.to_be_bytes()])
+}
+
 /// `Column::Buckets`: `c`, user ID. The value is the 8-byte count of the existing buckets that the user
 /// created.
 #[must_use]

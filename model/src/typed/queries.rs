@@ -49,7 +49,9 @@ use crate::namespace::rows::{
     AccessKeyRow, BucketDocumentKind, BucketRow, BucketUsageRow, LimitScope, ObjectPart, PublicAccessBlock,
     UploadRow, UserRow, VersionRow, WrappedKey,
 };
-use crate::namespace::tenant_limits::{AccountQuotaRow, LimitsQuery, LimitsResponse, ReservationLimit};
+use crate::namespace::tenant_limits::{
+    AccountQuotaRow, LimitsQuery, LimitsResponse, RateLimitRow, ReservationLimit,
+};
 use crate::query::{Query, QueryResponse, TrustQuery};
 use crate::rejection::Rejection;
 use bytes::Bytes;
@@ -198,6 +200,7 @@ requests! {
     AccountQuota(account: AccountId) -> Option<AccountQuotaRow> = AccountQuota(it) => it;
     AccountUsage -> Vec<(AccountId, u64, Option<u64>)> = AccountUsage(it) => it;
     ReservationLimits -> Vec<(LimitScope, ReservationLimit)> = ReservationLimits(it) => it;
+    RateLimits -> Vec<RateLimitRow> = RateLimits(it) => it;
 }
 
 requests! {

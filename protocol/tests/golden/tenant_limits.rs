@@ -1,6 +1,7 @@
-//! The layouts of format level 7: account quotas, reservation limits, and the last use of access keys.
+//! The layouts of account quotas, reservation limits, rate limits, and the last use of access keys.
 
 use crate::{SESSION, check};
+use std::num::NonZeroU64;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::{decode, encode_at};
 use ullage_model::command::{Command, SessionCommand};
@@ -10,7 +11,7 @@ use ullage_model::namespace::identity::{AccountSummary, IdentityQuery, IdentityR
 use ullage_model::namespace::rows::LimitScope;
 use ullage_model::namespace::tenant_limits::reservations::ReservationLimitRow;
 use ullage_model::namespace::tenant_limits::{
-    AccountQuotaRow, LimitsCommand, LimitsQuery, LimitsResponse, ReservationLimit,
+    AccountQuotaRow, LimitsCommand, LimitsQuery, LimitsResponse, RateLimitRow, ReservationLimit,
 };
 use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::{LimitProblem, Rejection};
@@ -194,4 +195,32 @@ fn reservation_request_is_encoded_for_the_readers_format_level() {
         ..request
     };
     assert_eq!(decode::<ReserveRequest>(&older).unwrap(), by_user);
+}
+
+#[test]
+fn rate_limits() {
+    let row = RateLimitRow {
+        account: ACCOUNT,
+        requests_per_second: NonZeroU64::new(200),
+        bytes_per_second: NonZeroU64::new(1 << 30),
+    };
+    check("sample", &row);
+    let command = Command::InSession {
+        session: SESSION,
+        sequence: 300,
+        command: SessionCommand::Limits(Box::new(LimitsCommand::SetRateLimit(row))),
+    };
+    assert_eq!(command.level(), 8);
+    check("set-rate-limit", &command);
+    let query = Query::Limits(LimitsQuery::RateLimits);
+    assert!(query.check_level(7).is_err() && query.check_level(8).is_ok());
+    check("rate-limits", &query);
+    let response = QueryResponse::Limits(Box::new(LimitsResponse::RateLimits(vec![row])));
+    check(
+        "rate-limits",
+        &QueryReply {
+            index: 70_000,
+            response,
+        },
+    );
 }

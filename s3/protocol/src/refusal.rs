@@ -44,6 +44,10 @@ refusals! {
     Metad "metad";
     /// This gateway is starting or stopping.
     NotReady "not_ready";
+    /// The account has exceeded a rate limit that the operator set.
+    RateLimit "rate_limit";
+    /// This gateway is short of connections, and the caller has its share of them.
+    Connections "connections";
 }
 
 impl Refusal {

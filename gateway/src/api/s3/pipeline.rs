@@ -32,6 +32,8 @@ use tracing::{Instrument as _, Span, debug_span, error, field};
 use ullage_gateway_core::cluster::session::origin;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::memory::Budget;
+use ullage_gateway_core::tenant;
+use ullage_model::namespace::rows::ANONYMOUS_USER;
 use ullage_s3_protocol::refusal::Refusal;
 use ullage_s3_protocol::responses::BUCKET_REGION;
 use ullage_s3_protocol::time::UnixMs;
@@ -154,6 +156,7 @@ impl S3Api {
                 head: &head,
                 peer,
                 request_id,
+                console_claims: None,
                 memory: &self.anonymous_documents,
             };
             return Ok(OperationResponse::Whole(requested.respond(body).await));
@@ -401,7 +404,13 @@ impl Api for S3Api {
                 let outcome = api.outcome(&parts, &mut body, (request_id, peer), &progress);
                 (outcome.await, body)
             };
-            origin::scope(peer.address, request_id, is_post, work).boxed()
+            origin::scope(
+                peer.address,
+                request_id,
+                is_post,
+                tenant::scope(ANONYMOUS_USER, work),
+            )
+            .boxed()
         };
         let Some((outcome, body)) =
             wait_or_respond_early(&mut work, &progress, self.shared.keep_alive_interval).await

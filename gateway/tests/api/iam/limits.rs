@@ -5,6 +5,7 @@ use crate::api::client::Client;
 use crate::api::notifications::admin;
 use serde_json::{Value, json};
 
+const RATE_LIMIT: &str = "/v1/accounts/rate-limit";
 const LIMITS: &str = "/v1/reservation-limits";
 
 async fn set_quota(gateway: &Gateway, bytes: Value) -> Value {
@@ -165,6 +166,15 @@ async fn creating_users_does_not_raise_reservation_limit() {
     expect_limit_exceeded(&cy, "1").await;
 
     // An account's limits are deleted with it.
+    let rates = json!({"account": "acme", "requests_per_second": 5, "bytes_per_second": "8Mbit/s"});
+    let set = admin(&gateway, "PUT", RATE_LIMIT, &rates)
+        .await
+        .expect(200)
+        .json();
+    assert_eq!(
+        (&set["requests_per_second"], &set["bytes_per_second"]),
+        (&json!(5), &json!(1_000_000))
+    );
     set_limit(&gateway, json!({"user": "000000000001/ann", "limit": "5%"})).await;
     admin(&gateway, "DELETE", "/v1/accounts?account=acme", &Value::Null)
         .await
@@ -181,7 +191,11 @@ async fn limits_are_validated_and_only_operator_can_set_them() {
     account(&gateway, "acme").await;
     let (quota, limit) = (json!({"account": "acme", "bytes": 1}), json!({"limit": "1GiB"}));
     let tenant = Client::new(gateway.admin, "ullage", "acme", SECRET);
-    for (path, body) in [("/v1/accounts/quota", &quota), (LIMITS, &limit)] {
+    for (path, body) in [
+        ("/v1/accounts/quota", &quota),
+        (LIMITS, &limit),
+        (RATE_LIMIT, &json!({"account": "acme"})),
+    ] {
         tenant
             .send("PUT", path, &[], body.to_string().as_bytes())
             .await
@@ -198,6 +212,17 @@ async fn limits_are_validated_and_only_operator_can_set_them() {
     let listed = admin(&gateway, "GET", LIMITS, &Value::Null).await.expect(200);
     assert_eq!(listed.json()[0]["limit"], "none");
     for (path, body, status) in [
+        (
+            RATE_LIMIT,
+            json!({"account": "acme", "requests_per_second": 0}),
+            400,
+        ),
+        (
+            RATE_LIMIT,
+            json!({"account": "acme", "bytes_per_second": 65_535}),
+            400,
+        ),
+        (RATE_LIMIT, json!({"account": "nobody"}), 404),
         (LIMITS, json!({"limit": "101%"}), 400),
         (LIMITS, json!({"limit": "plenty"}), 400),
         (LIMITS, json!({"limit": "inherit"}), 400),

@@ -2,8 +2,8 @@
 
 use super::{AccountRow, Change, EntityRow, NewKey, ROOT_NAME, change, entities, keys, quota};
 use crate::ids::AccountId;
-use crate::levels::LIMITS_LEVEL;
-use crate::namespace::keys::{account_quota, reservation_limit};
+use crate::levels::{LIMITS_LEVEL, RATE_LIMITS_LEVEL};
+use crate::namespace::keys::{account_quota, account_rate_limit, reservation_limit};
 use crate::namespace::rows::{LimitScope, ROOT_USER, UserPolicy};
 use crate::namespace::{bounds, bucket, user};
 use crate::rejection::{Dependency, Entity, Field, IdentityReason, Quota, Reason};
@@ -132,6 +132,9 @@ pub(super) fn delete(step: &mut Step<'_>, account: AccountId) -> Result<Identity
     if step.level >= LIMITS_LEVEL {
         step.delete(Column::Buckets, account_quota(account));
         step.delete(Column::Users, reservation_limit(LimitScope::Account(account)));
+    }
+    if step.level >= RATE_LIMITS_LEVEL {
+        step.delete(Column::Buckets, account_rate_limit(account));
     }
     for key in entries(&row).chain([keys::account(account)]) {
         step.delete(Column::Users, key);

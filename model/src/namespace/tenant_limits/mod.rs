@@ -3,16 +3,19 @@
 //!
 //! Both are checked in the command that would exceed them, so concurrent requests at different gateways
 //! cannot exceed them either. Only the operator can change them: gateways submit these commands only for the
-//! root keys.
+//! root keys. The same holds for the limits on traffic in [`rates`].
 
+pub mod rates;
 pub mod reservations;
 pub mod storage;
 
+pub use rates::RateLimitRow;
 pub use reservations::ReservationLimit;
 pub use storage::AccountQuotaRow;
 
 use crate::fat::reservation::NewReservation;
 use crate::ids::{AccountId, VendorId};
+use crate::levels::{LIMITS_LEVEL, RATE_LIMITS_LEVEL};
 use crate::namespace::reservation;
 use crate::namespace::rows::LimitScope;
 use crate::reply::Reply;
@@ -33,6 +36,19 @@ pub enum LimitsCommand {
         /// (vendor, device class, bytes), chosen by the leader.
         rows: Vec<(VendorId, String, u64)>,
     },
+    /// Replaces both rate limits of an account.
+    SetRateLimit(RateLimitRow),
+}
+
+impl LimitsCommand {
+    /// Returns the format level that this command requires.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::SetRateLimit(_) => RATE_LIMITS_LEVEL,
+            _ => LIMITS_LEVEL,
+        }
+    }
 }
 
 /// Queries about limits.
@@ -44,6 +60,8 @@ pub enum LimitsQuery {
     AccountUsage,
     /// Returns `ReservationLimits`.
     ReservationLimits,
+    /// Returns `RateLimits`. From format level 8 on.
+    RateLimits,
 }
 
 /// Responses to [`LimitsQuery`].
@@ -55,12 +73,15 @@ pub enum LimitsResponse {
     AccountUsage(Vec<(AccountId, u64, Option<u64>)>),
     /// All limits that are set, the default first.
     ReservationLimits(Vec<(LimitScope, ReservationLimit)>),
+    /// The accounts that have a rate limit.
+    RateLimits(Vec<RateLimitRow>),
 }
 
 pub(crate) fn decide(step: &mut Step<'_>, command: &LimitsCommand) -> Result<Reply, TransitionError> {
     match command {
         LimitsCommand::SetAccountQuota(account, bytes) => storage::set(step, *account, *bytes)?,
         LimitsCommand::SetReservationLimit(scope, limit) => reservations::set(step, *scope, *limit)?,
+        LimitsCommand::SetRateLimit(row) => rates::set(step, row)?,
         LimitsCommand::ReserveAsOperator { new, rows } => {
             return reservation::create(step, new, rows).map(Reply::Reservation);
         }
@@ -73,10 +94,12 @@ pub(crate) fn respond(rows: &dyn Read, query: &LimitsQuery) -> Result<LimitsResp
         LimitsQuery::AccountQuota(account) => LimitsResponse::AccountQuota(storage::quota(rows, *account)?),
         LimitsQuery::AccountUsage => LimitsResponse::AccountUsage(storage::usage(rows)?),
         LimitsQuery::ReservationLimits => LimitsResponse::ReservationLimits(reservations::all(rows)?),
+        LimitsQuery::RateLimits => LimitsResponse::RateLimits(rates::all(rows)?),
     })
 }
 
 pub(crate) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
     storage::check_invariants(rows)?;
+    rates::check_invariants(rows)?;
     reservations::check_invariants(rows)
 }

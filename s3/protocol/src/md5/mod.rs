@@ -16,6 +16,7 @@ use kernel::SIMD_WIDTH;
 use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::mem;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, TryLockError, Weak};
 use stream::{QueuedInput, Stream, hash_batch};
 
@@ -29,6 +30,8 @@ const BACKLOG_BYTES: usize = 1024 * 1024;
 const BACKLOG_SLICES: usize = 48;
 /// The number of queued bytes at which a hasher processes its own queue.
 const QUEUED_BYTES_MAX: usize = 2 * BACKLOG_BYTES;
+/// The same limit for all hashers together. Queued bytes are outside the gateway's memory budgets.
+const TOTAL_QUEUED_BYTES_MAX: usize = 24 * BACKLOG_BYTES;
 /// Maximum number of queued slices, because even a tiny slice can keep a whole read buffer alive. Connections
 /// that fill their read buffers stay below this limit, and slower ones keep up without batching.
 const QUEUED_SLICES_MAX: usize = 64;
@@ -44,6 +47,9 @@ static BATCHER: Md5Batcher = Md5Batcher {
         len_after_prune: 0,
     }),
 };
+
+/// The bytes in all inboxes.
+static TOTAL_QUEUED_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 struct Md5Batcher {
     messages: Mutex<Messages>,
@@ -70,6 +76,20 @@ struct Inbox {
     bytes: usize,
 }
 
+impl Inbox {
+    /// Counts a piece that is being added, and returns the bytes in all inboxes.
+    fn count(&mut self, piece: &Bytes) -> usize {
+        self.bytes += piece.len();
+        TOTAL_QUEUED_BYTES.fetch_add(piece.len(), Ordering::Relaxed) + piece.len()
+    }
+}
+
+impl Drop for Inbox {
+    fn drop(&mut self) {
+        TOTAL_QUEUED_BYTES.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
 /// These are the standard mutexes, because poisoning reveals a digest that a panic has left incomplete.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -90,10 +110,10 @@ impl Message {
 
     /// Drains the inbox. The caller must hold the `stream` lock.
     fn take_queued<'a>(&self, stream: &'a mut Stream) -> QueuedInput<'a> {
-        let inbox = mem::take(&mut *lock(&self.inbox));
+        let mut inbox = mem::take(&mut *lock(&self.inbox));
         QueuedInput {
             stream,
-            bytes: inbox.pieces,
+            bytes: mem::take(&mut inbox.pieces),
         }
     }
 
@@ -108,7 +128,7 @@ impl Message {
     fn requeue(&self, left: VecDeque<Bytes>) {
         let mut inbox = lock(&self.inbox);
         for piece in left.into_iter().rev() {
-            inbox.bytes += piece.len();
+            inbox.count(&piece);
             inbox.pieces.push_front(piece);
         }
     }
@@ -209,13 +229,15 @@ impl Md5Hasher {
             BATCHER.join(&message);
             message
         });
-        let (pieces, queued) = {
+        let is_full = {
             let mut inbox = lock(&message.inbox);
             inbox.pieces.push_back(bytes.clone());
-            inbox.bytes += bytes.len();
-            (inbox.pieces.len(), inbox.bytes)
+            let total = inbox.count(bytes);
+            inbox.pieces.len() >= QUEUED_SLICES_MAX
+                || inbox.bytes >= QUEUED_BYTES_MAX
+                || total >= TOTAL_QUEUED_BYTES_MAX
         };
-        if pieces >= QUEUED_SLICES_MAX || queued >= QUEUED_BYTES_MAX {
+        if is_full {
             BATCHER.run_batch(message);
         }
     }

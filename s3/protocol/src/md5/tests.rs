@@ -2,8 +2,7 @@
 
 use super::stream::hash_batch;
 use super::{
-    BATCH_JOIN_BYTES_MIN, Inbox, Md5Batcher, Md5Digest, Md5Hasher, Message, Messages, QUEUED_SLICES_MAX,
-    lock, md5,
+    BATCH_JOIN_BYTES_MIN, Md5Batcher, Md5Digest, Md5Hasher, Message, Messages, QUEUED_SLICES_MAX, lock, md5,
 };
 use bytes::Bytes;
 use md5::{Digest as _, Md5};
@@ -123,11 +122,7 @@ fn batch_includes_other_queues_and_leaves_their_remainder() {
         .iter()
         .map(|length| {
             let message = Arc::new(Message::default());
-            let piece = body(1, *length);
-            *lock(&message.inbox) = Inbox {
-                bytes: piece.len(),
-                pieces: [piece].into(),
-            };
+            message.requeue([body(1, *length)].into());
             shared.join(&message);
             message
         })

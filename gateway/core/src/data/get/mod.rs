@@ -29,6 +29,7 @@ use crate::data::engine::Engine;
 use crate::data::object_keys::ReadKey;
 use crate::error::Error;
 use crate::kek::ObjectKey;
+use crate::tenant::{self, Tenant};
 use locate::Locator;
 use std::sync::Arc;
 use ullage_model::ids::{BucketId, VersionName};
@@ -104,6 +105,8 @@ pub struct Object {
     registered_read: RegisteredRead,
     spans: Vec<LocatedSpan>,
     object_key: ReadKey,
+    /// The tenant that opened the object. Its bytes may be read by another task.
+    tenant: Tenant,
 }
 
 /// A read that is registered with a session.
@@ -184,6 +187,7 @@ pub async fn open(
             name,
             registered_read,
             spans: response.spans,
+            tenant: tenant::current(),
         }
     }))
 }

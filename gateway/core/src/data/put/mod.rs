@@ -33,6 +33,7 @@ use crate::limits::{
     PRESSURE_POLL_INTERVAL, SLICE_AGE_MAX, STALE_SETTINGS_RETRIES,
 };
 use crate::memory::{Budget, MemoryPermit};
+use crate::tenant;
 use abandon::AbandonOnDrop;
 use bytes::Bytes;
 use finalize::{Content, Finish, commit_slice, finalize, refresh_class};
@@ -120,17 +121,28 @@ async fn read_first_chunk<U: Upload>(
     chunker.fill(engine.pool.take(Plan::capacity(bytes), Some(plan.permit())));
     let mut timer = BodyTimer::of::<U>(bytes);
     loop {
-        let next = timer
-            .watch((&engine.upload_memory, &plan.permit()), upload.next())
-            .await?;
+        let next = next_after(timer.throttled_until, upload);
+        let next = timer.watch((&engine.upload_memory, &plan.permit()), next).await?;
         let Some(mut data) = next.map_err(PutError::Rejected)? else {
             return Ok(FirstChunk::Whole(chunker.finish().map_err(Error::from)?));
         };
+        timer.received(&data, &plan.permit())?;
         if let Some(chunk) = chunker.push(&mut data).map_err(Error::from)? {
             return Ok(FirstChunk::More(chunk, data));
         }
         plan.check_length(chunker.total())?;
     }
+}
+
+/// Returns the body's next bytes, but not before the account's rate limit allows them.
+async fn next_after<U: Upload>(
+    throttled_until: Option<Instant>,
+    upload: &mut U,
+) -> Result<Option<Bytes>, U::Rejection> {
+    if let Some(until) = throttled_until {
+        Box::pin(tokio::time::sleep_until(until)).await;
+    }
+    upload.next().await
 }
 
 /// Stores a body that is empty or has one chunk: inline if that is allowed, and otherwise at vendors.
@@ -234,6 +246,7 @@ async fn put_multi_chunk<U: Upload>(
             Some(more) => data = more,
             None => break,
         }
+        multi.timer.received(&data, &plan.permit())?;
     }
     plan.check_final_length(chunker.total())?;
     if let Some(chunk) = chunker.finish().map_err(Error::from)? {
@@ -355,7 +368,7 @@ impl<'a> MultiChunkUpload<'a> {
         plan: &mut Plan,
         upload: &mut U,
     ) -> Result<Option<Bytes>, PutError<U::Rejection>> {
-        let mut next = std::pin::pin!(upload.next());
+        let mut next = std::pin::pin!(next_after(self.timer.throttled_until, upload));
         // Time spent waiting for vendors does not count against the client.
         self.timer.resume();
         loop {
@@ -468,6 +481,8 @@ impl<'a> MultiChunkUpload<'a> {
 struct BodyTimer {
     remaining: Duration,
     since: Option<Instant>,
+    /// The end of a pause for the account's rate limit, which does not count against the client.
+    throttled_until: Option<Instant>,
     /// Set for a server-side copy, which may take any time.
     is_unlimited: bool,
 }
@@ -480,6 +495,7 @@ impl BodyTimer {
         Self {
             remaining: BODY_IDLE_TIMEOUT + Duration::from_secs(bytes / BODY_BYTES_PER_S_MIN),
             since: Some(Instant::now()),
+            throttled_until: None,
             is_unlimited: false,
         }
     }
@@ -509,13 +525,21 @@ impl BodyTimer {
         }
     }
 
+    /// Charges `data` to the account's rate limit. Fails if another tenant needs the body's memory.
+    fn received(&mut self, data: &Bytes, permit: &MemoryPermit) -> Result<(), Error> {
+        // The read path has charged the bytes of a copy.
+        let throttle = tenant::current().throttle.filter(|_| !self.is_unlimited);
+        self.throttled_until = throttle.and_then(|it| it.charge(data.len() as u64));
+        check_share(permit)
+    }
+
     /// Returns when [`BodyTimer::check`] is next due, unless bytes arrive first.
     fn next_check(&self) -> Instant {
         let now = Instant::now();
         if self.is_unlimited {
-            return now + BODY_IDLE_TIMEOUT;
+            return now + BODY_IDLE_TIMEOUT_UNDER_PRESSURE;
         }
-        let idle_at = self.since.unwrap_or(now) + BODY_IDLE_TIMEOUT_UNDER_PRESSURE;
+        let idle_at = self.since.unwrap_or(now).min(now) + BODY_IDLE_TIMEOUT_UNDER_PRESSURE;
         let next_check = if now < idle_at {
             idle_at
         } else {
@@ -524,8 +548,9 @@ impl BodyTimer {
         next_check.min(self.deadline())
     }
 
-    /// Fails if the body has missed its deadline, or is idle while other uploads wait for its memory.
+    /// Fails if the body has missed its deadline, is preempted, or is idle while other uploads wait for its memory.
     fn check(&self, (memory, permit): AdmittedMemory<'_>) -> Result<(), Error> {
+        check_share(permit)?;
         if self.is_unlimited {
             return Ok(());
         }
@@ -555,6 +580,18 @@ impl BodyTimer {
     }
 
     fn resume(&mut self) {
-        self.since.get_or_insert_with(Instant::now);
+        self.since = self
+            .since
+            .or_else(|| Some(Instant::now()))
+            .max(self.throttled_until);
     }
+}
+
+fn check_share(permit: &MemoryPermit) -> Result<(), Error> {
+    if permit.is_preempted() {
+        return Err(Error::SlowDown(
+            "the caller exceeded its share of the upload memory while other tenants were waiting",
+        ));
+    }
+    Ok(())
 }

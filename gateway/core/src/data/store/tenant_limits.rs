@@ -24,8 +24,9 @@ impl Store {
     /// # Errors
     /// Rejected below the required format level, and for an unknown account or user.
     pub async fn change_limits(&self, command: LimitsCommand) -> Result<(), Error> {
-        if !self.has_limits().await? {
-            check_level(self.view().format_level, LIMITS_LEVEL)?;
+        if self.view().format_level < command.level() {
+            Box::pin(self.refresh()).await?;
+            check_level(self.view().format_level, command.level())?;
         }
         let reply = self
             .submit(session_command::Limits(Box::new(command)), None)

@@ -1,20 +1,22 @@
-//! Accounts, their quotas, and the keys of their root users.
+//! Accounts, their quotas and rate limits, and the keys of their root users.
 
 use super::users::check_keys;
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::audit::{AUDIT, AuditLine};
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use tracing::info;
 use ullage_admin_api::accounts::{
-    Account, AccountQuota, AccountUsage, CreateAccount, DeleteAccount, ListAccounts, NewAccount,
-    ReplaceAccountKey, SetAccountQuota,
+    Account, AccountQuota, AccountRateLimit, AccountUsage, CreateAccount, DeleteAccount, ListAccounts,
+    NewAccount, ReplaceAccountKey, SetAccountQuota, SetAccountRateLimit,
 };
 use ullage_admin_api::users::Deleted;
+use ullage_gateway_core::limits::THROTTLE_BYTES_PER_S_MIN;
 use ullage_model::ids::AccountId;
 use ullage_model::limits::NAME_BYTES_MAX;
 use ullage_model::namespace::identity::{AccountName, AccountRow, IdentityCommand};
-use ullage_model::namespace::tenant_limits::LimitsCommand;
+use ullage_model::namespace::tenant_limits::{LimitsCommand, RateLimitRow};
 use ullage_model::reply::IdentityReply;
 use zeroize::Zeroizing;
 
@@ -24,6 +26,7 @@ pub(super) const HANDLERS: &[Handler] = &[
     handler!(DeleteAccount => delete),
     handler!(ReplaceAccountKey => replace_key),
     handler!(SetAccountQuota => set_quota),
+    handler!(SetAccountRateLimit => set_rate_limit),
 ];
 
 async fn list(call: &Call, _: ListAccounts) -> Result<Vec<AccountUsage>> {
@@ -47,22 +50,60 @@ async fn set_quota(call: &Call, request: SetAccountQuota) -> Result<AccountUsage
     Ok(with_usage(row, Some(&usage(call).await?)))
 }
 
-/// Stored bytes and quota, by account.
-type Usage = BTreeMap<AccountId, (u64, Option<u64>)>;
+async fn set_rate_limit(call: &Call, request: SetAccountRateLimit) -> Result<AccountUsage> {
+    let AccountRateLimit {
+        account,
+        requests_per_second,
+        bytes_per_second,
+    } = request.body;
+    if requests_per_second == Some(0) || bytes_per_second.is_some_and(|rate| rate < THROTTLE_BYTES_PER_S_MIN)
+    {
+        return Err(AdminError::invalid(format!(
+            "a rate limit must allow at least 1 request and {THROTTLE_BYTES_PER_S_MIN} bytes per second: omit a limit to remove it"
+        )));
+    }
+    let row = find(call, &account).await?;
+    let line = AuditLine::new(|outcome| {
+        info!(target: AUDIT, user = call.name, account, requests_per_second, bytes_per_second, outcome, "account rate limit changed");
+    });
+    let command = LimitsCommand::SetRateLimit(RateLimitRow {
+        account: row.account,
+        requests_per_second: requests_per_second.and_then(NonZeroU64::new),
+        bytes_per_second: bytes_per_second.and_then(NonZeroU64::new),
+    });
+    let change = async { Ok(call.store.change_limits(command).await?) };
+    line.during(change, |error: &AdminError| error.code).await?;
+    // Reading the usage also applies the new limits to this gateway.
+    Ok(with_usage(row, Some(&usage(call).await?)))
+}
+
+/// The stored bytes and limits of the accounts that have any.
+type Usage = BTreeMap<AccountId, AccountUsage>;
 
 async fn usage(call: &Call) -> Result<Usage> {
-    let all = call.store.account_usage().await?.into_iter();
-    Ok(all
-        .map(|(account, bytes, quota)| (account, (bytes, quota)))
-        .collect())
+    let mut all = Usage::new();
+    for (account, bytes, quota) in call.store.account_usage().await? {
+        let own = all.entry(account).or_default();
+        own.bytes = Some(bytes);
+        own.quota_bytes = quota;
+    }
+    for limit in call.store.settings_cache().reload_rate_limits().await? {
+        let own = all.entry(limit.account).or_default();
+        own.requests_per_second = limit.requests_per_second.map(NonZeroU64::get);
+        own.bytes_per_second = limit.bytes_per_second.map(NonZeroU64::get);
+    }
+    Ok(all)
 }
 
 fn with_usage(row: AccountRow, usage: Option<&Usage>) -> AccountUsage {
-    let own = usage.map(|all| all.get(&row.account).copied().unwrap_or_default());
+    let own = usage
+        .and_then(|all| all.get(&row.account))
+        .cloned()
+        .unwrap_or_default();
     AccountUsage {
         identity: row.into(),
-        bytes: own.map(|(bytes, _)| bytes),
-        quota_bytes: own.and_then(|(_, quota)| quota),
+        bytes: usage.map(|_| own.bytes.unwrap_or(0)),
+        ..own
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod owners;
 pub(super) mod progress;
 pub(crate) mod quota;
 mod reservation;
+mod tenant;
 
 use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::ApiContext;

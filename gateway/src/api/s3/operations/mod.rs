@@ -114,7 +114,7 @@ pub(crate) async fn perform(
     body: Body<'_>,
     request: &dyn TypedRequest,
 ) -> Result<OperationResponse> {
-    call.admit().await?;
+    call.admit_tenant().await?;
     if call.request.head.headers().contains_key(STATUS) {
         Box::pin(replication::admit_replica(call)).await?;
     }

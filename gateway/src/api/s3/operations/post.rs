@@ -116,7 +116,10 @@ pub(crate) async fn post_object(upload: &FormUpload<'_>, body: &mut RequestBody)
     let success = fields.success();
     // The fields have been converted to an ordinary request head, so their memory can be released.
     drop((fields, memory));
-    let stored = store_object(&call, (&mut file, plan), &request).await;
+    let stored = match call.admit_tenant().await {
+        Ok(()) => store_object(&call, (&mut file, plan), &request).await,
+        Err(error) => Err(error),
+    };
     access_records::record_call(&call);
     let (stored, version) = stored?;
     let response = PostObjectResponse {

@@ -158,7 +158,7 @@ impl WebsiteVisit<'_> {
         let call = self
             .origin
             .call("GetObject", &head, Caller::anonymous(), request.needs());
-        call.admit().await?;
+        call.admit_tenant().await?;
         let read = if method == Method::HEAD {
             Box::pin(read::head(&call, &request))
                 .await

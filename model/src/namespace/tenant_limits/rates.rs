@@ -1,0 +1,47 @@
+//! Limits on an account's requests and bytes per second. They are only stored here: each gateway enforces
+//! them on its own traffic.
+
+use crate::codec::versioned;
+use crate::ids::AccountId;
+use crate::namespace::{identity, keys};
+use crate::step::{ReadRows, Step, TransitionError};
+use crate::store::{Column, KeyRange, Read, StoreError};
+use serde::{Deserialize, Serialize};
+use std::num::NonZeroU64;
+
+/// An account's rate limits. `None` means no limit, and an account without limits has no row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RateLimitRow {
+    pub account: AccountId,
+    pub requests_per_second: Option<NonZeroU64>,
+    /// Object data that is written or read.
+    pub bytes_per_second: Option<NonZeroU64>,
+}
+
+versioned!(RateLimitRow);
+
+pub(super) fn set(step: &mut Step<'_>, row: &RateLimitRow) -> Result<(), TransitionError> {
+    identity::require_account(step, row.account)?;
+    let key = keys::account_rate_limit(row.account);
+    if row.requests_per_second.is_some() || row.bytes_per_second.is_some() {
+        step.put(Column::Buckets, key, row);
+    } else {
+        step.delete(Column::Buckets, key);
+    }
+    Ok(())
+}
+
+pub(super) fn all(rows: &dyn Read) -> Result<Vec<RateLimitRow>, StoreError> {
+    let range = KeyRange::prefix(keys::ACCOUNT_RATE_LIMITS);
+    let found = rows.rows(Column::Buckets, &range, usize::MAX)?;
+    Ok(found.into_iter().map(|(_, row)| row).collect())
+}
+
+pub(super) fn check_invariants(rows: &dyn Read) -> Result<(), StoreError> {
+    for row in all(rows)? {
+        if identity::account(rows, &identity::AccountName::Id(row.account))?.is_none() {
+            return Err(StoreError::Inconsistent(format!("{row:?} has no account")));
+        }
+    }
+    Ok(())
+}
