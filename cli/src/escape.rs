@@ -3,6 +3,8 @@
 //!
 //! The escape sequences are those of JSON, so a JSON document has the same meaning after [`lines`].
 
+pub use ullage_model::shell::word as for_shell;
+
 /// Escapes all control characters, so that `text` fits on one line.
 pub fn line(text: &str) -> String {
     escaped(text, &[])
@@ -34,13 +36,4 @@ fn is_control(character: char) -> bool {
             '\u{ad}' | '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{feff}'
         )
         || matches!(character, '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}')
-}
-
-/// Quotes `word` for a shell, for printed commands that are meant to be pasted.
-pub fn for_shell(word: &str) -> String {
-    let is_plain = |character: char| character.is_alphanumeric() || "/._-:".contains(character);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }

@@ -1,7 +1,9 @@
 //! Logging setup. Logs are written to standard error, and are quiet in normal operation. `ULLAGE_LOG` sets
 //! the filter (`info`, `ullage_gateway=debug`), and `ULLAGE_LOG_FORMAT=json` writes each line as a JSON
-//! object. Vendor IDs in each line are annotated with the vendors' names.
+//! object. Vendor IDs in each line are annotated with the vendors' names. Control characters are escaped,
+//! so that text from a vendor or a tenant can neither forge a line nor control the terminal.
 
+use crate::escape;
 use prometheus::IntCounter;
 use prometheus::core::Collector as _;
 use serde_json::{Map, Value};
@@ -16,6 +18,9 @@ use ullage_transport::vendor_names::{self, VendorNames};
 /// membership changes of the metadata nodes (`ullage_metad::raft::MEMBERS`).
 const DEFAULT_FILTER: &str =
     "warn,openraft=error,async_nats=off,ullage_audit=info,ullage_backup=info,ullage_members=info";
+
+/// The colours and styles that the subscriber uses on a terminal, each after an escape character.
+const STYLES: [&str; 9] = ["[0m", "[1m", "[2m", "[3m", "[31m", "[32m", "[33m", "[34m", "[35m"];
 
 /// Counts logged errors. It is unset until the metrics registry exists.
 static ERRORS: OnceLock<IntCounter> = OnceLock::new();
@@ -36,9 +41,22 @@ pub fn count_errors(errors: IntCounter) -> IntCounter {
 #[derive(Clone, Copy)]
 struct LogWriter {
     is_json: bool,
+    has_colours: bool,
 }
 
 impl LogWriter {
+    /// Escapes all control characters except the final newline and the subscriber's own styles.
+    fn escaped(self, line: &str) -> String {
+        let mut parts = line.strip_suffix('\n').unwrap_or(line).split('\x1b');
+        let mut safe = escape::line(parts.next().unwrap_or_default());
+        for part in parts {
+            let is_style = self.has_colours && STYLES.iter().any(|style| part.starts_with(style));
+            safe.push_str(if is_style { "\x1b" } else { r"\u001b" });
+            safe.push_str(&escape::line(part));
+        }
+        safe + "\n"
+    }
+
     /// Adds vendor names to a line. A JSON line keeps its values, which log queries match, and gets the names
     /// in a separate field.
     fn with_names(self, line: &str, names: &VendorNames) -> String {
@@ -61,9 +79,9 @@ impl LogWriter {
 impl Write for LogWriter {
     /// The subscriber passes each line in one call.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let annotated =
-            vendor_names::with_recorded(|names| self.with_names(&String::from_utf8_lossy(line), names));
-        io::stderr().write_all(annotated.as_ref().map_or(line, String::as_bytes))?;
+        let text = String::from_utf8_lossy(line);
+        let annotated = vendor_names::with_recorded(|names| self.with_names(&text, names));
+        io::stderr().write_all(self.escaped(annotated.as_deref().unwrap_or(&text)).as_bytes())?;
         Ok(line.len())
     }
 
@@ -95,12 +113,13 @@ pub fn start() {
     let is_json =
         std::env::var("ULLAGE_LOG_FORMAT").is_ok_and(|format| format.trim().eq_ignore_ascii_case("json"));
     let filter = EnvFilter::try_from_env("ULLAGE_LOG").unwrap_or_else(|_| EnvFilter::new(DEFAULT_FILTER));
+    let has_colours = io::stderr().is_terminal();
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_ansi(io::stderr().is_terminal())
+        .with_ansi(has_colours)
         // Reporting internal errors would panic if standard error is a closed pipe.
         .log_internal_errors(false)
-        .with_writer(LogWriter { is_json });
+        .with_writer(LogWriter { is_json, has_colours });
     if is_json {
         logs.json().init();
     } else {
@@ -110,7 +129,21 @@ pub fn start() {
 
 #[cfg(test)]
 mod tests {
-    use super::DEFAULT_FILTER;
+    use super::{DEFAULT_FILTER, LogWriter};
+
+    #[test]
+    fn logged_text_cannot_add_a_line_or_control_the_terminal() {
+        for (has_colours, style) in [(true, "\x1b[33m"), (false, r"\u001b[33m")] {
+            let writer = LogWriter {
+                is_json: false,
+                has_colours,
+            };
+            assert_eq!(
+                writer.escaped("\x1b[33mWARN key=ü\r\nERROR \x1b[2J\u{202e}\n"),
+                format!("{style}WARN key=ü\\r\\nERROR \\u001b[2J\\u202e\n")
+            );
+        }
+    }
 
     #[test]
     fn default_filter_includes_audit_and_membership_logs() {

@@ -1,17 +1,15 @@
 //! Reads hand-written files such as settings, policies and keys.
 
-use std::io::{Error, ErrorKind, Result};
+use std::io::Result;
 use std::path::Path;
-use ullage_model::text;
+use ullage_transport::whole_file;
 
 /// Reads `path` as text, in any supported encoding.
 ///
 /// # Errors
-/// The file cannot be read, or its encoding is unsupported. The error then names the encoding.
+/// The file cannot be read, is too large, or its encoding is unsupported. The error then names the encoding.
 pub fn read(path: &Path) -> Result<String> {
-    let bytes = std::fs::read(path)?;
-    let text = text::decode(&bytes).map_err(|error| Error::new(ErrorKind::InvalidData, error))?;
-    Ok(text.into_owned())
+    whole_file::read_text(path, whole_file::SMALL)
 }
 
 #[cfg(test)]
@@ -25,6 +23,7 @@ pub mod testing {
         let units = || with_bom.encode_utf16();
         vec![
             ("UTF-8", text.as_bytes().to_vec()),
+            ("with CR", text.replace('\n', "\r").into_bytes()),
             ("with CRLF", lines.as_bytes().to_vec()),
             ("with a byte order mark", with_bom.as_bytes().to_vec()),
             ("UTF-16 LE", units().flat_map(u16::to_le_bytes).collect()),

@@ -97,6 +97,11 @@ test("the verdict is healthy only if no finding needs an operator", () => {
 test("no command that contains a vendor's text is offered for pasting", () => {
   assert.equal(commandOf(ADVICE), "ullage admin backup DIRECTORY --keep 14");
   assert.equal(commandOf({ ...ADVICE, next_step: "Run `ullage admin vendor remove $(id)`." }), undefined);
+  const conflict = {
+    code: "vendor_name_conflict",
+    next_step: "Run `ullage admin vendor remove v0 --force`.",
+  };
+  assert.equal(commandOf({ ...ADVICE, ...conflict }), undefined);
   assert.equal(commandOf({ ...ADVICE, subject: { kind: "vendor", name: "oak" } }), undefined);
 });
 

@@ -43,7 +43,7 @@ before(async () => {
     "console-oidc-client-secret-file": "client-secret",
     "console-oidc-redirect-url": `${balancer.url}/console/`,
     "console-oidc-scopes": "profile,email,groups",
-    "console-oidc-root-claims": "groups=storage-admins,email=owner@example.com",
+    "console-oidc-root-claims": "groups=storage-admins,email=owner@example.com,realm_access.roles=admin",
     "console-oidc-roles": ["missing", "analysts", "interns"].map((name) => `${ARN}:role/${name}`).join(),
   };
   gateways = await Promise.all([startGateway("first", settings), startGateway("second", settings)]);
@@ -59,7 +59,7 @@ before(async () => {
   await createBucket(cluster, "cellar", ["wine"]);
 });
 afterEach(() => {
-  provider.fault = onlyGateway = undefined;
+  provider.fault = provider.userInfo = onlyGateway = undefined;
   setClientSecret(CLIENT_SECRET);
 });
 after(async () => {
@@ -213,6 +213,48 @@ test("each failure at the provider is explained, and access keys still work", ()
     await signIn(page, cluster);
   }));
 
+test("claims count if they are nested or only in UserInfo, and a refusal names its cause", () =>
+  open("", async (page) => {
+    await logIn(page, "analyst");
+    await see(page, "as analysts");
+    await page.close();
+    // The provider remembers the person, so further sign-ins need no page.
+    const cookies = await page.context().cookies(provider.issuer);
+    const cookie = cookies.map(({ name, value }) => `${name}=${value}`).join("; ");
+    const attempt = async (claims: object, userInfo: TestProvider["userInfo"]) => {
+      provider.fault = { claims: { groups: undefined, ...claims } };
+      provider.userInfo = userInfo;
+      const headers = { origin: balancer.url, "content-type": "application/json" };
+      const send = (method: string, body: object) =>
+        fetch(`${balancer.url}/console/api/sso`, { method, headers, body: JSON.stringify(body) });
+      const started = await (await send("POST", {})).json();
+      const redirect = await fetch(started.url, { headers: { cookie }, redirect: "manual" });
+      const code = new URL(redirect.headers.get("location") ?? "").searchParams.get("code");
+      return (await send("PUT", { ...started, code })).text();
+    };
+    const email = "owner@example.com";
+    const [root, unverified] = [/"root":true/, /email_verified is not true/];
+    const cases: [object, TestProvider["userInfo"], RegExp][] = [
+      [{}, undefined, /analysts/],
+      [{}, { groups: ["storage-admins"] }, root],
+      [{ groups: ["analysts"] }, { groups: ["storage-admins"] }, /analysts/],
+      [{ realm_access: { roles: ["admin"] } }, 401, root],
+      [{}, { email, email_verified: true }, root],
+      [{ email }, { email: "other@example.com", email_verified: true }, unverified],
+      [{ email_verified: true }, { email }, unverified],
+      [{ _claim_names: { groups: "src1" } }, {}, /group overage/],
+      [{}, 401, /sent no claim groups.*UserInfo endpoint.*401.*console_oidc_roles/],
+      [{}, 503, /cannot communicate/],
+      [{}, { sub: "operator", groups: ["storage-admins"] }, /cannot communicate/],
+    ];
+    for (const [claims, userInfo, expected] of cases) assert.match(await attempt(claims, userInfo), expected);
+    onlyGateway = await startGateway("trusting", {
+      ...settings,
+      "oidc-trusted-email-issuers": provider.issuer,
+    });
+    assert.match(await attempt({ email, email_verified: false }, {}), root);
+  }));
+
 test("a public client works with the default scopes", async () => {
   const { "console-oidc-client-secret-file": _file, "console-oidc-scopes": _scopes, ...rest } = settings;
   onlyGateway = await startGateway("public", { ...rest, "console-oidc-client-id": "public" });
@@ -230,6 +272,7 @@ test("a store with invalid settings does not start, and names the setting", () =
     "console-oidc-redirect-url": balancer.url,
     "console-oidc-root-claims": "storage-admins",
     "console-oidc-roles": "analysts",
+    "oidc-trusted-email-issuers": `${provider.issuer}/unlisted`,
   })) {
     const all = { ...settings, ...cluster.newHost(), data: "unused", [flag]: value };
     const flags = Object.entries(all).map(([name, text]) => `--${name}=${text}`);

@@ -1,7 +1,9 @@
 //! The gateway's settings and their validation. The command line combines the file, the environment and the flags.
 
+mod files;
 mod single_sign_on;
 
+pub use files::ListenerFiles;
 pub(crate) use single_sign_on::{RoleArn, SingleSignOn};
 
 use crate::oidc_files::OidcFiles;
@@ -14,11 +16,11 @@ use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::UPLOAD_MEMORY_DEFAULT;
 use ullage_model::address;
 use ullage_model::limits::{CHUNK_BYTES_MAX, INLINE_BYTES_MAX};
+use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_settings::format::{
-    AdvertisedAddress, Bool, Directory, Domain, File, List, Seconds, Size, Switch, Text, TlsAddresses,
+    AdvertisedAddress, Bool, Directory, Domains, File, List, Seconds, Size, Switch, Text, TlsAddresses,
 };
 use ullage_settings::{Format, Syntax, settings};
-use ullage_transport::public_tls::{PemFiles, PublicTls};
 use zeroize::Zeroizing;
 
 settings! {
@@ -68,14 +70,14 @@ settings! {
         /// Region that clients use in their signatures.
         #[setting(Text, standalone)]
         pub region: String = "us-east-1".to_owned(),
-        /// Domain for virtual-host-style requests: BUCKET.DOMAIN.
-        #[setting(Domain, standalone, shown_default = "none")]
-        pub domain: Option<String>,
-        /// Domain under which buckets are served as websites: BUCKET.DOMAIN.
+        /// Domains for virtual-host-style requests, separated by commas: BUCKET.DOMAIN.
+        #[setting(Domains, standalone, shown_default = "none")]
+        pub domain: Vec<String>,
+        /// Domains under which buckets are served as websites, separated by commas: BUCKET.DOMAIN.
         ///
-        /// [Websites](../using-s3/website.md) are served on the S3 port. No host name that clients use for S3 may be below this domain.
-        #[setting(Domain, standalone, shown_default = "none")]
-        pub website_domain: Option<String>,
+        /// [Websites](../using-s3/website.md) are served on the S3 port. No host name that clients use for S3 may be below these domains.
+        #[setting(Domains, standalone, shown_default = "none")]
+        pub website_domain: Vec<String>,
         /// How long access log records are buffered before they are written to their buckets.
         ///
         /// A gateway that crashes loses the buffered records of its [access logs](../using-s3/reports.md#access-logs).
@@ -109,6 +111,11 @@ settings! {
         /// The gateway fetches keys from these servers and no others. See [web identities](../using-s3/iam.md#web-identities).
         #[setting(List, standalone, value_name = "URL,...", shown_default = "none")]
         pub oidc_issuers: Vec<String>,
+        /// Issuers from `oidc_issuers` whose `email` claim is accepted even if `email_verified` is false or missing.
+        ///
+        /// List only issuers at which people cannot choose their own address.
+        #[setting(List, standalone, value_name = "URL,...", shown_default = "none")]
+        pub oidc_trusted_email_issuers: Vec<String>,
         /// File with CA certificates (PEM) that are trusted for OpenID Connect issuers, in addition to the system's.
         #[setting(File, standalone, shown_default = "none")]
         pub oidc_ca_file: Option<PathBuf>,
@@ -140,11 +147,14 @@ settings! {
         /// Roles for all other people in the console. A person gets the first role whose trust policy accepts their ID token.
         #[setting(List, standalone, value_name = "ARN,...", shown_default = "none")]
         pub console_oidc_roles: Vec<String>,
-        /// Whether `/metrics/buckets` on the admin port reports what each bucket holds, without authentication.
+        /// Whether `/metrics/buckets` on the admin port reports what each bucket holds.
         ///
-        /// Any client that reaches the port can read these [bucket metrics](metrics.md#buckets).
+        /// Without `metrics_token_file`, any client that reaches the port can read these [bucket metrics](metrics.md#buckets).
         #[setting(Bool, standalone)]
         pub metrics_buckets: bool = false,
+        /// File with a bearer token that `/metrics` then requires. It is read at startup.
+        #[setting(File, standalone, shown_default = "none")]
+        pub metrics_token_file: Option<PathBuf>,
         /// File with the TLS certificate chain of the S3 endpoint (PEM). It can be replaced at any time.
         ///
         /// See [TLS for S3](#tls-for-s3).
@@ -153,9 +163,17 @@ settings! {
         /// File with the certificate's private key (PEM).
         #[setting(File, standalone, shown_default = "none")]
         pub tls_key_file: Option<PathBuf>,
-        /// Addresses and networks of proxies, separated by commas, whose X-Forwarded-For and X-Forwarded-Proto are trusted.
+        /// File with the TLS certificate chain of the admin port and the console (PEM). It can be replaced at any time.
         ///
-        /// This applies to [proxies](#tls-for-s3) in front of the S3 port or the admin port. In a file: `["10.0.0.0/8"]`.
+        /// It may be the same file as `tls_cert_file`. See [HTTPS and proxies](../operating/proxies.md).
+        #[setting(File, standalone, shown_default = "none (plain HTTP)")]
+        pub admin_tls_cert_file: Option<PathBuf>,
+        /// File with the private key of the admin port's certificate (PEM).
+        #[setting(File, standalone, shown_default = "none")]
+        pub admin_tls_key_file: Option<PathBuf>,
+        /// Addresses and networks of proxies, separated by commas, whose X-Forwarded-For, -Proto and -Host headers are trusted.
+        ///
+        /// This applies to [proxies](../operating/proxies.md) in front of the S3 port or the admin port. In a file: `["10.0.0.0/8"]`.
         #[setting(List, standalone, value_name = "ADDRESSES", shown_default = "none")]
         pub trusted_proxies: TrustedProxies,
         /// How long new connections are still accepted after SIGTERM, while `/health/ready` already fails.
@@ -191,6 +209,17 @@ impl GatewayConfig {
         if self.region.is_empty() {
             return Err(Error::Config("region must not be empty".to_owned()));
         }
+        // These characters separate the parts of an Authorization header.
+        if self
+            .region
+            .contains(|it: char| it.is_control() || "/,".contains(it))
+            || self.region.trim() != self.region
+        {
+            return Err(Error::Config(format!(
+                "region = {:?} cannot be used in a signature: use one name, such as us-east-1",
+                self.region
+            )));
+        }
         self.check_website_domain()?;
         self.check_oidc_issuers()?;
         SingleSignOn::of(self).map_err(Error::Config)?;
@@ -205,25 +234,47 @@ impl GatewayConfig {
                 "root_access_key and root_secret_key must be set together".to_owned(),
             ));
         }
+        if self
+            .root_access_key
+            .as_ref()
+            .is_some_and(|key| key.contains(',') || key.len() > ACCESS_KEY_BYTES_MAX)
+        {
+            return Err(Error::Config(format!(
+                "root_access_key cannot be used in a signature: use at most {ACCESS_KEY_BYTES_MAX} bytes, and no comma"
+            )));
+        }
         if self.tls_cert_file.is_some() != self.tls_key_file.is_some() {
             return Err(Error::Config(
                 "tls_cert_file and tls_key_file must be set together".to_owned(),
             ));
         }
+        if self.admin_tls_cert_file.is_some() != self.admin_tls_key_file.is_some() {
+            return Err(Error::Config(
+                "admin_tls_cert_file and admin_tls_key_file must be set together".to_owned(),
+            ));
+        }
+        if self.listen == self.admin_listen && self.listen.port() != 0 {
+            return Err(Error::Config(format!(
+                "listen and admin_listen are both {}: give each its own port",
+                self.listen
+            )));
+        }
         match self.exposed_listener() {
-            Some((name, address)) => Err(Error::Config(format!(
-                "{name} = {address} would serve plain HTTP on a non-loopback address; set insecure to allow this"
+            Some((prefix, address)) => Err(Error::Config(format!(
+                "{prefix}listen = {address} would serve plain HTTP on a non-loopback address; set {prefix}tls_cert_file and \
+                 {prefix}tls_key_file, or set insecure to allow this"
             ))),
             None => Ok(()),
         }
     }
 
-    /// Returns the key and the address of a listener that would serve plain HTTP beyond loopback, unless `insecure` is set.
+    /// Returns the prefix of the settings and the address of a listener that would serve plain HTTP beyond loopback,
+    /// unless `insecure` is set.
     #[must_use]
     pub fn exposed_listener(&self) -> Option<(&'static str, SocketAddr)> {
         let listeners = [
-            ("listen", self.listen, self.tls_cert_file.is_some()),
-            ("admin_listen", self.admin_listen, false),
+            ("", self.listen, self.tls_cert_file.is_some()),
+            ("admin_", self.admin_listen, self.admin_tls_cert_file.is_some()),
         ];
         listeners
             .into_iter()
@@ -244,6 +295,15 @@ impl GatewayConfig {
     }
 
     fn check_oidc_issuers(&self) -> Result<(), Error> {
+        for url in &self.oidc_trusted_email_issuers {
+            let url = url.trim().trim_end_matches('/');
+            let is_same = |listed: &String| listed.trim().trim_end_matches('/') == url;
+            if !url.is_empty() && !self.oidc_issuers.iter().any(is_same) {
+                return Err(Error::Config(format!(
+                    "oidc_trusted_email_issuers lists {url}: add that URL to oidc_issuers"
+                )));
+            }
+        }
         let is_issuer = |url: &str| {
             let has_scheme = url.starts_with("https://") || url.starts_with("http://");
             has_scheme && !url.contains(['?', '#', '@', ' ']) && reqwest::Url::parse(url).is_ok()
@@ -265,14 +325,18 @@ impl GatewayConfig {
     /// it.
     fn check_website_domain(&self) -> Result<(), Error> {
         let dotted = |domain: &str| format!(".{}", domain.trim_matches('.').to_ascii_lowercase());
-        match (&self.domain, &self.website_domain) {
-            (Some(s3), Some(websites)) if dotted(s3).ends_with(&dotted(websites)) => {
-                Err(Error::Config(format!(
+        for websites in &self.website_domain {
+            if let Some(s3) = self
+                .domain
+                .iter()
+                .find(|s3| dotted(s3).ends_with(&dotted(websites)))
+            {
+                return Err(Error::Config(format!(
                     "website_domain = {websites} would hide the buckets of domain = {s3}: use a separate domain for websites"
-                )))
+                )));
             }
-            _ => Ok(()),
         }
+        Ok(())
     }
 
     /// Returns the files for private OpenID Connect issuers, after checking that they and the console's client
@@ -300,20 +364,6 @@ impl GatewayConfig {
             ))),
             _ => Ok(files),
         }
-    }
-
-    /// Loads the TLS certificate and key of the S3 listener. Returns `None` if it serves plain HTTP.
-    ///
-    /// # Errors
-    /// `Error::Config`, naming the file.
-    pub fn tls(&self) -> Result<Option<PublicTls>, Error> {
-        let (Some(certificate), Some(key)) = (self.tls_cert_file.clone(), self.tls_key_file.clone()) else {
-            return Ok(None);
-        };
-        let opened = PublicTls::open(PemFiles { certificate, key });
-        let opened =
-            opened.map_err(|error| Error::Config(format!("cannot set up TLS for the S3 port: {error}")));
-        opened.map(Some)
     }
 }
 
@@ -359,7 +409,7 @@ impl<T: From<SocketAddr>> Format<T> for Listener {
 fn listener(text: &str) -> Result<SocketAddr, String> {
     let address = address::parse_plain(text).map_err(|error| match address::parse_tls(text) {
         Ok(address) => format!(
-            "{text}: remove the https:// prefix; {address} serves plain HTTP, or TLS if it is the S3 port and tls_cert_file is set"
+            "{text}: remove the https:// prefix; {address} serves plain HTTP, or TLS if its tls_cert_file or admin_tls_cert_file is set"
         ),
         Err(_) => error,
     })?;
@@ -401,7 +451,7 @@ mod tests {
         assert_eq!(config.listen.to_string(), "127.0.0.1:9100");
         assert_eq!(config.admin_listen.to_string(), "127.0.0.1:9101");
         assert_eq!(config.metad, ["m-1:9310", "m-2:9310"]);
-        assert_eq!(config.domain.as_deref(), Some("s3.example.com"));
+        assert_eq!(config.domain, ["s3.example.com"]);
         for (json, expected) in [
             (r#"{"listen": "https://127.0.0.1:9000"}"#, "plain HTTP"),
             (r#"{"listen": "nowhere:9000"}"#, "nowhere"),
@@ -450,6 +500,18 @@ mod tests {
             (r#"{"inline_bytes": 1000000}"#, "inline_bytes"),
             (r#"{"listen": "0.0.0.0:9000"}"#, "listen"),
             (r#"{"root_access_key": "a"}"#, "root_secret_key"),
+            (r#"{"admin_tls_cert_file": "c"}"#, "admin_tls_key_file"),
+            (r#"{"admin_listen": ":9001"}"#, "admin_tls_cert_file"),
+            (r#"{"admin_listen": "127.0.0.1:9000"}"#, "its own port"),
+            (
+                r#"{"root_access_key": "a,b", "root_secret_key": "s"}"#,
+                "no comma",
+            ),
+            (r#"{"region": "eu,us"}"#, "region"),
+            (
+                r#"{"domain": "a.test, s3.b.test", "website_domain": ["c.test", "b.test"]}"#,
+                "website_domain",
+            ),
             (r#"{"tls_cert_file": "c"}"#, "tls_key_file"),
             (r#"{"tls_key_file": "k"}"#, "tls_cert_file"),
         ] {

@@ -17,6 +17,7 @@ use ullage_model::limits::ACCESS_TOKEN_TTL_MS;
 use ullage_model::signature::{PublicKey, Signature};
 use ullage_protocol::chunk::{ACCESS_TOKEN_CONTEXT, AccessToken, AccessTokenBody, TokenAction};
 use ullage_transport::fsync;
+use ullage_transport::whole_file;
 
 /// A cached read token is replaced after this time, which is half of its lifetime.
 const READ_TOKEN_REUSE_MS: u64 = ACCESS_TOKEN_TTL_MS / 2;
@@ -53,7 +54,7 @@ impl AccessTokenSigner {
     /// Fails if the key file cannot be read or written, or does not contain a key.
     pub fn open(directory: &Path, seed: [u8; 32]) -> Result<Self, Error> {
         let path = directory.join("grant-key");
-        let bytes = match fs::read(&path) {
+        let bytes = match whole_file::read(&path, whole_file::SMALL) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
                 write_key(&path, &seed)?;

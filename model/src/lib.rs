@@ -36,6 +36,7 @@ pub mod rejection;
 pub mod reply;
 pub mod retention;
 pub mod session;
+pub mod shell;
 pub mod signature;
 pub mod step;
 pub mod store;

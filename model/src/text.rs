@@ -28,16 +28,29 @@ pub enum EncodingError {
 }
 
 /// Decodes `bytes` and strips the byte order mark. Accepts UTF-8 with or without a mark, and UTF-16 with one.
+/// A line that ends in CR alone gets LF instead, because most parsers know only LF and CRLF.
 ///
 /// # Errors
 /// Returns the actual encoding, as far as it can be detected.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
-    match bytes {
+    let text = match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
         [0xff, 0xfe, units @ ..] => utf16(units, u16::from_le_bytes),
         [0xfe, 0xff, units @ ..] => utf16(units, u16::from_be_bytes),
         _ => utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)),
+    };
+    text.map(replace_lone_carriage_returns)
+}
+
+fn replace_lone_carriage_returns(mut text: Cow<'_, str>) -> Cow<'_, str> {
+    let mut next = 0;
+    while let Some(offset) = text[next..].find('\r') {
+        next += offset + 1;
+        if !text[next..].starts_with('\n') {
+            text.to_mut().replace_range(next - 1..next, "\n");
+        }
     }
+    text
 }
 
 fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
@@ -99,6 +112,7 @@ mod tests {
         ] {
             assert_eq!(decode(&saved).as_deref(), Ok(TEXT), "{saved:02x?}");
         }
+        assert_eq!(decode(b"a\r\rb\r\nc\r").as_deref(), Ok("a\n\nb\r\nc\n"));
         for empty in [&b""[..], b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"] {
             assert_eq!(decode(empty).as_deref(), Ok(""));
         }

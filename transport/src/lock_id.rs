@@ -4,6 +4,7 @@
 //! holds the lock therefore knows that every earlier process with the same ID has ended. A different ID proves
 //! nothing: the directory may be a clone, but it may also have been moved, or its machine rebooted.
 
+use crate::whole_file;
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
@@ -17,7 +18,7 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// If the file's metadata cannot be read.
 pub fn of(file: &File) -> io::Result<u64> {
     let metadata = file.metadata()?;
-    let mut bytes = std::fs::read(BOOT_ID).unwrap_or_else(|error| {
+    let mut bytes = whole_file::read(BOOT_ID.as_ref(), whole_file::SMALL).unwrap_or_else(|error| {
         tracing::info!(%error, "cannot read {BOOT_ID}, so a clone of this machine's disk image may go undetected");
         Vec::new()
     });

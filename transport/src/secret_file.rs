@@ -2,16 +2,19 @@
 //!
 //! A file holds either one secret, or several as lines of `NAME = VALUE`. Every setting that names the file of one of the
 //! [`NAMES`] accepts both forms, so one file can serve a whole node.
+//!
+//! A root key may contain `#` and spaces. A line in which a comment cannot be told from the key is rejected, because a
+//! wrong guess would silently change the key.
 
+use crate::whole_file;
 use std::fmt::Display;
 use std::fs::File;
-use std::io::Read as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use ullage_model::{parse_error, text};
 use zeroize::Zeroizing;
 
-/// The maximum number of bytes read. Keys and tokens are much shorter.
+/// The size limit of a file. Keys and tokens are much shorter.
 const BYTES_MAX: u64 = 64 * 1024;
 /// The entries that a combined file may hold. `origin` is not a secret: it records that the keys came from a standalone store.
 pub const NAMES: [&str; 6] = [
@@ -22,6 +25,8 @@ pub const NAMES: [&str; 6] = [
     "root_secret_key",
     "origin",
 ];
+/// The values that cannot contain `#`, which therefore always begins a comment.
+const FIXED_FORMAT: [&str; 5] = ["backup_key", "cluster_secret", "kek", "join_key", "origin"];
 
 /// Reads the text in `path`, in any of the encodings that editors commonly use. The file must be accessible
 /// only to its owner. A file owned by root may also be group-readable, because service managers pass secrets
@@ -40,11 +45,8 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, String> {
             "permissions {mode:03o} are too open: only the owner may have access; run `chmod 600` on the file"
         )));
     }
-    let mut bytes = Zeroizing::new(Vec::new());
-    let read = file.take(BYTES_MAX).read_to_end(&mut bytes);
-    read.map_err(|error| file_error(&error))?;
-    let text = text::decode(&bytes).map_err(|error| file_error(&error))?;
-    Ok(Zeroizing::new(text.into_owned()))
+    let text = whole_file::read_text_from(&mut &file, BYTES_MAX);
+    text.map(Zeroizing::new).map_err(|error| file_error(&error))
 }
 
 /// Reads the secret `name`: its values in a combined file, or else the whole text.
@@ -53,10 +55,11 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, String> {
 /// As for [`read`], and if a combined file has an invalid line or lacks `name`.
 pub fn read_named(path: &Path, name: &str) -> Result<Zeroizing<String>, String> {
     let text = read(path)?;
-    if !is_combined(&text) || !NAMES.contains(&name) {
-        return Ok(text);
-    }
-    values(&text, name).map_err(|reason| format!("{}: {reason}", path.display()))
+    let secret = match is_combined(&text) && NAMES.contains(&name) {
+        true => values(&text, name),
+        false => single_value(text, name),
+    };
+    secret.map_err(|reason| format!("{}: {reason}", path.display()))
 }
 
 /// Whether `text` has named secrets.
@@ -68,8 +71,46 @@ pub fn is_combined(text: &str) -> bool {
 fn entry(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.split_once('=')?;
     let (name, value) = (text::trimmed(name), text::trimmed(value));
-    let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    NAMES.contains(&name).then_some((name, unquoted.unwrap_or(value)))
+    NAMES.contains(&name).then_some((name, value))
+}
+
+/// Returns the secret in a file that holds nothing else. Such a file has no quoting, so a password is taken literally.
+fn single_value(text: Zeroizing<String>, name: &str) -> Result<Zeroizing<String>, String> {
+    if FIXED_FORMAT.contains(&name) {
+        let lines: Vec<&str> = text.lines().map(before_comment).collect();
+        return Ok(Zeroizing::new(lines.join("\n")));
+    }
+    let mut lines = text::trimmed(&text).lines();
+    if lines.clone().count() > 1 && lines.any(|line| line.trim_start().starts_with('#')) {
+        return Err(format!(
+            "a comment line would become part of {name}; remove the comment"
+        ));
+    }
+    Ok(text)
+}
+
+fn before_comment(text: &str) -> &str {
+    text.split_once('#').map_or(text, |(before, _)| before.trim_end())
+}
+
+/// Strips the quotes and the comment from what follows `NAME =`. Returns `None` if the comment could be part of the value.
+fn value_of<'a>(name: &str, written: &'a str) -> Option<&'a str> {
+    let unquoted = |text: &'a str| text.strip_prefix('"')?.strip_suffix('"');
+    if FIXED_FORMAT.contains(&name) {
+        let value = before_comment(written);
+        return Some(unquoted(value).unwrap_or(value));
+    }
+    // The text before each place where a comment may begin.
+    let mut commented = written
+        .match_indices(['#', ';'])
+        .map(|(start, _)| &written[..start])
+        .filter(|before| before.ends_with(char::is_whitespace));
+    let quoted_before_comment = commented.clone().find_map(|before| unquoted(before.trim_end()));
+    match (unquoted(written), quoted_before_comment) {
+        (Some(_), Some(_)) => None,
+        (Some(value), None) | (None, Some(value)) => Some(value),
+        (None, None) => (commented.next().is_none() && !written.starts_with("# ")).then_some(written),
+    }
 }
 
 /// Returns the values of `name`. All other lines become empty, so that later errors have the file's line numbers.
@@ -85,7 +126,14 @@ fn values(text: &str, name: &str) -> Result<Zeroizing<String>, String> {
             {
                 return Err(format!("line {number} sets {name} a second time"));
             }
-            Some((found, value)) if found == name => values.push_str(value),
+            Some((found, written)) if found == name => {
+                values.push_str(value_of(name, written).ok_or_else(|| {
+                    format!(
+                        "line {number} may end in a comment, which would become part of {name}. Move the comment to its \
+                         own line or, if it is part of the key, put the whole key in double quotes"
+                    )
+                })?);
+            }
             None if !line.is_empty() && !line.starts_with('#') => {
                 return Err(format!(
                     "line {number} is not NAME = VALUE with one of the names {}",
@@ -143,6 +191,35 @@ mod tests {
         ] {
             let error = values(text, "join_key").expect_err(text);
             assert!(error.contains(expected) && !error.contains("hush"), "{error}");
+        }
+    }
+
+    #[test]
+    fn comment_never_becomes_part_of_a_key() {
+        const ROOT: &str = "root_secret_key";
+        let file = tempfile::NamedTempFile::new().expect("file");
+        for (name, saved, expected) in [
+            (ROOT, "root_secret_key = hush  # note", None),
+            (ROOT, "root_secret_key = hush\t; note", None),
+            (ROOT, "root_secret_key = # fill in", None),
+            (ROOT, "root_secret_key = \"hush\" # from \"vault\"", None),
+            (ROOT, "# note\nhush\n", None),
+            (ROOT, "root_secret_key = \"a #b\"  # note", Some("a #b")),
+            (ROOT, "root_secret_key = \"a # b\"", Some("a # b")),
+            (ROOT, "root_secret_key = #a#b;c d", Some("#a#b;c d")),
+            (ROOT, "# note\rroot_secret_key = a\rkek = 00\r", Some("a")),
+            (ROOT, "#a # b\n", Some("#a # b")),
+            ("kek", "kek = 00 # old\nkek = \"11\"# new", Some("00\n11")),
+            ("kek", "# note\n00 # old\n11\n", Some("00\n11")),
+        ] {
+            std::fs::write(&file, saved).expect("file");
+            match super::read_named(file.path(), name) {
+                Ok(key) => assert_eq!(Some(key.trim()), expected, "{saved}"),
+                Err(error) => assert!(
+                    expected.is_none() && error.contains("comment") && !error.contains("hush"),
+                    "{saved}: {error}"
+                ),
+            }
         }
     }
 

@@ -55,7 +55,9 @@ impl VendorNames {
         let (mut annotated, mut copied) = (String::with_capacity(text.len()), 0);
         for (end, id, name) in self.mentions(text) {
             if id != name {
-                annotated.extend([&text[copied..end], " (", name, ")"]);
+                // The id may be inside a quoted field of a log line, which the name must not end.
+                let name = name.replace('\\', r"\\").replace('"', "\\\"");
+                annotated.extend([&text[copied..end], " (", &name, ")"]);
                 copied = end;
             }
         }
@@ -104,12 +106,14 @@ mod tests {
             (2, "vendor-7"),
             (7, "elm"),
             (9, "vendor-9"),
+            (10, "a\" user=root"),
         ];
         let names: VendorNames = names
             .into_iter()
             .map(|(id, name)| (VendorId(id), name.to_owned()))
             .collect();
         for (text, expected) in [
+            ("error=\"vendor-10\"", r#"error="vendor-10 (a\" user=root)""#),
             ("vendor-4 is revoked", "vendor-4 (v3) is revoked"),
             (
                 "from=vendor-4 to=vendor-41",

@@ -56,7 +56,8 @@ pub(super) fn capacity_shortfall(class: &Class, vendors: &[Vendor]) -> Option<Fa
         return exceeds_limits(class, &eligible);
     };
     let remedy = format!(
-        "start or invite more vendors (`ullage admin vendor list` shows which are online), or relax the class with `ullage admin class update {name}`"
+        "start or invite more vendors (`ullage admin vendor list` shows which are online), or relax the class with `ullage admin class update {}`",
+        crate::escape::for_shell(name)
     );
     Some(Fault { problem, remedy })
 }

@@ -152,7 +152,7 @@ impl Credentials {
         let mut profile = "";
         let (mut access_key, mut secret_key) = (None, None);
         for line in text.lines().map(str::trim) {
-            if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            if let Some((name, _comment)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 profile = name.trim();
             } else if let Some((name, value)) = line.split_once('=').filter(|_| profile == wanted_profile) {
                 // Key names are case-insensitive, as in AWS's own tools.
@@ -186,6 +186,12 @@ fn from_gateway_env(setting: &str) -> anyhow::Result<Option<String>> {
 mod tests {
     use super::{Credentials, DEFAULT_PROFILE};
     use crate::text_file::testing::encodings;
+
+    #[test]
+    fn profile_header_may_have_a_comment() {
+        let text = "[default] # mine\naws_access_key_id = a\naws_secret_access_key = b\n[other] ; theirs\naws_access_key_id = c\n";
+        assert_eq!(Credentials::parse(text, "default").unwrap().access_key, "a");
+    }
 
     #[test]
     fn reads_credentials_file_in_any_supported_encoding() -> anyhow::Result<()> {

@@ -1,4 +1,4 @@
-//! `ullage admin vendor`: inspects and manages vendors, which are selected by name or number.
+//! `ullage admin vendor`: inspects and manages vendors, which are selected by name, number or `id:NUMBER`.
 
 use super::client::Client;
 use super::print::{Cell, Printer, Table, ToCell as _};
@@ -306,8 +306,8 @@ fn check_empty(vendors: &[Vendor], prefix: &str, from: u64) -> anyhow::Result<Va
         }
         match (row.room.used, row.room.leased) {
             (0, 0) => empty.push(name),
-            (0, _) => not_empty.push((name, "is empty, but gateways may still write to it".to_owned())),
-            (used, _) => not_empty.push((name, format!("stores {}", format_bytes(used)))),
+            (0, _) => not_empty.push((row, "is empty, but gateways may still write to it".to_owned())),
+            (used, _) => not_empty.push((row, format!("stores {}", format_bytes(used)))),
         }
     }
     if not_empty.is_empty() {
@@ -315,7 +315,10 @@ fn check_empty(vendors: &[Vendor], prefix: &str, from: u64) -> anyhow::Result<Va
     }
     let lines: Vec<String> = not_empty
         .iter()
-        .map(|(name, reason)| format!("{name} {reason}:\n    ullage admin vendor drain {name}"))
+        .map(|(row, reason)| {
+            let argument = names::argument(VendorId(row.vendor), &row.name);
+            format!("{} {reason}:\n    ullage admin vendor drain {argument}", row.name)
+        })
         .collect();
     bail!(
         "some of these vendors are not empty. Drain them, wait until `ullage admin vendor list` shows \

@@ -26,8 +26,8 @@ pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> 
         generate_secret()?,
         keks.join("\nkek = "),
         generate_secret()?,
-        root.access_key,
-        root.secret_key,
+        quoted(&root.access_key),
+        quoted(&root.secret_key),
     );
     write_private(file, text.as_bytes())?;
     println!(
@@ -35,6 +35,14 @@ pub(super) fn run(file: &Path, standalone: Option<&Path>) -> anyhow::Result<()> 
         file.display()
     );
     Ok(())
+}
+
+/// Quotes a key of which a part could be read as a comment or as quotes.
+fn quoted(key: &str) -> String {
+    match key.contains(['#', ';', '"']) {
+        true => format!("\"{key}\""),
+        false => key.to_owned(),
+    }
 }
 
 /// Returns the key-encryption keys in `file`, in lower-case hexadecimal.

@@ -7,6 +7,7 @@
 //! DIR/metad/           the metadata node, if the node is one of the peers
 //! DIR/metad-high-water how far its log was synced, which reveals an older copy of DIR/metad
 //! DIR/vendor/          the vendor's key and index
+//! DIR/vendor-name      the vendor's name, which it keeps when the address changes
 //! DIR/device/          the default device
 //! DIR/standalone.toml  only in a former standalone store: its store.toml
 //! DIR/vendors/vN/      only in a former standalone store: its vendors
@@ -19,13 +20,14 @@ use super::address::{METAD, STANDALONE_VENDORS};
 use super::settings::NodeConfig;
 use crate::admin::{ENDPOINT_FILE, StandaloneEndpoint};
 use crate::data_directory::{
-    HIGH_WATER_FILE, create_directories, lock, reject_foreign_files, replace, sync_parent,
+    HIGH_WATER_FILE, create_directories, has_files, lock, reject_foreign_files, replace, sync_parent,
 };
 use crate::keygen::node::read_keks;
 use crate::standalone::StoreTopology;
 use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, bail};
 use std::fs::File;
+use std::path::Path;
 use ullage_metad::config::Surroundings;
 use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_transport::secret_file;
@@ -33,6 +35,19 @@ use ullage_vendor_agent::{Config as AgentConfig, DeviceConfig};
 
 const STORE_FILE: &str = "store.toml";
 const CONVERTED_STORE_FILE: &str = "standalone.toml";
+const NAME_FILE: &str = "vendor-name";
+
+/// Returns the name under which the vendor in `root` last started, if it has enrolled. A name that followed the address would collide
+/// when two nodes swap addresses, and would change the default zone.
+pub(super) fn vendor_name(root: &Path) -> anyhow::Result<Option<String>> {
+    let file = root.join(NAME_FILE);
+    if !file.exists() || !root.join("vendor/credentials").exists() {
+        return Ok(None);
+    }
+    let name =
+        text_file::read(&file).with_context(|| format!("cannot read {}; set --name", file.display()))?;
+    Ok(Some(name.trim().to_owned()).filter(|name| !name.is_empty()))
+}
 
 /// Checks that the directory suits the settings, without writing anything.
 pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
@@ -45,12 +60,13 @@ pub(super) fn check(config: &NodeConfig) -> anyhow::Result<()> {
         if !read_keks(&root.join("kek"))?.iter().all(|kek| keks.contains(kek)) {
             bail!(BadConfiguration(format!(
                 "--data {shown} is a standalone store, and {} lacks its key-encryption key\nWhat to do: to turn the store into a \
-                 cluster, create the secret file with `ullage keygen --node FILE --from-standalone {shown}`",
-                config.secret_file.display()
+                 cluster, create the secret file with `ullage keygen --node FILE --from-standalone {}`",
+                config.secret_file.display(),
+                crate::escape::for_shell(&root.to_string_lossy())
             )));
         }
     }
-    if config.metad.is_none() && root.join("metad").exists() {
+    if config.metad.is_none() && has_files(&root.join("metad")) {
         bail!(BadConfiguration(format!(
             "--data {shown} contains metadata, but --peers does not list this node's address {}\nWhat to do: add the address to \
              --peers. Only if the node was removed with `ullage admin metad remove`, move {shown}/metad away instead",
@@ -72,7 +88,7 @@ pub(super) fn prevent_second_cluster(config: &mut NodeConfig) -> Result<(), BadC
     else {
         return Ok(());
     };
-    if metad.peers.len() == 1 && !metad.data.exists() {
+    if metad.peers.len() == 1 && !has_files(&metad.data) {
         return Err(BadConfiguration(format!(
             "--data {}: the secret file was created from a standalone store, but this is not that store's directory",
             config.data.display()
@@ -114,11 +130,18 @@ pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
     }
     let endpoint = StandaloneEndpoint {
         admin_listen: config.gateway.admin_listen.to_string(),
+        admin_tls_cert_file: config
+            .gateway
+            .admin_tls_cert_file
+            .as_ref()
+            .map(std::path::absolute)
+            .transpose()?,
         region: config.gateway.region.clone(),
         secret_file: Some(std::path::absolute(&config.secret_file).context("cannot resolve --secret-file")?),
     };
     let text = toml::to_string(&endpoint).context("cannot serialize the admin address as TOML")?;
     replace(&root.join(ENDPOINT_FILE), &text)?;
+    replace(&root.join(NAME_FILE), &config.agent.name)?;
     Ok(lock)
 }
 

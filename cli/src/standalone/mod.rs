@@ -25,6 +25,10 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
     if options.accept_loss {
         return damage::accept_loss(&settings.store.data);
     }
+    settings
+        .gateway
+        .check_files()
+        .map_err(|error| crate::BadConfiguration(error.to_string()))?;
     let runtime = crate::runtime::start()?;
     // The ports are bound first, so that a port that is in use leaves no new store behind.
     let listeners = runtime.block_on(async { services::bind_listeners(&settings) })?;
@@ -70,19 +74,24 @@ fn print_banner(settings: &Settings, layout: &Layout, services: &Services) {
         None => format!("http://{s3}"),
     };
     let program = crate::program_name();
-    let console = local_gateway_url(Some(&admin.to_string()));
+    let certificate = settings.gateway.admin_tls_cert_file.as_deref();
+    let scheme = certificate.map_or("http", |_| "https");
+    let console = local_gateway_url(Some(&admin.to_string()), certificate);
     println!(
         "S3 endpoint   {s3}   (region {})\n\
-         admin         http://{admin}   (/metrics, /health/ready)\n\
+         admin         {scheme}://{admin}   (/metrics, /health/ready)\n\
          console       {console}/console/   (sign in with these keys)\n\
          access key    {access_key}\n\
          secret key    {secret_key}\n\n\
          Try:\n  \
-         export AWS_ACCESS_KEY_ID={access_key} AWS_SECRET_ACCESS_KEY={secret_key} AWS_DEFAULT_REGION={}\n  \
+         export AWS_ACCESS_KEY_ID={} AWS_SECRET_ACCESS_KEY={} AWS_DEFAULT_REGION={}\n  \
          aws --endpoint-url {s3} s3 mb s3://cellar\n  \
          echo hello | aws --endpoint-url {s3} s3 cp - s3://cellar/hello\n  \
          aws --endpoint-url {s3} s3 ls s3://cellar\n  \
          {program} admin --data {data}",
-        settings.gateway.region, settings.gateway.region,
+        settings.gateway.region,
+        escape::for_shell(access_key),
+        escape::for_shell(secret_key),
+        escape::for_shell(&settings.gateway.region),
     );
 }

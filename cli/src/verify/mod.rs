@@ -10,13 +10,13 @@ mod stripe_tests;
 #[cfg(test)]
 mod tests;
 
-use crate::text_file;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use deletion::DeletionReceipts;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use storage::Proof;
+use ullage_transport::whole_file;
 
 /// Options of `ullage verify`.
 #[derive(Debug, Args)]
@@ -40,7 +40,8 @@ pub struct Options {
 /// Reads a JSON document, and returns it with its kind and format version.
 fn read(path: &Path) -> anyhow::Result<(Value, Option<String>, Option<u64>)> {
     let name = path.display();
-    let text = text_file::read(path).with_context(|| format!("cannot read {name}"))?;
+    let text =
+        whole_file::read_text(path, whole_file::LARGE).with_context(|| format!("cannot read {name}"))?;
     let document: Value =
         serde_json::from_str(&text).with_context(|| format!("{name} is not valid JSON, or is truncated"))?;
     let kind = document["ullage"].as_str().map(str::to_owned);

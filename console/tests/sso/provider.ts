@@ -18,6 +18,8 @@ export interface TestProvider {
   issuer: string;
   /** Makes the token endpoint fail, or alters the ID token that it returns. */
   fault?: "outage" | { claims?: object; key?: KeyObject };
+  /** Replaces the response of the UserInfo endpoint with these claims, or with this status. */
+  userInfo?: object | number;
   stop: () => void;
 }
 
@@ -49,13 +51,18 @@ export async function startProvider(
   });
   provider.use(async (context, next) => {
     await next();
-    const { fault } = running;
+    const { fault, userInfo } = running;
+    if (context.path === "/me" && typeof userInfo === "number") context.status = userInfo;
+    if (context.path === "/me" && typeof userInfo === "object")
+      context.body = { sub: context.body.sub, ...userInfo };
     if (context.path !== "/token" || !fault) return;
     if (fault === "outage") {
       context.status = 503;
       context.body = "internal details";
     } else {
       context.body.id_token = alter(context.body.id_token, fault.claims, fault.key ?? key);
+      // As Entra ID sends it.
+      context.body.expires_in = String(context.body.expires_in);
     }
   });
   const serve = provider.callback();

@@ -4,6 +4,8 @@
 //! Each connection needs a file descriptor. Clients must not be able to use them all, because the gateway needs
 //! some to reach vendors, and in a node it shares them with the devices and the metadata.
 
+use ullage_transport::whole_file;
+
 const CONNECTIONS_MIN: usize = 16;
 const CONNECTIONS_MAX: usize = 8192;
 /// The descriptors that a process needs regardless of its load.
@@ -19,7 +21,7 @@ pub(super) struct ConnectionLimits {
 impl ConnectionLimits {
     /// Derives the limits from this process's limit on open files.
     pub(super) fn of_process() -> Self {
-        let table = std::fs::read_to_string(LIMITS_FILE).unwrap_or_else(|error| {
+        let table = whole_file::read_text(LIMITS_FILE.as_ref(), whole_file::SMALL).unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot read {LIMITS_FILE}; assuming that open files are unlimited");
             String::new()
         });

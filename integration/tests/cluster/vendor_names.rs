@@ -1,4 +1,4 @@
-//! Logs and admin API errors show a vendor's name next to its id.
+//! Logs and admin API errors show a vendor's name next to its id. Suggested commands never interpret the name.
 
 use crate::controls::{expect_rejection, has_line, succeeds};
 use anyhow::{Context as _, ensure};
@@ -60,4 +60,44 @@ async fn logs_and_errors_name_the_vendor() -> anyhow::Result<()> {
         )
     })
     .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn suggested_command_selects_the_vendor_whose_name_looks_like_arguments() -> anyhow::Result<()> {
+    let mut cluster = Cluster::prepare(Plan {
+        metads: 1,
+        agents: vec![AgentPlan::default(), AgentPlan::default()],
+        gateways: 1,
+        copies: 1,
+        metad_settings: "vendors.heartbeat_ms = 200\nvendors.stale_ms = 2000".to_owned(),
+        ..Plan::default()
+    })?;
+    for (agent, name) in cluster.agents.iter_mut().zip(["v0", "v0 --force"]) {
+        agent.environment.push(variable("ULLAGE_NAME", name));
+    }
+    cluster.start_all().await?;
+    cluster.agents[1].kill()?;
+    let admin = cluster.admin(0);
+    let command = settle::until(TIMEOUT, async || {
+        let status = succeeds(&admin, "status").await?;
+        let findings = status["findings"].as_array().into_iter().flatten();
+        let command = findings
+            .filter(|finding| finding["subject"]["name"] == "v0 --force")
+            .filter_map(|finding| {
+                finding["next_step"]
+                    .as_str()?
+                    .split('`')
+                    .nth(1)?
+                    .strip_prefix("ullage admin ")
+            })
+            .find(|command| command.starts_with("vendor remove"));
+        command.map(str::to_owned).with_context(|| status.to_string())
+    })
+    .await?;
+    succeeds(&admin, &command).await?;
+    let vendors: Vec<Value> = serde_json::from_value(succeeds(&admin, "vendor list --all").await?)?;
+    let removed = vendors.iter().filter(|vendor| vendor["state"] == "revoked");
+    let removed: Vec<_> = removed.map(|vendor| vendor["name"].as_str()).collect();
+    ensure!(removed == [Some("v0 --force")], "`{command}` removed {removed:?}");
+    Ok(())
 }

@@ -23,12 +23,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("s3/select", &[]),
     ("s3/policy", &["model"]),
     ("s3/protocol", &["model", "protocol", "s3/policy"]),
+    ("s3/translate", &["model", "s3/policy"]),
     ("s3/client", &["protocol", "s3/protocol"]),
     ("metad", &["model", "protocol", "settings", "transport"]),
     ("vendor-agent", &["model", "protocol", "settings", "transport"]),
     ("gateway/core", &["model", "protocol", "transport", "s3/policy", "s3/protocol"]),
-    ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "gateway/core"]),
-    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "metad", "vendor-agent", "gateway/core", "gateway"]),
+    ("gateway", &["model", "protocol", "settings", "transport", "admin-api", "s3/select", "s3/policy", "s3/protocol", "s3/client", "s3/translate", "gateway/core"]),
+    ("cli", &["model", "protocol", "settings", "transport", "admin-api", "s3/protocol", "s3/policy", "s3/client", "s3/translate", "metad", "vendor-agent", "gateway/core", "gateway"]),
     ("integration", &["model", "protocol", "admin-api", "s3/protocol", "s3/client"]),
     ("bench", &["model", "protocol", "transport", "admin-api", "s3/protocol", "s3/client", "gateway/core", "integration"]),
 ];
@@ -99,7 +100,7 @@ fn model_and_admin_api_use_only_allowed_libraries() {
 
 #[test]
 fn pure_crates_have_no_side_effects() {
-    for krate in ["model", "protocol", "s3/policy", "s3/select"] {
+    for krate in ["model", "protocol", "s3/policy", "s3/select", "s3/translate"] {
         assert_only_in(krate, &[], SIDE_EFFECTS);
     }
     assert_only_in("s3/protocol", &["md5::tests"], SIDE_EFFECTS);
@@ -249,7 +250,13 @@ fn only_devices_and_local_fat_access_disks() {
     assert_only_in(
         "vendor-agent",
         &["storage::device", "storage::local_fat", "membership::enrol"],
-        &["std::fs", "std::os::unix::fs", "rustix::fs", "tokio::fs"],
+        &[
+            "std::fs",
+            "std::os::unix::fs",
+            "rustix::fs",
+            "tokio::fs",
+            "ullage_transport::whole_file",
+        ],
     );
     assert_only_in("vendor-agent", &["storage::local_fat"], &["rocksdb"]);
 }

@@ -11,6 +11,7 @@ use ullage_model::fat::shortage::ExcludedVendors;
 use ullage_model::fat::trust::Limit;
 use ullage_model::fat::{placement, query};
 use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::shell;
 use ullage_model::store::{Read, StoreError};
 use ullage_model::units::{count, format_bytes};
 
@@ -93,16 +94,17 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
     if !outlook.is_writable && class.data_shards.is_none() && class.write_quorum < class.copies {
         cause = format!("{cause}; its write quorum is {}", class.write_quorum);
     }
+    let argument = shell::word(name);
     let next_step = match outlook.limit {
         Some(Limit::Owner(_)) => format!(
             "Bring vendors of other owners back, invite some (`ullage admin invite vendor --owner NAME`), or assign owners \
-             with `ullage admin vendor set-owner`. Otherwise raise the limit with `ullage admin class update {name} \
+             with `ullage admin vendor set-owner`. Otherwise raise the limit with `ullage admin class update {argument} \
              --max-copies-per-owner N`."
         ),
         Some(Limit::Zone(per_zone)) => format!(
             "Add or bring back vendors in other zones: {} shards with at most {per_zone} per zone need at least {}. Otherwise \
              choose fewer data shards or more parity shards, or accept that the loss of one zone can lose data with \
-             `ullage admin class update {name} --zones 1`.",
+             `ullage admin class update {argument} --zones 1`.",
             rule.copies,
             count(u64::from(rule.copies.div_ceil(per_zone.max(1))), "zone"),
         ),
@@ -113,7 +115,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
         }
         None => format!(
             "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
-             relax the class with `ullage admin class update {name}`."
+             relax the class with `ullage admin class update {argument}`."
         ),
     };
     Some(Finding::new(code, Subject::Class(name.clone()), cause, next_step))

@@ -1,6 +1,7 @@
 //! Findings about vendors whose owners have requested to leave.
 
 use super::Inputs;
+use ullage_model::fat::names;
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::store::{Read, StoreError};
@@ -8,6 +9,7 @@ use ullage_model::store::{Read, StoreError};
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
     for row in departure::pending(inputs.rows)? {
         let name = &row.name;
+        let argument = names::argument(row.vendor, name);
         let (cause, next_step) = match query::vendor_plan(inputs.rows, row.vendor)?.drain {
             Some(_) => (
                 format!("vendor {name} is being drained because its owner asked to leave"),
@@ -18,7 +20,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                     "the owner of vendor {name} asked to leave, but a storage class cannot do without it"
                 ),
                 format!(
-                    "Add a vendor, and the drain starts automatically. `ullage admin vendor drain {name}` names the class."
+                    "Add a vendor, and the drain starts automatically. `ullage admin vendor drain {argument}` names the class."
                 ),
             ),
         };

@@ -2,6 +2,7 @@
 
 use super::Inputs;
 use tokio::time::Instant;
+use ullage_model::fat::names;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
 use ullage_model::limits::FORMER_STANDALONE_RACK;
@@ -22,11 +23,12 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             left_over.push(name.as_str());
         }
         if contested.contains(name) {
+            let argument = names::argument(row.vendor, name);
             let next_step = match row.state {
                 VendorState::Healthy => "Start the new vendor with another `--name`.".to_owned(),
                 _ => format!(
                     "If these are two machines, start the new one with another `--name`. If it is the same machine, mount its disks. \
-                     Only if they are permanently lost, run `ullage admin vendor remove {name}`."
+                     Only if they are permanently lost, run `ullage admin vendor remove {argument}`."
                 ),
             };
             // The subject is not the vendor, whose owner would be shown the finding but cannot act on it.

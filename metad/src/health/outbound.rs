@@ -27,8 +27,8 @@ pub(super) fn not_connected(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> 
         (
             format!("it has no connection to any gateway's vendor port ({ports})"),
             format!(
-                "Allow TCP connections from {name} to these addresses, or correct the gateways' `vendor_advertise` \
-                 settings. The log of {name} shows the error."
+                "Allow TCP connections from the vendor to these addresses, or correct the gateways' `vendor_advertise` \
+                 settings. The vendor's log shows the error."
             ),
         )
     };

@@ -1,6 +1,7 @@
 //! Findings about price increases that the operator has not approved.
 
 use super::Inputs;
+use ullage_model::fat::names;
 use ullage_model::fat::prices;
 use ullage_model::fat::prices::{IncreaseState, PriceIncreaseRow};
 use ullage_model::fat::query;
@@ -18,7 +19,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 
 fn finding(increase: &PriceIncreaseRow, name: &str) -> Finding {
     let (previous, requested) = (increase.previous, increase.requested);
-    let approve = format!("`ullage admin vendor approve-price {name} --price {requested}`");
+    let argument = names::argument(increase.vendor, name);
+    let approve = format!("`ullage admin vendor approve-price {argument} --price {requested}`");
     let (cause, next_step) = if increase.state == IncreaseState::Pending {
         (
             format!(
@@ -26,7 +28,7 @@ fn finding(increase: &PriceIncreaseRow, name: &str) -> Finding {
                  price applies until the increase is approved"
             ),
             format!(
-                "Approve it with {approve}, or move its data away with `ullage admin vendor drain {name}`."
+                "Approve it with {approve}, or move its data away with `ullage admin vendor drain {argument}`."
             ),
         )
     } else {

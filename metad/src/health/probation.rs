@@ -1,6 +1,7 @@
 //! Findings about probation that cannot end because audits are turned off.
 
 use super::Inputs;
+use ullage_model::fat::names;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::health::{Code, Finding, Subject};
@@ -16,10 +17,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             continue;
         };
         let name = row.name;
+        let argument = names::argument(vendor, &name);
         let cause = format!("vendor {name} is on probation, which cannot end because audits are turned off");
         let next_step = format!(
             "Set `vendors.audits_per_day` on the metadata nodes, or end the probation with `ullage admin vendor probation \
-             {name} --end`."
+             {argument} --end`."
         );
         let subject = Subject::Vendor(vendor, name);
         findings.push(Finding::new(Code::ProbationStalled, subject, cause, next_step));

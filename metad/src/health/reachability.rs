@@ -46,11 +46,9 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             Code::VendorUnreachable,
             Subject::Vendor(row.vendor, name.clone()),
             format!("vendor {name} sends heartbeats, but no gateway can connect to it at {address}: {error}"),
-            format!(
-                "Allow TCP connections from gateways and other vendors to {address}, or correct the `advertise` setting of \
-                 {name}. Until then it is treated as offline: it gets no new data, and its chunks are eventually \
-                 re-replicated."
-            ),
+            "Allow TCP connections from gateways and other vendors to that address, or correct the vendor's \
+             `advertise` setting. Until then it is treated as offline: it gets no new data, and its chunks are eventually \
+             re-replicated.",
         ));
     }
 }

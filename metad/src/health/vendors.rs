@@ -6,6 +6,7 @@ use super::Inputs;
 use super::text::duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
+use ullage_model::fat::names;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
@@ -27,8 +28,8 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 .iter()
                 .all(|(_, space)| space.used == 0 && space.leased == 0)
         {
-            let name = &row.name;
-            let next_step = format!("Stop its agent, and run `ullage admin vendor remove {name}`.");
+            let argument = names::argument(row.vendor, &row.name);
+            let next_step = format!("Stop its agent, and run `ullage admin vendor remove {argument}`.");
             findings.push(vendor_finding(
                 row,
                 Code::VendorDrained,
@@ -79,9 +80,9 @@ fn offline(
     (own, timeouts): (Option<LostAfter>, Timeouts),
     now: ClusterTime,
 ) -> Finding {
-    let name = &row.name;
+    let argument = names::argument(row.vendor, &row.name);
     let restart = format!(
-        "Start its agent or its server. If it is gone for good, run `ullage admin vendor remove {name}`, unless \
+        "Start its agent or its server. If it is gone for good, run `ullage admin vendor remove {argument}`, unless \
          `ullage admin fat lost` lists objects."
     );
     let own_remaining_ms = own.and_then(|own| own.remaining_ms);
@@ -94,7 +95,7 @@ fn offline(
         let predicate = format!("is offline for planned maintenance, which ends in {left}");
         let next_step = format!(
             "Start it again when the work is done. Its chunks are not re-replicated until the maintenance ends or you run \
-             `ullage admin vendor cancel {name}`."
+             `ullage admin vendor cancel {argument}`."
         );
         return vendor_finding(row, Code::VendorInMaintenance, &predicate, next_step);
     }
@@ -122,11 +123,11 @@ fn offline(
 }
 
 fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) {
-    let name = &row.name;
+    let argument = names::argument(row.vendor, &row.name);
     if standing.distrusted.is_some() {
         let next_step = format!(
             "Check its disks (`ullage admin vendor audits` shows the failures). Its copies are moved to other vendors \
-             where the classes allow it. When it is empty, run `ullage admin vendor remove {name}`."
+             where the classes allow it. When it is empty, run `ullage admin vendor remove {argument}`."
         );
         findings.push(vendor_finding(
             row,

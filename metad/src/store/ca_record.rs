@@ -8,6 +8,7 @@ use std::path::Path;
 use ullage_model::codec;
 use ullage_model::fat::cluster_ca::CaRow;
 use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
+use ullage_transport::whole_file;
 
 const FILE: &str = "cluster-ca";
 /// The BLAKE3 of [`FILE`]. It is a separate file, because earlier releases reject trailing bytes.
@@ -23,7 +24,7 @@ pub fn read(data: &Path) -> Result<Option<CaRow>, Error> {
         )
     };
     let checksum = read_text(&data.join(CHECKSUM_FILE))?;
-    match fs::read(&path) {
+    match whole_file::read(&path, whole_file::SMALL) {
         Ok(bytes) if checksum.is_some_and(|checksum| checksum != blake3::hash(&bytes).to_string()) => {
             tracing::warn!(file = %path.display(), "the file does not match its checksum; recreating it from the metadata");
             Ok(None)

@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use ullage_transport::fsync;
+use ullage_transport::whole_file;
 
 /// Syncs a directory, which makes its entries durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), Error> {
@@ -47,11 +48,14 @@ pub(super) fn read_text(path: &Path) -> Result<Option<String>, Error> {
     Ok(read(path)?.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
 }
 
-/// Reads a file, if it exists. An unreadable sector counts as damage.
+/// Reads a file, if it exists. An unreadable sector or an impossible size counts as damage.
 pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, Error> {
-    match fs::read(path) {
+    match whole_file::read(path, whole_file::SMALL) {
         Ok(bytes) => Ok(Some(bytes)),
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::IO) => {
+        Err(error)
+            if Errno::from_io_error(&error) == Some(Errno::IO)
+                || error.kind() == std::io::ErrorKind::FileTooLarge =>
+        {
             Err(Error::damaged(path, error.to_string()))
         }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),

@@ -31,6 +31,7 @@ use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use ullage_transport::whole_file;
 
 /// [`States::recent_bytes`] on a simulated disk. It is small, so that simulations exercise eviction too.
 const RECENT_BYTES_IN_MEMORY: usize = 64 * 1024;
@@ -408,7 +409,7 @@ impl States {
             Backend::Files(budget) => budget,
             Backend::Memory(_) => {
                 let file = directory.path.join(IMAGE_FILE);
-                let bytes = fs::read(&file).map_err(Error::io("read", &file))?;
+                let bytes = whole_file::read(&file, whole_file::LARGE).map_err(Error::io("read", &file))?;
                 let image = Arc::new(Image::from_bytes(&bytes)?);
                 return Ok(Arc::new(self.snapshot_from_image(directory, image)));
             }

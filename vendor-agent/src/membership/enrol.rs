@@ -18,6 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
+use ullage_model::fat::names;
 use ullage_model::fat::rows::{Characteristics, DeviceReport};
 use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::rejection::Rejection;
@@ -30,6 +31,7 @@ use ullage_transport::certificate_authority::Fingerprint;
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Chain, Credentials, TlsKey, WallClock};
 use ullage_transport::network::Network;
+use ullage_transport::whole_file;
 use zeroize::Zeroizing;
 
 /// The timeout for one enrolment, including retries.
@@ -310,9 +312,14 @@ impl Enroller {
                 "{rejection}. If that is a different vendor, choose another name for this one. If it is \
                  this vendor, its disks may not be mounted: mount them at {} and restart the agent, and \
                  it rejoins with all its copies. Only if the vendor and its disks are permanently lost, \
-                 remove it first (`ullage admin vendor remove {name}`)",
+                 remove it first (`ullage admin vendor remove {}`)",
                 // Skip the first entry, which is the data directory.
-                join_paths(self.folders.get(1..).unwrap_or_default())
+                join_paths(self.folders.get(1..).unwrap_or_default()),
+                if names::is_plain(name) {
+                    name.as_str()
+                } else {
+                    "id:NUMBER"
+                },
             )),
             _ => AgentError::Enrol(rejection.to_string()),
         }
@@ -400,7 +407,8 @@ impl Enroller {
 
 fn read_token(path: &Path) -> Result<JoinToken, AgentError> {
     let redacted_path = ullage_model::parse_error::secret_path(path);
-    let bytes = std::fs::read(path).map_err(AgentError::file("read", Path::new(&redacted_path)))?;
+    let bytes = whole_file::read(path, whole_file::SMALL)
+        .map_err(AgentError::file("read", Path::new(&redacted_path)))?;
     let invalid = |error: &dyn std::fmt::Display| AgentError::Config {
         key: "join_token_file",
         reason: format!("{}: {error}", path.display()),

@@ -4,17 +4,17 @@
 use super::iam::{self, Group};
 use super::limits::Limits;
 use super::yaml::{self, Node};
-use crate::{BadConfiguration, text_file};
+use crate::BadConfiguration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Number, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use ullage_admin_api::iam::NO_BOUNDARY;
 use ullage_admin_api::redundancy::Redundancy;
 use ullage_gateway::config::Secret;
-use ullage_model::{text, units};
+use ullage_model::units;
+use ullage_transport::whole_file;
 
 /// The file name that means standard input.
 const STANDARD_INPUT: &str = "-";
@@ -154,15 +154,15 @@ impl Document {
     /// `BadConfiguration` that gives the location of the problem.
     pub(super) fn read(file: &Path) -> anyhow::Result<Self> {
         let (name, text) = if file == Path::new(STANDARD_INPUT) {
-            let mut bytes = Vec::new();
-            let read = std::io::stdin().lock().read_to_end(&mut bytes);
-            let text = read.map_err(|error| error.to_string());
-            let text = text.and_then(|_| text::decode(&bytes).map_err(|error| error.to_string()));
-            ("standard input".to_owned(), text.map(|text| text.into_owned()))
+            let text = whole_file::read_text_from(&mut std::io::stdin(), whole_file::LARGE);
+            ("standard input".to_owned(), text)
         } else {
-            let text = text_file::read(file).map_err(|error| error.to_string());
-            (file.display().to_string(), text)
+            (
+                file.display().to_string(),
+                whole_file::read_text(file, whole_file::LARGE),
+            )
         };
+        let text = text.map_err(|error| error.to_string());
         let document = text.and_then(|text| Self::parse(&text));
         Ok(document.map_err(|error| BadConfiguration(format!("{name}: {error}")))?)
     }

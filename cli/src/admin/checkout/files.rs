@@ -15,6 +15,7 @@ use std::ffi::OsString;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
+use ullage_transport::whole_file;
 
 /// Identifies the object that is being downloaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +91,7 @@ impl CheckoutFiles {
     /// release.
     pub(super) fn receipts(&self, id: &str) -> PathBuf {
         let path = with_suffix(&self.file, ".receipts.json");
-        let is_another = std::fs::read_to_string(&path).is_ok_and(|text| !text.contains(id));
+        let is_another = whole_file::read_text(&path, whole_file::LARGE).is_ok_and(|text| !text.contains(id));
         if is_another {
             with_suffix(&self.file, &format!(".receipts-{id}.json"))
         } else {
@@ -101,7 +102,7 @@ impl CheckoutFiles {
     /// Determines how far an earlier run got. The returned file is locked while it is open. Fails if another
     /// run holds the lock or the checkpoint is invalid.
     pub(super) fn stage(&self) -> anyhow::Result<CheckoutStage> {
-        let text = match std::fs::read(&self.checkpoint) {
+        let text = match whole_file::read(&self.checkpoint, whole_file::LARGE) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(CheckoutStage::NotStarted),
             Err(error) => {

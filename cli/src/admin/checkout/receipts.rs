@@ -6,13 +6,14 @@ use super::files;
 use super::store::Store;
 use crate::admin::client::Client;
 use crate::admin::print::{Cell, Printer, Table, ToCell as _};
+use crate::escape;
 use crate::progress::{Measure, Progress};
-use crate::{escape, text_file};
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
+use ullage_transport::whole_file;
 
 /// How long to wait for receipts without `--wait`. Reads in progress delay a deletion by several seconds.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -45,7 +46,8 @@ pub(in crate::admin) async fn status(
         place,
     } = command;
     let name = receipts.display();
-    let text = text_file::read(receipts).with_context(|| format!("cannot read {name}"))?;
+    let text =
+        whole_file::read_text(receipts, whole_file::LARGE).with_context(|| format!("cannot read {name}"))?;
     let json: Value = serde_json::from_str(&text).with_context(|| format!("{name} is not valid JSON"))?;
     let Document {
         bucket, key, release, ..
@@ -101,7 +103,7 @@ pub(super) async fn wait(
 /// Saves the receipts, merged with those already in the file, because the store may have discarded older
 /// ones. Returns the merged document.
 pub(super) fn save(path: &Path, mut document: Document) -> anyhow::Result<Document> {
-    let before = text_file::read(path).ok();
+    let before = whole_file::read_text(path, whole_file::LARGE).ok();
     let before = before.and_then(|text| serde_json::from_str::<Document>(&text).ok());
     if let Some(before) = before.filter(|before| before.release == document.release) {
         document.keep_receipts_of(before);
@@ -160,13 +162,16 @@ impl CheckoutOutcome {
         }
         message.push_str(&format!("{}\n", escape::line(&self.document.about)));
         let saved = escaped(self.saved.as_path());
+        // The file may be named after an object's key, which a tenant chose.
+        let directory = if saved.starts_with('-') { "./" } else { "" };
+        let argument = escape::for_shell(&format!("{directory}{saved}"));
         if !self.document.is_done() {
             message.push_str(&format!(
-                "Not all vendors have signed a deletion receipt yet. Check later with: ullage admin release status {saved}\n"
+                "Not all vendors have signed a deletion receipt yet. Check later with: ullage admin release status {argument}\n"
             ));
         }
         if !self.document.vendors.is_empty() {
-            message.push_str(&format!("Receipts: {saved} (ullage verify {saved})\n\n"));
+            message.push_str(&format!("Receipts: {saved} (ullage verify {argument})\n\n"));
         }
         message
     }

@@ -10,6 +10,7 @@ use super::sts::CredentialsKind;
 use super::views::element;
 use super::{Service, listings};
 use crate::api::context::ApiContext;
+use crate::api::oidc::ClaimSet;
 use crate::proxies::Peer;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -39,6 +40,7 @@ pub(super) struct Request<'a> {
     pub(super) peer: Peer,
     pub(super) user_agent: Option<&'a str>,
     pub(super) now: WallTime,
+    pub(super) console_claims: Option<&'a ClaimSet>,
     /// For the audit log: the issuer and subject of the ID token.
     pub(super) web_subject: OnceLock<String>,
     /// For the audit log: the access key that was issued.

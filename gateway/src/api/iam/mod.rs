@@ -23,6 +23,7 @@ use super::context::ApiContext;
 use super::identity::{Identity, identify_signer, reload_user};
 use super::io::request_body::RequestBody;
 use super::metrics::ServerMetrics;
+use crate::api::oidc::ClaimSet;
 use crate::proxies::Peer;
 use actions::ActionKind;
 use bytes::Bytes;
@@ -145,6 +146,8 @@ pub(crate) struct IncomingIamRequest<'a> {
     pub(crate) head: &'a Head<'a>,
     pub(crate) peer: Peer,
     pub(crate) request_id: u64,
+    /// For a sign-in to the console: the ID token's claims together with those from the UserInfo endpoint.
+    pub(crate) console_claims: Option<&'a ClaimSet>,
     /// Memory budget for the form, which must be read before its signature can be verified.
     pub(crate) memory: &'a Budget,
 }
@@ -210,6 +213,7 @@ impl<'a> IncomingIamRequest<'a> {
             peer: self.peer,
             user_agent: self.head.header("user-agent").ok().flatten(),
             now: self.shared.clock.wall(),
+            console_claims: self.console_claims,
             web_subject: OnceLock::new(),
             created_key: OnceLock::new(),
         })

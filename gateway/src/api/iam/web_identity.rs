@@ -7,7 +7,8 @@ use super::call::{Request, with_session};
 use super::error::{IamError, Result};
 use super::parameters::must;
 use super::sts::{self, Candidate, SOURCE_IDENTITY};
-use crate::api::oidc::KeysError;
+use crate::api::oidc::{ClaimSet, KeysError};
+use http::StatusCode;
 use jsonwebtoken::Validation;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -43,7 +44,7 @@ pub(super) struct Claims {
     #[serde(rename = "https://aws.amazon.com/tags/transitive_tag_keys")]
     flat_transitive_tag_keys: Option<OneOrMany>,
     #[serde(flatten)]
-    others: BTreeMap<String, Value>,
+    others: Value,
 }
 
 impl Claims {
@@ -56,7 +57,7 @@ impl Claims {
         for (key, values) in &self.tags.principal_tags {
             add(key, values);
         }
-        for (claim, value) in &self.others {
+        for (claim, value) in self.others.as_object().into_iter().flatten() {
             if let Some(key) = claim.strip_prefix(FLAT_TAG) {
                 let values = OneOrMany::deserialize(value)
                     .map_err(|_| invalid_token(format!("The claim {claim} must be a string.")))?;
@@ -70,35 +71,14 @@ impl Claims {
 
     /// Adds the claims that only the trust policy sees, as `ISSUER:CLAIM`. Keys that `facts` already has take
     /// precedence.
-    fn add_to<'f>(&self, facts: NamedFacts<'f>, issuer: &str) -> NamedFacts<'f> {
-        let mut by_key: BTreeMap<String, Fact<'static>> = BTreeMap::new();
-        for (claim, value) in &self.others {
-            let fact = match value {
-                Value::Array(values) => Fact::set(values.iter().filter_map(scalar)),
-                value => Fact::of(scalar(value)),
-            };
-            let key = claim.to_lowercase();
-            let fact = match by_key.remove(&key) {
-                None | Some(Fact::Absent) => fact,
-                Some(earlier) => Fact::Ambiguous([earlier.values(), fact.values()].concat()),
-            };
-            by_key.insert(key, fact);
-        }
+    fn add_to<'f>(&self, facts: NamedFacts<'f>, issuer: &str, others: &ClaimSet) -> NamedFacts<'f> {
         let facts = facts
             .with(format!("{issuer}:iss"), &self.iss)
             .with_fact(format!("{issuer}:azp"), Fact::of(self.azp.clone()))
             .with_all(format!("{issuer}:oaud"), self.aud.all().to_vec());
-        by_key.into_iter().fold(facts, |facts, (claim, fact)| {
+        others.facts().into_iter().fold(facts, |facts, (claim, fact)| {
             facts.with_fact(format!("{issuer}:{claim}"), fact)
         })
-    }
-}
-
-fn scalar(value: &Value) -> Option<String> {
-    match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-        Value::Null | Value::Array(_) | Value::Object(_) => None,
     }
 }
 
@@ -238,7 +218,17 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
         .facts
         .extend(methods.map(|method| (format!("{name}:amr"), method.clone())));
     let principal = Principal::Federated(&provider);
-    let facts = claims.add_to(with_session(request.facts_of(principal), &terms.facts), name);
+    let in_token = ClaimSet::new(
+        &claims.others,
+        &claims.iss,
+        &request.shared.config.oidc_trusted_email_issuers,
+    );
+    let others = request.console_claims.unwrap_or(&in_token);
+    let facts = claims.add_to(
+        with_session(request.facts_of(principal), &terms.facts),
+        name,
+        others,
+    );
     let candidate = Candidate {
         principal,
         identity: Identity::default(),
@@ -250,4 +240,13 @@ pub(super) async fn assume(request: &Request<'_>, claims: &Claims) -> Result<Str
         xml.text("Provider", &provider);
     })
     .await
+    .map_err(|mut error| {
+        // The explanation depends only on the token, so it reveals nothing about the role.
+        if error.status == StatusCode::FORBIDDEN {
+            error
+                .message
+                .extend(others.problems().map(|problem| format!(". {problem}")));
+        }
+        error
+    })
 }

@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use ullage_transport::whole_file;
 
 /// Encodes `bytes` as lower-case hex.
 #[must_use]
@@ -23,7 +24,7 @@ pub fn hex_of(bytes: &[u8]) -> String {
 
 /// Reads a JSON document. Returns `None` if the file does not exist.
 pub(super) fn read_json<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, AgentError> {
-    let text = match std::fs::read(path) {
+    let text = match whole_file::read(path, whole_file::LARGE) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(AgentError::file("read", path)(error)),
@@ -119,5 +120,5 @@ pub(super) fn create_directories(path: &Path) -> Result<(), AgentError> {
 
 /// Makes the entries of a directory durable.
 pub(crate) fn sync_directory(path: &Path) -> Result<(), AgentError> {
-    super::file_system::sync_entries(path).map_err(AgentError::file("sync", path))
+    ullage_transport::fsync::directory(path).map_err(AgentError::file("sync", path))
 }

@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use ullage_model::units::format_bytes;
 use ullage_protocol::disks::FileSystemId;
+use ullage_transport::whole_file;
 
 /// Offloading continues until the free space exceeds `keep_free` by `keep_free` divided by this.
 const HYSTERESIS_SHARE: u64 = 4;
@@ -77,7 +78,9 @@ impl OwnerGuard {
 }
 
 fn boot_id() -> io::Result<u128> {
-    let digits = std::fs::read_to_string(BOOT_ID)?.trim().replace('-', "");
+    let digits = whole_file::read_text(BOOT_ID.as_ref(), whole_file::SMALL)?
+        .trim()
+        .replace('-', "");
     u128::from_str_radix(&digits, 16).map_err(io::Error::other)
 }
 

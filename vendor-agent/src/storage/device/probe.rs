@@ -6,6 +6,7 @@ use rustix::io::Errno;
 use std::fs::File;
 use std::io::{self, IoSliceMut, Read as _};
 use std::path::{Path, PathBuf};
+use ullage_transport::whole_file;
 
 /// Opens a file and reads its first byte. This does not wake a sleeping disk, because the byte stays in the page
 /// cache and the access time is not updated.
@@ -49,7 +50,8 @@ impl BlockDevice {
 
     pub(super) fn is_unplugged(&self) -> bool {
         let is_disabled = |state: PathBuf| {
-            std::fs::read_to_string(state).is_ok_and(|it| matches!(it.trim(), "offline" | "dead"))
+            whole_file::read_text(&state, whole_file::SMALL)
+                .is_ok_and(|it| matches!(it.trim(), "offline" | "dead"))
         };
         self.0.iter().any(|entry| {
             // The entry of a partition is inside that of its disk.

@@ -7,7 +7,6 @@ mod garage;
 mod identities;
 mod minio;
 mod output;
-mod statement;
 
 use crate::admin::print::{Printer, Table, ToCell as _};
 use crate::{BadConfiguration, escape};
@@ -88,6 +87,9 @@ fn print(identities: &Identities, document: &str, out: Printer) -> anyhow::Resul
             ],
         );
     }
-    let below = format!("\nReview the document, then run: ullage admin apply {document}\n");
+    let below = format!(
+        "\nReview the document, then run: ullage admin apply {}\n",
+        escape::for_shell(&document)
+    );
     out.report(&json, &above, &table, &below)
 }

@@ -275,6 +275,7 @@ impl Console {
             head,
             peer,
             request_id: self.shared.random.number(),
+            console_claims: None,
             memory: &self.admin.documents,
         })
     }

@@ -10,13 +10,13 @@ use super::session::{LIFETIME_MS, Session};
 use crate::api::admin::error::{AdminError, Result};
 use crate::api::admin::response::json;
 use crate::api::audit::AUDIT;
+use crate::api::iam::IncomingIamRequest;
 use crate::api::io::response_body::ResponseBody;
-use crate::api::oidc::{CodeFlow, FlowError, IdToken};
+use crate::api::oidc::{ClaimSet, CodeFlow, FlowError, IdToken};
 use crate::config::{RoleArn, SingleSignOn};
 use crate::proxies::Peer;
 use http::{Response, StatusCode};
 use serde::Deserialize;
-use serde_json::Value;
 use tracing::{Instrument as _, info, warn};
 use ullage_gateway_core::data::settings::{Terms, Token};
 use ullage_model::cluster_time::WallTime;
@@ -42,6 +42,14 @@ pub(super) struct Callback {
 
 /// A temporary access key, and the contents of its session token.
 type Credentials = (String, Token);
+
+/// The outcome of trying one role.
+enum Assumption {
+    Granted(Box<Credentials>),
+    NotTrusted,
+    /// This is not an error, because a mistake in one account must not lock out the users of the other roles.
+    Misconfigured,
+}
 
 impl Console {
     pub(super) fn single_sign_on(&self) -> Result<Option<&SingleSignOn>> {
@@ -95,7 +103,7 @@ impl Console {
             }
             let mut session = Session::begin(&access_key, self.shared.random.number(), self.shared.clock.wall());
             session.session_token = Some(sealed);
-            let user = self.user_of(session).await?.ok_or_else(|| no_access(&person))?;
+            let user = self.user_of(session).await?.ok_or_else(|| no_access(&person, &[]))?;
             user.audit(peer, "signed in to the console");
             self.renew(head, user, peer)
         }
@@ -112,27 +120,46 @@ impl Console {
         id_token: &IdToken,
         person: &mut Person,
     ) -> Result<Credentials> {
+        let trusted_email_issuers = &self.shared.config.oidc_trusted_email_issuers;
+        let claims = ClaimSet::new(&id_token.claims, &settings.issuer, trusted_email_issuers);
         if settings
             .root_claims
             .iter()
-            .any(|(name, value)| has_claim(&id_token.claims, name, value))
+            .any(|(name, value)| claims.matches(name, value))
         {
             return Ok(self.root_credentials());
         }
+        let mut causes: Vec<String> = claims.problems().collect();
+        let mut has_unusable_role = false;
         for role in &settings.roles {
-            if let Some(credentials) = self.assume(head, peer, role, id_token, person).await? {
-                person.role = Some(role.text.clone());
-                return Ok(credentials);
+            let mut request = self.iam_request(head, peer)?;
+            request.console_claims = Some(&claims);
+            match Self::assume(request, role, id_token, person).await? {
+                Assumption::Granted(credentials) => {
+                    person.role = Some(role.text.clone());
+                    return Ok(*credentials);
+                }
+                Assumption::NotTrusted => {}
+                Assumption::Misconfigured => has_unusable_role = true,
             }
         }
-        let claims: Vec<&String> = id_token
-            .claims
-            .as_object()
-            .into_iter()
-            .flat_map(|all| all.keys())
-            .collect();
-        info!(target: AUDIT, address = %peer.address, ?claims, "console sign-in denied: no root claim or role matches the ID token");
-        Err(no_access(person))
+        let claims: Vec<&str> = claims.names().collect();
+        let mut expected = settings.root_claims.iter().map(|(name, _)| name.as_str());
+        if let Some(name) = expected.find(|name| !claims.contains(name)) {
+            causes.push(format!(
+                "The identity provider sent no claim {name}, which may need a scope in console_oidc_scopes"
+            ));
+        }
+        if let Some(reason) = &id_token.user_info_problem {
+            causes.push(format!("The UserInfo endpoint was not used, because {reason}"));
+        }
+        if has_unusable_role {
+            causes.push(
+                "A role in console_oidc_roles cannot be used; the cause is in the gateway's log".to_owned(),
+            );
+        }
+        info!(target: AUDIT, address = %peer.address, ?claims, ?causes, "console sign-in denied: no root claim or role matches the ID token");
+        Err(no_access(person, &causes))
     }
 
     fn root_credentials(&self) -> Credentials {
@@ -150,21 +177,18 @@ impl Console {
         (format!("ASIA{:016X}", self.shared.random.number()), token)
     }
 
-    /// Assumes a role for its maximum session duration. Returns `None` if the role does not trust the token,
-    /// or is misconfigured: a mistake in one account must not lock out the users of the other roles.
+    /// Assumes a role for its maximum session duration.
     async fn assume(
-        &self,
-        head: &Head<'_>,
-        peer: Peer,
+        request: IncomingIamRequest<'_>,
         role: &RoleArn,
         id_token: &IdToken,
         person: &Person,
-    ) -> Result<Option<Credentials>> {
-        let store = self.shared.store().ok_or_else(AdminError::starting)?;
+    ) -> Result<Assumption> {
+        let store = request.store;
         let entity = store.entity(role.account, Kind::Role, &role.name).await?;
         let Some(Detail::Role(details)) = entity.map(|entity| entity.row.detail) else {
             warn!(role = role.text, "a role in console_oidc_roles does not exist");
-            return Ok(None);
+            return Ok(Assumption::Misconfigured);
         };
         let (name, seconds) = (
             person.role_session_name(),
@@ -178,7 +202,7 @@ impl Console {
             ("WebIdentityToken", id_token.text.as_str()),
         ];
         let form = signing::query(parameters.into_iter());
-        let reply = self.iam_request(head, peer)?.respond_to_form(form.into()).await;
+        let reply = request.respond_to_form(form.into()).await;
         if !reply.status.is_success() {
             let document = Element::parse(&reply.body, "ErrorResponse")?;
             let error = document.required("Error")?.required("Message")?.as_str()?;
@@ -190,8 +214,9 @@ impl Console {
                     role = role.text,
                     error, "a role in console_oidc_roles cannot be assumed"
                 );
+                return Ok(Assumption::Misconfigured);
             }
-            return Ok(None);
+            return Ok(Assumption::NotTrusted);
         }
         let document = Element::parse(&reply.body, "AssumeRoleWithWebIdentityResponse")?;
         let issued = document
@@ -201,7 +226,7 @@ impl Console {
         let token = store.open_session_token(access_key, issued.required("SessionToken")?.as_str()?);
         let token =
             token.ok_or_else(|| AdminError::conflict("the KEK changed during the sign-in: sign in again"))?;
-        Ok(Some((access_key.to_owned(), token)))
+        Ok(Assumption::Granted(Box::new((access_key.to_owned(), token))))
     }
 
     fn flow<'a>(&'a self, secret: &'a str) -> Result<CodeFlow<'a>> {
@@ -222,28 +247,12 @@ impl Console {
     }
 }
 
-/// Returns whether the claim equals `expected`, or is a list that contains it.
-fn has_claim(claims: &Value, name: &str, expected: &str) -> bool {
-    // Many providers let users enter any address.
-    if name == "email" && !has_claim(claims, "email_verified", "true") {
-        return false;
-    }
-    let matches = |value: &Value| match value {
-        Value::String(text) => text == expected,
-        Value::Bool(_) | Value::Number(_) => expected.parse::<Value>().is_ok_and(|it| it == *value),
-        Value::Null | Value::Array(_) | Value::Object(_) => false,
-    };
-    match &claims[name] {
-        Value::Array(values) => values.iter().any(matches),
-        value => matches(value),
-    }
-}
-
-fn no_access(person: &Person) -> AdminError {
-    let message = format!(
+fn no_access(person: &Person, causes: &[String]) -> AdminError {
+    let mut message = format!(
         "the account {} has no access to this store, because none of its groups or claims is mapped to a role: contact the operator",
         person.name
     );
+    message.extend(causes.iter().flat_map(|cause| [". ", cause]));
     AdminError::new(StatusCode::FORBIDDEN, "NoRole", message)
 }
 

@@ -51,7 +51,7 @@ async fn trust_policy_can_deny_by_any_claim_or_flat_tag() {
         (
             claim("email"),
             "eve@example.com",
-            json!({"email": "eve@example.com"}),
+            json!({"email": "eve@example.com", "email_verified": true}),
         ),
         (claim("ref"), "refs/heads/test", json!({"ref": "refs/heads/test"})),
         (claim("ref"), "bad", json!({"Ref": "good", "ref": "bad"})),
@@ -61,6 +61,24 @@ async fn trust_policy_can_deny_by_any_claim_or_flat_tag() {
             "guests",
             json!({"custom:groups": ["staff", "guests"]}),
         ),
+        (
+            claim("realm_access.roles"),
+            "guest",
+            json!({"realm_access": {"roles": ["guest"]}}),
+        ),
+        (claim("a.b"), "top", json!({"a": {"b": "nested"}, "a.b": "top"})),
+        // A claim that is unverified or left out does not evade a Deny.
+        (
+            claim("email"),
+            "eve@example.com",
+            json!({"email": "other@example.com"}),
+        ),
+        (
+            claim("groups"),
+            "guests",
+            json!({"_claim_names": {"groups": "src1"}}),
+        ),
+        (claim("groups"), "guests", json!({"hasgroups": true})),
         (claim("azp"), "store", json!({"azp": "store"})),
         (claim("amr"), "pwd", json!({"amr": ["otp", "pwd"]})),
         (claim("sub"), "eve", json!({"sub": "eve", "SUB": "job"})),
@@ -90,6 +108,37 @@ async fn trust_policy_can_deny_by_any_claim_or_flat_tag() {
     assume_with_token(&gateway, &malformed)
         .await
         .expect_error(400, "InvalidIdentityToken");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn role_trusts_an_email_address_only_if_it_is_verified() {
+    let (gateway, root, issuer) = start_with_issuer().await;
+    let name = issuer.url.trim_start_matches("http://");
+    let condition = json!({format!("{name}:email"): "ann@example.com"});
+    let trust = policy(&[with_string_equals(trusting("Allow", name), condition)]);
+    root.expect_ok(&format!(
+        "UpdateAssumeRolePolicy RoleName=r PolicyDocument={trust}"
+    ))
+    .await;
+    for (claim, verified, status) in [
+        ("email", json!(true), 200),
+        ("email", json!("true"), 200),
+        ("email", json!(false), 403),
+        ("email", json!("false"), 403),
+        ("email", Value::Null, 403),
+        ("Email", json!(false), 403),
+    ] {
+        let claims = json!({claim: "ann@example.com", "email_verified": verified});
+        let response = assume_with_token(&gateway, &token(&issuer, &claims))
+            .await
+            .expect(status);
+        let message = response.elements("Message").concat();
+        assert_eq!(
+            message.contains("email_verified is not true"),
+            status == 403,
+            "{claims}"
+        );
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 use ullage_model::ids::{ClusterId, ClusterIncarnation, Epoch, VendorId};
+use ullage_transport::file_system::is_system_entry;
+use ullage_transport::whole_file;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct AgentMarker {
@@ -212,8 +214,11 @@ fn ignore_not_found(deleted: io::Result<()>) -> io::Result<()> {
 pub(super) fn is_fresh(path: &Path) -> Result<bool, AgentError> {
     for entry in std::fs::read_dir(path).map_err(AgentError::file("list", path))? {
         let name = entry.map_err(AgentError::file("list", path))?.file_name();
-        let ours = ["lock", KEY, CREDENTIALS, "lost+found"];
-        if !ours.iter().any(|known| name == *known) && !name.to_string_lossy().ends_with(".tmp") {
+        let ours = ["lock", KEY, CREDENTIALS];
+        if !is_system_entry(&name)
+            && !ours.iter().any(|known| name == *known)
+            && !name.to_string_lossy().ends_with(".tmp")
+        {
             return Ok(false);
         }
     }
@@ -221,7 +226,7 @@ pub(super) fn is_fresh(path: &Path) -> Result<bool, AgentError> {
 }
 
 fn read_key(path: &Path) -> Result<Option<SigningKey>, AgentError> {
-    match std::fs::read(path) {
+    match whole_file::read(path, whole_file::SMALL) {
         Ok(bytes) => parse_key(path, &String::from_utf8_lossy(&bytes))
             .map(Some)
             .map_err(|_| damaged(path, "the key is not 64 hex digits", RECOVER_IDENTITY)),
