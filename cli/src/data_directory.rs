@@ -5,11 +5,15 @@ use crate::admin::ENDPOINT_FILE;
 use crate::keygen::write_private;
 use anyhow::Context as _;
 use std::fs::{self, File, TryLockError};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
+use ullage_transport::file_system::is_system_entry;
 use ullage_transport::fsync;
 
 /// The copy of the Raft log's high-water mark that is kept outside `metad/`.
 pub const HIGH_WATER_FILE: &str = "metad-high-water";
+/// Subdirectories in which volumes may be mounted before the first start.
+const VOLUMES: [&str; 4] = ["metad", "vendor", "vendors", "device"];
 
 /// Fails if the directory contains unrelated files, so that the store does not take it over.
 pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
@@ -21,7 +25,7 @@ pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
     if root.join("store.toml").exists() {
         return Ok(());
     }
-    if root.join("metad").is_dir() && root.join("vendors").is_dir() {
+    if root.join("metad").is_dir() && has_files(&root.join("vendors")) {
         anyhow::bail!(BadConfiguration(format!(
             "{0}/store.toml is missing, although the directory contains a store\nWhat to do: check the disk, and create the file \
              with three lines: `vendors = N` for the number of directories in {0}/vendors, `devices_per_vendor = N` for the \
@@ -38,19 +42,46 @@ pub fn reject_foreign_files(root: &Path) -> anyhow::Result<()> {
         "store.new",
         ENDPOINT_FILE,
         "endpoint.new",
-        "lost+found",
     ];
     for entry in entries {
         let name = entry
             .with_context(|| format!("cannot read {}", root.display()))?
             .file_name();
-        if !known.iter().any(|known| name == *known) {
+        let is_empty_volume = VOLUMES.iter().any(|volume| name == *volume) && !has_files(&root.join(&name));
+        if !is_empty_volume && !is_system_entry(&name) && !known.iter().any(|known| name == *known) {
             anyhow::bail!(BadConfiguration(format!(
                 "--data {}: the directory contains {}, which does not belong to Ullage; specify an empty or new directory",
                 root.display(),
                 name.display()
             )));
         }
+    }
+    Ok(())
+}
+
+/// Whether `path` holds anything but directories and the entries of a new volume. What cannot be listed counts as a file.
+pub fn has_files(path: &Path) -> bool {
+    let is_unused = |entry: fs::DirEntry| {
+        is_system_entry(&entry.file_name())
+            || (entry.file_type().is_ok_and(|kind| kind.is_dir()) && !has_files(&entry.path()))
+    };
+    match fs::read_dir(path) {
+        Ok(mut entries) => !entries.all(|entry| entry.is_ok_and(is_unused)),
+        Err(error) => error.kind() != std::io::ErrorKind::NotFound,
+    }
+}
+
+/// Makes a key that the store created private again after Kubernetes' `fsGroup` has changed its mode to 660. A missing file or any
+/// other mode is left for the key's reader to report.
+pub fn revoke_group_access(key: &Path) -> anyhow::Result<()> {
+    if fs::metadata(key).is_ok_and(|found| found.permissions().mode() & 0o777 == 0o660) {
+        fs::set_permissions(key, fs::Permissions::from_mode(0o600)).with_context(|| {
+            format!(
+                "cannot make {} private; run Ullage as the file's owner",
+                key.display()
+            )
+        })?;
+        tracing::warn!(path = %key.display(), "the key was accessible to its group; changed its mode to 600");
     }
     Ok(())
 }

@@ -15,8 +15,8 @@ use tempfile::TempDir;
 const PEERS: u8 = 3;
 // These differ from the defaults, which another program may be listening at on all addresses.
 pub const NODE_PORT: u16 = 19310;
-const S3_PORT: u16 = 19000;
-const ADMIN_PORT: u16 = 19001;
+pub const S3_PORT: u16 = 19000;
+pub const ADMIN_PORT: u16 = 19001;
 const RESERVATION_PORT: u16 = 19002;
 const RESERVATION_ATTEMPTS: usize = 20;
 

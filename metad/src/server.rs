@@ -171,6 +171,7 @@ impl Node {
                     reason: error.to_string(),
                 })?;
             }
+            let metrics_token = file.metrics_token()?;
             // Bind before anything is written: an address that is in use is a configuration error that must
             // be fixed first.
             let listener = listen(&*network, "listen", &file.listen).await?;
@@ -257,7 +258,11 @@ impl Node {
             let admin_task = tasks.sibling();
             admin_task.spawn(
                 "health endpoint",
-                health::serve(admin_listener, health, admin.clone()),
+                health::serve(
+                    admin_listener,
+                    health.with_metrics_token(metrics_token),
+                    admin.clone(),
+                ),
             );
             Ok(Self {
                 metad,
@@ -333,13 +338,15 @@ fn health_of(metad: &Arc<Metad>, ready: &Arc<AtomicBool>, registry: Registry) ->
     let ready = Arc::clone(ready);
     let is_live = move || for_liveness.upgrade().is_some_and(|metad| metad.is_live());
     let is_ready = move || {
-        ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(|metad| metad.is_ready())
+        // Without a quorum, a leader keeps its role and a follower remembers its last leader.
+        let can_serve = |metad: Arc<Metad>| metad.is_ready() && !metad.lacks_quorum.load(Ordering::Relaxed);
+        ready.load(Ordering::Acquire) && for_readiness.upgrade().is_some_and(can_serve)
     };
     let to_result = |ok: bool, otherwise| if ok { Ok(()) } else { Err(otherwise) };
     Health::new(registry, move || {
         to_result(
             is_ready(),
-            "this node has no leader, has not caught up with the leader, or is shutting down",
+            "this node has no leader or no quorum, has not caught up with the leader, or is shutting down",
         )
     })
     .with_liveness(move || to_result(is_live(), "a component of this node has stopped"))

@@ -2,13 +2,16 @@
 //! the disk fills up anyway, a ballast file is deleted so that deletes, which also write, can continue.
 
 use crate::error::Error;
-use rustix::fs::{FallocateFlags, fallocate, statvfs};
+use rustix::fs::statvfs;
 use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
+use ullage_transport::file_system::{self, Preallocation};
 
 /// How often the file system's free space is checked.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -20,6 +23,8 @@ const BALLAST_DIVISOR: u64 = 32;
 const BALLAST_RELEASE_DIVISOR: u64 = 4;
 /// Hysteresis: writes are accepted again when free space exceeds the watermark by 1/N of it.
 const HYSTERESIS_DIVISOR: u64 = 16;
+/// Where the ballast must be written, it grows by this much per check, so that it does not delay the checks.
+const BALLAST_STEP_BYTES: u64 = 4 * 1024 * 1024;
 const BALLAST: &str = "ballast";
 
 /// Monitors the free space of one data directory.
@@ -31,6 +36,7 @@ pub struct Space {
     capacity: AtomicU64,
     free: AtomicU64,
     low: AtomicBool,
+    has_ballast_failed: AtomicBool,
 }
 
 impl Space {
@@ -47,7 +53,13 @@ impl Space {
             capacity: AtomicU64::new(capacity),
             free: AtomicU64::new(free),
             low: AtomicBool::new(false),
+            has_ballast_failed: AtomicBool::new(false),
         };
+        // On ZFS, earlier releases left a sparse file.
+        let ballast = space.ballast();
+        if fs::metadata(&ballast).is_ok_and(|found| found.blocks() * 512 < found.len() / 2) {
+            fs::remove_file(&ballast).map_err(Error::io("remove", &ballast))?;
+        }
         space.refresh()?;
         Ok(space)
     }
@@ -97,8 +109,10 @@ impl Space {
         } else if was_low && !low {
             tracing::info!(free_bytes = free, "the metadata disk has enough free space again");
         }
-        if !low && free >= self.watermark + self.watermark / HYSTERESIS_DIVISOR + self.ballast_bytes {
-            self.create_ballast();
+        let held = fs::metadata(self.ballast()).map_or(0, |found| found.len());
+        let missing = self.ballast_bytes.saturating_sub(held);
+        if missing > 0 && free >= self.watermark + self.watermark / HYSTERESIS_DIVISOR + missing {
+            self.grow_ballast(missing);
         }
         Ok(())
     }
@@ -133,16 +147,22 @@ impl Space {
         deleted
     }
 
-    /// Creates the ballast file if it does not exist. Without it, deletes may fail on a full disk, but no
-    /// data is lost.
-    fn create_ballast(&self) {
+    /// Creates or extends the ballast file. Without it, deletes may fail on a full disk, but no data is lost.
+    fn grow_ballast(&self, missing: u64) {
         let path = self.ballast();
-        if self.ballast_bytes == 0 || path.exists() {
-            return;
-        }
-        let created = File::create(&path)
-            .and_then(|file| Ok(fallocate(&file, FallocateFlags::empty(), 0, self.ballast_bytes)?));
-        if let Err(error) = created {
+        let grow = || -> io::Result<()> {
+            let file = File::options().create(true).append(true).open(&path)?;
+            if missing == self.ballast_bytes
+                && file_system::preallocate(&file, missing)? == Preallocation::Reserved
+            {
+                return Ok(());
+            }
+            file_system::write_incompressible(&file, missing.min(BALLAST_STEP_BYTES))
+        };
+        let grown = grow();
+        if !self.has_ballast_failed.swap(grown.is_err(), Ordering::Relaxed)
+            && let Err(error) = grown
+        {
             tracing::warn!(%error, path = %path.display(), "cannot create the ballast file");
         }
     }

@@ -159,6 +159,8 @@ codes! {
 
     /// The metadata service has no leader that a majority of voters follows.
     MetadataNoQuorum = "metadata_no_quorum", Critical, unhealthy: true;
+    /// The metadata service has two nodes, which tolerate no more failures than one.
+    MetadataTwoNodes = "metadata_two_nodes", Warning, unhealthy: false;
     /// A voter of the metadata service does not respond.
     MetadataNodeOffline = "metadata_node_offline", Warning, unhealthy: true;
     /// A voter of the metadata service lacks so much of the log that it cannot acknowledge writes.

@@ -9,15 +9,26 @@ use std::path::Path;
 /// means the working directory.
 ///
 /// # Errors
-/// If the directory cannot be opened or synced. Some network file systems return
-/// [`io::ErrorKind::InvalidInput`] because they do not support the call.
+/// If the directory cannot be opened or synced.
 pub fn directory(path: &Path) -> io::Result<()> {
     let path = if path.as_os_str().is_empty() {
         Path::new(".")
     } else {
         path
     };
-    File::open(path)?.sync_all()
+    open_directory(&File::open(path)?)
+}
+
+/// Like [`directory`], but needs no new file descriptor.
+///
+/// # Errors
+/// If the sync fails. SMB and some other network file systems do not implement the call, because their server
+/// applies each change to a directory before it responds. That is not an error.
+pub fn open_directory(directory: &File) -> io::Result<()> {
+    directory.sync_all().or_else(|error| match error.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Syncs the directory that contains `path`. The root directory has no parent, so nothing is synced for it.
@@ -37,6 +48,13 @@ mod tests {
     #[test]
     fn bare_file_name_syncs_working_directory() {
         parent_of(Path::new("file")).unwrap();
+    }
+
+    #[test]
+    fn accepts_file_system_without_directory_sync() {
+        let rejected = std::fs::File::open("/proc").unwrap().sync_all();
+        assert_eq!(rejected.unwrap_err().kind(), ErrorKind::InvalidInput);
+        directory(Path::new("/proc")).unwrap();
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The network abstraction that the services use, so that a simulator can supply its own.
 
 pub mod bind;
+mod connect;
 mod socket;
 
 use futures::future::BoxFuture;
@@ -10,7 +11,7 @@ use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::os::fd::AsRawFd;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
-use tokio::net::{TcpListener, TcpStream, UdpSocket, lookup_host};
+use tokio::net::{TcpListener, UdpSocket, lookup_host};
 
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -60,14 +61,10 @@ pub struct TokioNetwork;
 impl Network for TokioNetwork {
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<BoxStream>> {
         Box::pin(async move {
-            let mut failure = unresolved_error(address);
-            for at in lookup_host(address).await? {
-                match TcpStream::connect(at).await {
-                    Ok(stream) => return socket::configured(stream, at),
-                    Err(error) => failure = error,
-                }
-            }
-            Err(failure)
+            let candidates = lookup_host(address).await?.collect();
+            let connected = connect::first_reachable(candidates).await;
+            let (stream, at) = connected.ok_or_else(|| unresolved_error(address))??;
+            socket::configured(stream, at)
         })
     }
 

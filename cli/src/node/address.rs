@@ -1,7 +1,7 @@
 //! The address of a node. Its services listen at fixed offsets from one port, so a single setting places all of them.
 
 use crate::BadConfiguration;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _};
 use ullage_model::address;
 
 /// With this port, every service has the default ports of its own command.
@@ -74,6 +74,17 @@ impl NodeAddress {
             host: ip.to_string(),
             port: self.port,
         }
+    }
+
+    /// Returns `::` if the host is a name at which other machines cannot reach an IPv4 listener. A name that does not resolve yet is
+    /// assumed to be for IPv4.
+    pub(super) fn ipv6_wildcard(&self) -> Option<IpAddr> {
+        if self.host.parse::<IpAddr>().is_ok() {
+            return None;
+        }
+        let resolved = (self.host.as_str(), self.port).to_socket_addrs().ok()?;
+        let mut external = resolved.filter(|at| !at.ip().is_loopback()).peekable();
+        (external.peek().is_some() && external.all(|at| at.is_ipv6())).then_some(Ipv6Addr::UNSPECIFIED.into())
     }
 
     /// Returns a vendor name that is unique if the address is.

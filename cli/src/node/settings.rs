@@ -30,8 +30,8 @@ const DERIVED: [&str; 13] = [
     "root_secret_key",
     "outbound_only",
 ];
-/// Names that several services use. In a node they configure the gateway.
-const GATEWAY_ONLY: [&str; 3] = ["listen", "admin_listen", "region"];
+/// Names that several services use. In a node they configure the gateway, whose metrics token the others share.
+const GATEWAY_ONLY: [&str; 4] = ["listen", "admin_listen", "region", "metrics_token_file"];
 /// These would cover only the vendor's share of a node's traffic, and would slow down local reads.
 const TRAFFIC_LIMITS: [&str; 3] = ["upload_rate", "download_rate", "monthly_traffic"];
 
@@ -54,10 +54,10 @@ settings! {
         #[setting(List, required, value_name = "HOST[:PORT],...")]
         pub peers: Vec<String>,
         /// IP address on which the node listens for other nodes.
-        #[setting(Text, value_name = "IP", shown_default = "`address` if it is an IP address, otherwise 0.0.0.0")]
+        #[setting(Text, value_name = "IP", shown_default = "`address` if it is an IP address, otherwise 0.0.0.0, or :: for a name with only IPv6 addresses")]
         pub bind: Option<IpAddr>,
         /// Name of the node's vendor. It must be unique in the cluster.
-        #[setting(Text, shown_default = "the host in `address`")]
+        #[setting(Text, shown_default = "its previous name, or else the host in `address`")]
         pub name: Option<String>,
         /// Failure zone of the node's vendor. Nodes that fail together belong to the same zone.
         #[setting(Text, shown_default = "`name`")]
@@ -115,11 +115,14 @@ impl Settings {
             metad,
         } = self;
         let address = NodeAddress::parse("--address", &node.address)?;
-        let bound = address.bound_to(node.bind);
+        let bound = address.bound_to(node.bind.or_else(|| address.ipv6_wildcard()));
         let peers = node.peers.iter().filter(|peer| !peer.trim().is_empty());
         let peers = peers.map(|peer| Ok(NodeAddress::parse("--peers", peer)?.of(METAD)));
         let peers = peers.collect::<Result<Vec<String>, BadConfiguration>>()?;
-        let name = node.name.unwrap_or_else(|| address.name());
+        let name = match node.name {
+            Some(name) => name,
+            None => super::layout::vendor_name(&node.data)?.unwrap_or_else(|| address.name()),
+        };
         // The default device stays in use when others are added, because it holds copies.
         let default_device = node.data.join("device");
         let is_unlisted = |path: PathBuf| {
@@ -154,6 +157,7 @@ impl Settings {
             admin_listen: bound.of(VENDOR_HEALTH),
             metad: peers.clone(),
             join_key_file: Some(node.secret_file.clone()),
+            metrics_token_file: gateway.metrics_token_file.clone(),
             ..agent
         };
         let metad = MetadFile {
@@ -164,6 +168,7 @@ impl Settings {
             peers,
             cluster_secret_file: node.secret_file.clone(),
             join_key_file: Some(node.secret_file.clone()),
+            metrics_token_file: gateway.metrics_token_file.clone(),
             ..metad
         };
         crate::backups::source::from_settings(&metad)?;

@@ -1,6 +1,6 @@
 //! Explains damaged metadata to the operator. A standalone store has no other replica from which it could heal.
 
-use crate::data_directory::HIGH_WATER_FILE;
+use crate::data_directory::{HIGH_WATER_FILE, has_files};
 use crate::escape;
 use crate::service::recover;
 use std::path::Path;
@@ -11,9 +11,13 @@ use ullage_metad::store::quarantine;
 
 /// Describes the rest of the store in `root` to its metadata service. Vendors are created only after the metadata.
 pub(super) fn surroundings(root: &Path) -> Surroundings {
+    let high_water = root.join(HIGH_WATER_FILE);
+    // An empty directory is a new volume on the first start, but an unmounted one later.
+    let has_started = high_water.exists();
     Surroundings {
-        high_water: Some(root.join(HIGH_WATER_FILE)),
-        cluster_data: Some(root.join("vendors")).filter(|vendors| vendors.exists()),
+        high_water: Some(high_water),
+        cluster_data: Some(root.join("vendors"))
+            .filter(|vendors| has_files(vendors) || (has_started && vendors.exists())),
     }
 }
 

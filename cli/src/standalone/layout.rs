@@ -13,7 +13,9 @@
 
 use super::settings::{DEVICE_BYTES_MIN, DEVICES_PER_VENDOR, StoreSettings, VENDORS};
 use crate::admin::{CREDENTIALS_FILE, Credentials, ENDPOINT_FILE, StandaloneEndpoint};
-use crate::data_directory::{create_directories, lock, reject_foreign_files, remove, replace};
+use crate::data_directory::{
+    create_directories, lock, reject_foreign_files, remove, replace, revoke_group_access,
+};
 use crate::keygen::write_secret;
 use crate::{BadConfiguration, text_file, toml_file};
 use anyhow::Context;
@@ -92,6 +94,7 @@ impl Layout {
             write_secret(&temporary)?;
             fs::rename(&temporary, &kek).with_context(|| format!("cannot create {}", kek.display()))?;
         }
+        revoke_group_access(&kek)?;
         let credentials = credentials(&root, keys)?;
         let text = toml::to_string(&topology).context("cannot serialize the store's settings as TOML")?;
         replace(&file, &text)?;

@@ -242,7 +242,22 @@ impl ApiContext {
         self.store.get()
     }
 
-    /// Returns whether requests can be expected to succeed, now and for the next few seconds.
+    /// The check for load balancers. Readiness ignores the quorum, because Kubernetes would otherwise also cut off the admin API,
+    /// which reports the outage.
+    pub(crate) fn cluster_health(&self) -> (StatusCode, &'static str) {
+        if !self.is_ready() {
+            (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
+        } else if self.store().is_some_and(|store| store.reaches_quorum()) {
+            (StatusCode::OK, "ready\n")
+        } else {
+            (
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this gateway cannot reach a quorum of the metadata nodes\n",
+            )
+        }
+    }
+
+    /// Returns whether the gateway has a session and is not shutting down.
     pub(crate) fn is_ready(&self) -> bool {
         self.ready.is_ready_and_not_leaving() && self.serving().is_some_and(|store| store.is_ready())
     }

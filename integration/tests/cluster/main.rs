@@ -2,6 +2,7 @@
 //!
 //! They are all in one binary, because separate binaries would link the same crates many times.
 
+mod addresses;
 mod alerts;
 mod audits;
 mod auto_promotion;
@@ -57,3 +58,4 @@ mod unreachable;
 mod vendor;
 mod vendor_names;
 mod vendor_returns;
+mod volumes;

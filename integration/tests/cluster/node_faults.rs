@@ -12,7 +12,7 @@ use ullage_integration::nodes::{Machine, NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
 use ullage_integration::{clients, settle};
 
-fn set_flag(machine: &mut Machine, flag: &str, value: impl std::fmt::Display) {
+pub(super) fn set_flag(machine: &mut Machine, flag: &str, value: impl std::fmt::Display) {
     machine.arguments.retain(|it| !it.starts_with(flag));
     machine.arguments.push(format!("{flag}={value}"));
 }

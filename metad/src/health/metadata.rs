@@ -112,6 +112,14 @@ impl Nodes {
                 "Start the metadata nodes that are offline, or restore the network between them.",
             ));
         }
+        if self.0.len() == 2 || self.voters(|_| true) == 2 {
+            findings.push(Finding::new(
+                Code::MetadataTwoNodes,
+                Subject::Cluster,
+                "the metadata service has two nodes and tolerates no failure: the store stops if a voter fails",
+                "Start a third metadata node, and add its address to `peers` on every node.",
+            ));
+        }
         for node in &self.0 {
             let address = &node.address;
             let subject = || Subject::MetadataNode(address.clone());
@@ -193,7 +201,8 @@ mod tests {
 
     #[test]
     fn reports_effect_of_offline_and_full_nodes_on_quorum() {
-        assert!(causes("...").is_empty());
+        assert!(causes("...").is_empty() && causes(".").is_empty());
+        assert!(causes("..")[0].contains("tolerates no failure"));
         assert_eq!(causes("....o"), ["metadata node m4 does not respond"]);
         assert!(causes(".o.")[0].ends_with("m1 does not respond; the store stops if one more fails"));
         assert!(causes(".oo")[0].ends_with("lost its quorum: 1 of 3 voters online"));

@@ -244,7 +244,8 @@ impl Core {
         let probes = voters.iter().map(async |voter| {
             let known = membership.get_node(voter).filter(|_| *voter != self.me.node)?;
             let info = link.identify(&known.addr).await.ok()?;
-            (info.node != *voter).then(|| format!("{voter:016x} at {}", known.addr))
+            // Voters that have swapped addresses have lost nothing.
+            (!voters.contains(&info.node)).then(|| format!("{voter:016x} at {}", known.addr))
         });
         let lost: Vec<String> = join_all(probes).await.into_iter().flatten().collect();
         let (all, majority) = (voters.len(), voters.len() / 2 + 1);

@@ -2,7 +2,7 @@
 //!
 //! If all listed peers report that they are empty, the first one bootstraps the cluster, and the others join
 //! it when they receive its first message. A node that starts later requests to join, and a member that
-//! returns at another address reports the new address to the leader.
+//! returns at another address reports the new address to the leader; see also [`super::discovery`].
 //!
 //! The main hazard is a second cluster. An empty node therefore never bootstraps while any peer is
 //! unreachable or already initialised, and only from a backup if any of their machines holds other data of a
@@ -86,7 +86,7 @@ pub(super) async fn run(core: Arc<Core>, first: Vec<String>) {
 }
 
 /// Whether the membership lists this node under a different address.
-fn has_moved(core: &Core) -> bool {
+pub(super) fn has_moved(core: &Core) -> bool {
     let membership = core.membership();
     let listed = membership.get_node(&core.me.node);
     listed.is_some_and(|node| node.addr != core.config.address)

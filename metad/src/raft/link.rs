@@ -81,6 +81,8 @@ pub(super) struct AddressBook(Mutex<BTreeMap<u64, AddressBookEntry>>);
 #[derive(Clone, Debug)]
 struct AddressBookEntry {
     address: String,
+    /// Where [`super::discovery`] found the member instead. It is forgotten when `address` changes.
+    redirect: Option<String>,
     /// Whether the member is a voter, or the change that added it is committed.
     confirmed: bool,
 }
@@ -93,20 +95,39 @@ impl AddressBook {
         committed: &StoredMembershipOf<TypeConfig>,
     ) -> Vec<String> {
         let voters: BTreeSet<u64> = newest.voter_ids().collect();
+        let mut entries = self.entries();
         let entry = |id: &u64, address: &str| AddressBookEntry {
             address: address.to_owned(),
+            redirect: entries
+                .get(id)
+                .filter(|old| old.address == address)
+                .and_then(|old| old.redirect.clone()),
             confirmed: voters.contains(id) || committed.get_node(id).is_some(),
         };
         let nodes = newest.nodes().map(|(id, node)| (*id, entry(id, &node.addr)));
         let nodes: BTreeMap<u64, AddressBookEntry> = nodes.collect();
-        let before = std::mem::replace(&mut *self.entries(), nodes.clone());
+        let before = std::mem::replace(&mut *entries, nodes.clone());
         let is_vacated = |entry: &AddressBookEntry| !nodes.values().any(|node| node.address == entry.address);
         let vacated = before.into_values().filter(is_vacated);
         vacated.map(|entry| entry.address).collect()
     }
 
+    /// Returns the address to which requests for `node` are sent.
     pub(super) fn address(&self, node: u64) -> Option<String> {
-        self.entries().get(&node).map(|entry| entry.address.clone())
+        let entries = self.entries();
+        let entry = entries.get(&node)?;
+        Some(entry.redirect.as_ref().unwrap_or(&entry.address).clone())
+    }
+
+    /// Sets or clears the redirect of `node`, unless its address is no longer `recorded`.
+    pub(super) fn redirect(&self, node: u64, recorded: &str, to: Option<&str>) {
+        if let Some(entry) = self
+            .entries()
+            .get_mut(&node)
+            .filter(|entry| entry.address == recorded)
+        {
+            entry.redirect = to.map(str::to_owned);
+        }
     }
 
     /// Whether entries may be sent to `node`. A learner stays empty until its membership is committed. It
@@ -163,8 +184,8 @@ impl Link {
 
     /// Records how long `node` took to respond to a heartbeat.
     pub(super) fn record_heartbeat_latency(&self, node: u64, took: Duration) {
-        if let Some(address) = self.book.address(node) {
-            let member = self.peer_seconds.with_label_values(&[&address]);
+        if let Some(entry) = self.book.entries().get(&node) {
+            let member = self.peer_seconds.with_label_values(&[&entry.address]);
             member.observe(took.as_secs_f64());
         }
     }

@@ -135,13 +135,15 @@ impl Core {
             return Err(self.not_leader());
         }
         let membership = self.membership();
-        if let Some(listed) = membership.get_node(&node)
-            && self.is_running_elsewhere(node, &listed.addr, &address).await
-        {
-            return Err(change_rejected(format!(
-                "the node at {address} is a clone of the one that is running at {}",
-                listed.addr
-            )));
+        let recorded = membership.get_node(&node).map(|member| member.addr.clone());
+        let in_use = self.link.as_ref().and_then(|link| link.book.address(node));
+        let known: BTreeSet<String> = recorded.into_iter().chain(in_use).collect();
+        for other in known {
+            if self.is_running_elsewhere(node, &other, &address).await {
+                return Err(change_rejected(format!(
+                    "the node at {address} is a clone of the one that is running at {other}"
+                )));
+            }
         }
         if node != self.me.node && membership.get_node(&node).is_none() {
             self.check_may_join(node, &address).await?;
@@ -174,8 +176,8 @@ impl Core {
         Ok(())
     }
 
-    /// Ensures that `node` is a member at `address`, adding it as a learner if necessary. Other learners at
-    /// that address are removed.
+    /// Ensures that `node` is a member at `address`, adding it as a learner if necessary. A new node replaces the
+    /// learners at that address. A member that has moved does not, because they may have moved too.
     async fn ensure_learner(&self, node: u64, address: &str, deadline: Instant) -> Result<(), Error> {
         let membership = self.membership();
         let known = membership.get_node(&node).map(|known| known.addr.as_str());
@@ -188,7 +190,7 @@ impl Core {
         };
         let displaced: BTreeSet<u64> = membership.nodes().filter_map(displaced).collect();
         let mut change = Vec::new();
-        if !displaced.is_empty() {
+        if known.is_none() && !displaced.is_empty() {
             change.push(Change::RemoveNodes(displaced));
         }
         let nodes = BTreeMap::from([(node, BasicNode::new(address))]);

@@ -10,6 +10,7 @@ mod condition;
 mod config;
 mod core;
 mod digest;
+mod discovery;
 mod displacement;
 mod divergence;
 mod flusher;

@@ -35,7 +35,8 @@ fn index(key: &[u8]) -> Result<u64, Error> {
 impl RocksLog {
     pub(super) fn open(path: &Path, budget: &Budget) -> Result<Self, Error> {
         let columns = options::log_columns(budget);
-        let db = DB::open_cf_descriptors(&options::log(budget), path, columns)
+        let db = options::for_path(options::log(budget), path)
+            .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| log_error("open", error))?;
         super::files::make_directory(path)?;
         Ok(Self(db))

@@ -5,7 +5,9 @@ use rocksdb::{
     DataBlockIndexType, LogLevel, Options, WriteBufferManager,
 };
 use rustix::process::{Resource, getrlimit};
+use std::path::Path;
 use ullage_model::store::Column;
+use ullage_transport::file_system::{self, BTRFS};
 
 /// The log's memtable is switched and flushed to an SST file at this size.
 const LOG_WRITE_BUFFER_BYTES: usize = 16 * 1024 * 1024;
@@ -137,6 +139,15 @@ impl std::fmt::Debug for Budget {
             .field("cache_bytes", &self.cache_bytes())
             .field("write_buffer_bytes", &self.write_buffer_bytes())
             .finish()
+    }
+}
+
+/// Adapts `options` to the file system of `path`. Btrfs does not free preallocated space when RocksDB truncates a file.
+pub(super) fn for_path(mut options: Options, path: &Path) -> Result<Options, rocksdb::Error> {
+    // If the path cannot be inspected, opening the database reports that.
+    match file_system::magic(path) {
+        Ok(BTRFS) => options.get_options_from_string("allow_fallocate=false"),
+        _ => Ok(options),
     }
 }
 

@@ -88,7 +88,8 @@ impl StateDatabase {
     /// Opens or creates the database in `path`.
     pub(super) fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
         let columns = options::state_columns(budget);
-        let db = DB::open_cf_descriptors(&options::state(budget), path, columns)
+        let db = options::for_path(options::state(budget), path)
+            .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
         Ok(Self {
             backend: Backend::Rocks(db),

@@ -187,6 +187,12 @@ impl Store {
         !self.engine.keeper.session().has_ended()
     }
 
+    /// Returns whether a quorum of the metadata service has responded recently.
+    #[must_use]
+    pub fn reaches_quorum(&self) -> bool {
+        self.engine.keeper.reaches_quorum()
+    }
+
     /// Returns the latest known state of the cluster: vendors, classes and inlining.
     #[must_use]
     pub fn view(&self) -> Arc<ClusterView> {

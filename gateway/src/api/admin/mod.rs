@@ -15,7 +15,7 @@ use crate::api::audit::{AUDIT, AuditLine};
 use crate::api::context::{Api, ApiContext};
 use crate::api::io::request_body::{RequestBody, document_memory};
 use crate::api::io::response_body::ResponseBody;
-use crate::api::limits::ADMIN_BODY_BYTES_MAX;
+use crate::api::limits::{ADMIN_BODY_BYTES_MAX, ROOT_ADMIN_BODY_BYTES_MAX};
 use crate::api::metrics::ServerMetrics;
 use crate::api::wrong_port;
 use crate::proxies::Peer;
@@ -37,13 +37,15 @@ use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::time::UnixMs;
 use ullage_s3_protocol::{BodyPlan, BodyUse, Credential, Endpoint, Head, Realm};
 use ullage_transport::health;
+use ullage_transport::metrics_token::MetricsToken;
 use ullage_transport::supervisor::Supervisor;
 
 pub use bucket_metrics::BUCKET_METRICS;
 pub(crate) use console::Console;
 /// All routes that need no signature, apart from the console's routes and the optional [`BUCKET_METRICS`].
 /// They reveal nothing about the stored data.
-pub use ullage_transport::health::PUBLIC_ROUTES;
+pub const PUBLIC_ROUTES: [&str; 4] = [health::LIVE, health::READY, health::METRICS, CLUSTER_HEALTH];
+const CLUSTER_HEALTH: &str = "/health/cluster";
 
 /// Serves the requests of the admin listener.
 #[derive(Debug)]
@@ -51,6 +53,7 @@ pub(crate) struct AdminApi {
     shared: Arc<ApiContext>,
     local_fats: Arc<dyn LocalFats>,
     registry: Registry,
+    metrics_token: MetricsToken,
     /// Always path-style, even if a domain is configured for S3 buckets.
     endpoint: Endpoint,
     documents: Budget,
@@ -63,6 +66,7 @@ impl AdminApi {
         shared: Arc<ApiContext>,
         local_fats: Arc<dyn LocalFats>,
         registry: Registry,
+        metrics_token: MetricsToken,
         metrics: Arc<ServerMetrics>,
         tasks: &Supervisor,
     ) -> Self {
@@ -72,6 +76,7 @@ impl AdminApi {
             shared,
             local_fats,
             registry,
+            metrics_token,
             endpoint: Endpoint::default(),
             documents: document_memory(),
         }
@@ -81,12 +86,23 @@ impl AdminApi {
     fn public_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let path = parts.uri.path();
+        if [health::METRICS, BUCKET_METRICS].contains(&path)
+            && let Some(refusal) = self.metrics_token.refusal(&parts.headers)
+        {
+            let mut response = text(refusal.status(), TEXT, (*refusal.body()).to_owned());
+            response.headers_mut().extend(refusal.headers().clone());
+            return Some(response);
+        }
         if !is_read || !PUBLIC_ROUTES.contains(&path) {
             return None;
         }
         Some(match path {
             health::LIVE => {
                 let (status, body) = self.shared.liveness();
+                text(status, TEXT, body.to_owned())
+            }
+            CLUSTER_HEALTH => {
+                let (status, body) = self.shared.cluster_health();
                 text(status, TEXT, body.to_owned())
             }
             health::READY if self.shared.is_ready() => text(StatusCode::OK, TEXT, "ready\n".to_owned()),
@@ -150,8 +166,13 @@ impl AdminApi {
         let rest = head.key().filter(|_| head.bucket() == Some("v1"));
         let path = format!("/v1/{}", rest.unwrap_or_default());
         let (route, parameter) = find_route(parts.method.as_str(), &path)?;
+        let bytes_max = if identity.caller().is_root() {
+            ROOT_ADMIN_BODY_BYTES_MAX
+        } else {
+            ADMIN_BODY_BYTES_MAX
+        };
         let body_use = BodyUse::Document {
-            bytes_max: ADMIN_BODY_BYTES_MAX as u64,
+            bytes_max: bytes_max as u64,
             checksummed: true,
         };
         let plan = BodyPlan::new(&head, &authenticated, body_use)?;

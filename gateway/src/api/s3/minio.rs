@@ -29,9 +29,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The response to one of MinIO's health routes, or `None` if the request is for S3.
 pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> {
-    let is_liveness = match parts.uri.path().strip_prefix("/minio/health/")? {
-        "live" => true,
-        "ready" | "cluster" | "cluster/read" => false,
+    let (status, text) = match parts.uri.path().strip_prefix("/minio/health/")? {
+        "live" => shared.liveness(),
+        "ready" if shared.is_ready() => (StatusCode::OK, "ready\n"),
+        "ready" => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+        "cluster" | "cluster/read" => shared.cluster_health(),
         _ => return None,
     };
     if !matches!(parts.method, Method::GET | Method::HEAD) || shared.websites.is_host_of(parts) {
@@ -58,13 +60,6 @@ pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> 
     if exists.unwrap_or_else(|| has_credentials || was_seen()) {
         return None;
     }
-    let (status, text) = if is_liveness {
-        shared.liveness()
-    } else if shared.is_ready() {
-        (StatusCode::OK, "ready\n")
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
-    };
     let mut reply = Reply::empty(status);
     reply.set(header::CONTENT_TYPE, "text/plain; charset=utf-8");
     reply.body = text.into();

@@ -107,6 +107,44 @@ fn node_that_restarts_at_a_new_address_is_reached_there() {
 }
 
 #[test]
+fn moved_majority_finds_itself_only_after_the_originals_have_stopped() {
+    let world = World::default();
+    let nodes = world.cluster(3);
+    nodes[leader(&nodes)].put_with_retry("before", "x");
+    eventually("all nodes have the write", || {
+        nodes.iter().all(|node| node.applied("before").is_some())
+    });
+    let old: Vec<String> = nodes.iter().map(|node| node.address.clone()).collect();
+    for node in nodes {
+        node.shut_down();
+    }
+    for (original, copy) in [(0, 3), (1, 4)] {
+        let mut command = std::process::Command::new("cp");
+        command.arg("-a").args([world.path(original), world.path(copy)]);
+        assert!(command.status().unwrap().success());
+    }
+    // No leader can expose the copies, and each of them reaches only its own original and the other copy.
+    for (one, other) in [(0, 1), (0, 4), (1, 3)] {
+        world.faults.partition(one, other);
+    }
+    let originals = [0, 1].map(|number| world.start(number, &old[number], &old));
+    let new = addresses(3);
+    let copies = [0, 1].map(|number| world.start(number + 3, &new[number], &new));
+    let waited = copies[0].run(copies[0].group.ready(Duration::from_secs(10)));
+    assert!(waited.is_err(), "the copies formed a second group");
+
+    for node in originals {
+        node.shut_down();
+    }
+    eventually("the membership has the new addresses", || {
+        let members = copies[0].group.status().members;
+        copies.iter().all(|node| members[&node.id()] == node.address)
+    });
+    copies[1].ready();
+    assert!(copies[1].applied("before").is_some());
+}
+
+#[test]
 fn nodes_with_different_secrets_do_not_form_a_cluster() {
     let world = World::default();
     let peers = addresses(2);

@@ -10,9 +10,8 @@ use std::fs::File;
 use std::io;
 use std::path::Path;
 use ullage_model::limits::BLOCK_BYTES;
+use ullage_transport::file_system::{self, BTRFS, Preallocation, ZFS};
 
-/// `BTRFS_SUPER_MAGIC` of statfs(2).
-const BTRFS: u32 = 0x9123_683e;
 /// ext4, XFS, Btrfs and tmpfs, which all support hole punching and preallocation.
 const FULL_FEATURED: [u32; 4] = [0xef53, 0x5846_5342, BTRFS, 0x0102_1994];
 /// FUSE, NFS, CIFS, SMB2, 9P and CephFS.
@@ -32,43 +31,53 @@ pub(super) struct FileSystem {
     pub(super) punches: bool,
     /// `fallocate` works, so a write into a segment does not run out of space.
     pub(super) preallocates: bool,
+    /// As on ZFS, neither `fallocate` nor zeros occupy space, and overwriting a block needs a free one.
+    pub(super) is_thin: bool,
 }
 
 impl FileSystem {
     /// Probes the file system of `directory` with a scratch file. If it is too full for that, infers the
     /// features from its type.
     pub(super) fn of(directory: &Path) -> io::Result<Self> {
-        // The field is signed, and its width depends on the architecture.
-        let magic = i128::from(rustix::fs::statfs(directory)?.f_type) & i128::from(u32::MAX);
-        let magic = u32::try_from(magic).unwrap_or_default();
+        let magic = file_system::magic(directory)?;
         let by_type = FULL_FEATURED.contains(&magic);
         let path = directory.join("punch.tmp");
-        let (preallocates, punches) = match File::create(&path) {
-            Ok(file) => {
-                let supports = |flags| match rustix::fs::fallocate(&file, flags, 0, BLOCK_BYTES) {
-                    Ok(()) => Ok(true),
-                    Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(false),
-                    Err(Errno::NOSPC | Errno::DQUOT) => Ok(by_type),
-                    Err(error) => Err(error),
-                };
-                let preallocates = supports(FallocateFlags::empty());
-                let punches = supports(FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE);
-                drop(file);
-                std::fs::remove_file(&path)?;
-                (preallocates?, punches?)
-            }
-            Err(error) if is_out_of_space(&error) => (by_type, by_type),
-            Err(error) => return Err(error),
-        };
-        Ok(Self {
-            magic,
-            punches,
-            preallocates,
-        })
+        let probed = File::create(&path).and_then(|file| {
+            let preallocation = file_system::preallocate(&file, BLOCK_BYTES);
+            let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+            let punches = match rustix::fs::fallocate(&file, flags, 0, BLOCK_BYTES) {
+                Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => Ok(false),
+                punched => punched.map(|()| true),
+            };
+            drop(file);
+            std::fs::remove_file(&path)?;
+            Ok((preallocation?, punches?))
+        });
+        match probed {
+            Ok((preallocation, punches)) => Ok(Self {
+                magic,
+                punches,
+                preallocates: preallocation == Preallocation::Reserved,
+                is_thin: preallocation == Preallocation::Ignored,
+            }),
+            Err(error) if is_out_of_space(&error) => Ok(Self {
+                magic,
+                punches: by_type,
+                preallocates: by_type,
+                is_thin: magic == ZFS,
+            }),
+            Err(error) => Err(error),
+        }
     }
 
     pub(super) fn is_btrfs(self) -> bool {
         self.magic == BTRFS
+    }
+
+    /// Returns whether a file may get another inode number when the kernel evicts it from its cache, as on
+    /// exFAT, FUSE and some SMB mounts.
+    pub(super) fn may_renumber_inodes(self) -> bool {
+        !FULL_FEATURED.contains(&self.magic) && self.magic != ZFS
     }
 
     /// Returns whether a server or a user-space process serves the files. If so, any call can block, even
@@ -105,22 +114,4 @@ pub(super) fn is_disconnected(error: &io::Error) -> bool {
                 | Errno::STALE
         )
     )
-}
-
-/// Makes the entries of a directory durable. Some network file systems reject the call with `EINVAL`, because
-/// the server commits each change to a directory before it responds.
-pub(super) fn sync_entries(directory: &Path) -> io::Result<()> {
-    ignore_unsupported(ullage_transport::fsync::directory(directory))
-}
-
-/// Like [`sync_entries`], but needs no new file descriptor.
-pub(super) fn sync_open_directory(directory: &File) -> io::Result<()> {
-    ignore_unsupported(directory.sync_all())
-}
-
-fn ignore_unsupported(synced: io::Result<()>) -> io::Result<()> {
-    match synced {
-        Err(error) if Errno::from_io_error(&error) == Some(Errno::INVAL) => Ok(()),
-        synced => synced,
-    }
 }

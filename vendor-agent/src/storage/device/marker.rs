@@ -6,6 +6,7 @@ use crate::error::AgentError;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use ullage_model::ids::DeviceId;
+use ullage_transport::file_system::is_system_entry;
 
 /// The name of the marker file in a device's directory.
 pub const DEVICE_MARKER: &str = "ullage-device";
@@ -82,7 +83,7 @@ fn check_marker(path: &Path, found: &DeviceMarker, expected: &DeviceMarker) -> R
 fn has_entries(path: &Path) -> Result<bool, AgentError> {
     for entry in std::fs::read_dir(path).map_err(AgentError::file("list", path))? {
         let name = entry.map_err(AgentError::file("list", path))?.file_name();
-        if name != "lost+found" && !name.to_string_lossy().ends_with(".tmp") {
+        if !is_system_entry(&name) && !name.to_string_lossy().ends_with(".tmp") {
             return Ok(true);
         }
     }

@@ -4,7 +4,8 @@
 //! file refers to any part of it, although `st_blocks` falls at once. A punched record keeps its first block,
 //! so on Btrfs punching frees nothing and would hide the garbage from the compactor. There a segment counts
 //! with its whole length, and its garbage is freed when the compactor rewrites it. The same applies to a file
-//! system that cannot punch holes.
+//! system that cannot punch holes, and to ZFS, whose blocks are larger than many records and whose `st_blocks`
+//! lags behind writes.
 
 use super::file_system::FileSystem;
 use rustix::fs::FallocateFlags;
@@ -29,7 +30,7 @@ pub(super) enum Reclaim {
 impl Reclaim {
     /// Returns the method that works on `file_system`.
     pub(super) fn of(file_system: FileSystem) -> Self {
-        if file_system.punches && !file_system.is_btrfs() {
+        if file_system.punches && !file_system.is_btrfs() && !file_system.is_thin {
             Self::PunchHoles
         } else {
             Self::RewriteSegments

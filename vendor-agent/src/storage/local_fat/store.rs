@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
+use ullage_transport::file_system;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -86,7 +87,7 @@ impl Store {
     /// Opens the RocksDB at `path`, or creates a new one. A corrupt one is discarded, because it can be
     /// rebuilt from the segments.
     pub(super) fn on_disk(path: &Path, memory: &IndexMemory) -> Result<Self, AgentError> {
-        Ok(Self::Rocks(Box::new(Disk::open(path, options(memory))?)))
+        Ok(Self::Rocks(Box::new(Disk::open(path, options(memory, path)?)?)))
     }
 
     /// Returns the RocksDB, or `None` if the rows are in memory.
@@ -162,7 +163,7 @@ impl Store {
     }
 }
 
-fn options(memory: &IndexMemory) -> Options {
+fn options(memory: &IndexMemory, path: &Path) -> Result<Options, AgentError> {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&memory.cache);
     table.set_bloom_filter(10.0, false);
@@ -170,6 +171,14 @@ fn options(memory: &IndexMemory) -> Options {
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let mut options = Options::default();
+    // Btrfs does not free preallocated space when RocksDB truncates a file.
+    if file_system::magic(path).map_err(AgentError::file("query the file system of", path))?
+        == file_system::BTRFS
+    {
+        options = options
+            .get_options_from_string("allow_fallocate=false")
+            .map_err(|error| AgentError::Index(error.to_string()))?;
+    }
     options.create_if_missing(true);
     options.set_block_based_table_factory(&table);
     options.set_prefix_extractor(SliceTransform::create_fixed_prefix(COPY_PREFIX));
@@ -179,7 +188,7 @@ fn options(memory: &IndexMemory) -> Options {
     options.set_max_background_jobs(2);
     options.set_keep_log_file_num(2);
     options.set_compression_type(rocksdb::DBCompressionType::Lz4);
-    options
+    Ok(options)
 }
 
 fn read_options(walk: Walk) -> ReadOptions {

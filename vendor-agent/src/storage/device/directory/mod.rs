@@ -25,7 +25,7 @@ mod tails;
 mod wipe;
 
 use super::direct::StagingBuffer;
-use super::file_system::{FileSystem, is_out_of_space, sync_open_directory};
+use super::file_system::{FileSystem, is_out_of_space};
 use super::owner_space::{OwnerGuard, OwnerSpace};
 use super::probe::BlockDevice;
 use super::reclaim::Reclaim;
@@ -56,6 +56,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 use ullage_model::ids::{CopyId, DeviceId};
 use ullage_model::limits::SEGMENT_BYTES;
+use ullage_transport::fsync;
 
 /// The maximum number of files kept open for reading, per device.
 const OPEN_FILES_MAX: u64 = 512;
@@ -103,6 +104,8 @@ pub struct DirectoryDevice {
     options: DirectoryOptions,
     segments_path: PathBuf,
     marker_inode: (u64, u64),
+    /// An open file keeps its inode number on every file system.
+    pinned_marker: Option<File>,
     file_system: FileSystem,
     reclaim: Reclaim,
     owner: OwnerGuard,
@@ -153,8 +156,6 @@ impl DirectoryDevice {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(AgentError::file("create", &segments_path)(error)),
         }
-        let marker = path.join(marker::DEVICE_MARKER);
-        let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
         let id = options.marker.device;
         let size = rustix::fs::statvfs(&segments_path)
             .map_err(|error| AgentError::file("query the file system of", &segments_path)(error.into()))?;
@@ -176,6 +177,12 @@ impl DirectoryDevice {
         if !file_system.punches {
             tracing::info!(device = %id, path = %path.display(), "the file system cannot punch holes; compaction alone reclaims space");
         }
+        let marker = path.join(marker::DEVICE_MARKER);
+        let pinned_marker = file_system.may_renumber_inodes().then(|| File::open(&marker));
+        let pinned_marker = pinned_marker
+            .transpose()
+            .map_err(AgentError::file("open", &marker))?;
+        let metadata = std::fs::metadata(&marker).map_err(AgentError::file("stat", &marker))?;
         let device = Self {
             id,
             file_system,
@@ -183,6 +190,7 @@ impl DirectoryDevice {
             file_system_bytes: AtomicU64::new(size.f_blocks * size.f_frsize),
             owner: OwnerGuard::new(keep_free, metadata.dev()),
             marker_inode: (metadata.dev(), metadata.ino()),
+            pinned_marker,
             segments_path,
             table: Mutex::default(),
             active: Mutex::default(),
@@ -529,7 +537,7 @@ impl Device for DirectoryDevice {
         let path = self.segments_path.join(segment::file_name(segment));
         self.files.lock().remove(&segment);
         let directory = self.open_directory()?;
-        let removed = std::fs::remove_file(&path).and_then(|()| sync_open_directory(&directory));
+        let removed = std::fs::remove_file(&path).and_then(|()| fsync::open_directory(&directory));
         removed.map_err(|error| self.io_fault("remove a segment file", &error))?;
         self.table.lock().allocated.remove(&segment);
         Ok(())
@@ -615,7 +623,11 @@ impl Drop for DirectoryDevice {
             return;
         }
         // Closing a file contacts the server, and the last reference may be dropped by any thread.
-        let files = (self.active.lock().take(), std::mem::take(&mut *self.files.lock()));
+        let files = (
+            self.pinned_marker.take(),
+            self.active.lock().take(),
+            std::mem::take(&mut *self.files.lock()),
+        );
         let closing = std::thread::Builder::new().name("close-device".to_owned());
         if let Err(error) = closing.spawn(move || drop(files)) {
             tracing::warn!(device = %self.id, %error, "cannot close the segment files in the background");

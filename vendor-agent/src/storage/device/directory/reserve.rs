@@ -4,18 +4,21 @@
 //! write it to. Each device therefore keeps a small file of zeros. When the file system has no space for a
 //! control record, that file is renamed and becomes the next segment, so no other program can take its blocks
 //! in between. It is recreated together with the next ordinary segment.
+//!
+//! ZFS stores no zeros and overwrites no blocks. There the file holds random bytes, and is truncated before use.
 
 use super::DirectoryDevice;
 use super::roll::{ActiveSegment, PreparedSegment};
 use crate::error::DeviceError;
-use crate::storage::device::file_system;
 use crate::storage::device::segment;
 use crate::storage::device::segment::WritableSegment;
 use rustix::fs::FallocateFlags;
 use std::fs::File;
 use std::io::{self, Write as _};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+use ullage_transport::{file_system, fsync};
 
 /// The name of the reserve file in the device's directory.
 const RESERVE: &str = "ullage-reserve";
@@ -28,7 +31,14 @@ impl DirectoryDevice {
     /// Creates the reserve file if it is missing, with a smaller size if space is short. The device works
     /// without it, so a failure is only logged.
     pub(super) fn replenish_reserve(&self) {
-        if self.reserve_path().exists() {
+        // On ZFS, earlier releases left a sparse file.
+        let is_sparse = || {
+            matches!(
+                File::open(self.reserve_path()).and_then(|file| is_random(&file)),
+                Ok(false)
+            )
+        };
+        if self.reserve_path().exists() && !(self.file_system.is_thin && is_sparse()) {
             return;
         }
         let temporary = self.segments_path.join("reserve.tmp");
@@ -36,12 +46,14 @@ impl DirectoryDevice {
             let mut file = File::create(&temporary)?;
             if self.file_system.preallocates {
                 rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, bytes)?;
+            } else if self.file_system.is_thin {
+                file_system::write_incompressible(&file, bytes)?;
             } else {
                 file.write_all(&vec![0; usize::try_from(bytes).unwrap_or_default()])?;
             }
             file.sync_all()?;
             std::fs::rename(&temporary, self.reserve_path())?;
-            file_system::sync_entries(&self.options.path)
+            fsync::directory(&self.options.path)
         };
         let created = create(self.reserved_tail()).or_else(|_| create(self.reserved_tail() / 4));
         if let Err(error) = created {
@@ -66,9 +78,14 @@ impl DirectoryDevice {
         let take = || -> io::Result<(u64, File)> {
             std::fs::rename(self.reserve_path(), &path)?;
             // A crash must not leave the segment's records under the old name.
-            file_system::sync_entries(&self.options.path)?;
+            fsync::directory(&self.options.path)?;
             let file = File::options().read(true).write(true).open(&path)?;
-            Ok((file.metadata()?.len(), file))
+            let bytes = file.metadata()?.len();
+            if is_random(&file)? {
+                file.set_len(0)?;
+                file.sync_all()?;
+            }
+            Ok((bytes, file))
         };
         let (bytes, file) = match take() {
             Ok(taken) => taken,
@@ -92,4 +109,11 @@ impl DirectoryDevice {
             active,
         }))
     }
+}
+
+/// Whether the reserve holds random bytes rather than zeros.
+fn is_random(reserve: &File) -> io::Result<bool> {
+    let mut start = [0; 16];
+    let read = reserve.read_at(&mut start, 0)?;
+    Ok(start.iter().take(read).any(|byte| *byte != 0))
 }

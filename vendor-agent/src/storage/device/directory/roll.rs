@@ -4,13 +4,13 @@
 use super::{DirectoryDevice, SEGMENT_BYTES_MIN};
 use crate::error::DeviceError;
 use crate::storage::device::WritePurpose;
-use crate::storage::device::file_system::sync_open_directory;
 use crate::storage::device::reclaim::Reclaim;
 use crate::storage::device::segment;
 use crate::storage::device::segment::{Batch, WritableSegment};
 use rustix::io::Errno;
 use std::fs::File;
 use std::path::PathBuf;
+use ullage_transport::fsync;
 
 /// A segment that is preallocated but still has its temporary name.
 pub(super) struct PreparedSegment {
@@ -123,8 +123,8 @@ impl DirectoryDevice {
             directory,
             active,
         } = prepared;
-        let renamed =
-            std::fs::rename(&path, path.with_extension("seg")).and_then(|()| sync_open_directory(&directory));
+        let renamed = std::fs::rename(&path, path.with_extension("seg"))
+            .and_then(|()| fsync::open_directory(&directory));
         renamed.map_err(|error| self.io_fault("rename a segment file", &error))?;
         self.cache_file(active.segment, &active.output.file);
         let allocated = if self.file_system.preallocates {

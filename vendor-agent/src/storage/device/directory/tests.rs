@@ -70,6 +70,23 @@ fn btrfs_device_above_capacity_can_still_be_compacted() {
 }
 
 #[test]
+fn reserve_on_zfs_is_incompressible_and_is_freed_before_use() {
+    let temp_dir = tempfile::tempdir().unwrap();
+    let mut device = new_device(temp_dir.path());
+    // This reserve of zeros is what an earlier release left.
+    device.replenish_reserve();
+    device.file_system.preallocates = false;
+    device.file_system.is_thin = true;
+    device.replenish_reserve();
+    let reserve = std::fs::read(device.path().join("ullage-reserve")).unwrap();
+    assert_eq!(reserve.len() as u64, device.reserved_tail());
+    assert!(reserve.chunks(64).all(|part| part != [0; 64]));
+    let taken = device.take_reserve().unwrap().unwrap().active;
+    assert_eq!(taken.bytes, device.reserved_tail());
+    assert_eq!(taken.output.file.metadata().unwrap().len(), 0);
+}
+
+#[test]
 fn batch_spans_segments_and_leaves_no_temporary_files() {
     let temp_dir = tempfile::tempdir().unwrap();
     let device = new_device(temp_dir.path());

@@ -1,0 +1,103 @@
+//! Nodes whose addresses change, and the health checks of a cluster that has no quorum in the meantime.
+
+use super::node_faults::set_flag;
+use anyhow::ensure;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use ullage_integration::content::Content;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::http1::{Body, http_get};
+use ullage_integration::nodes::{ADMIN_PORT, NODE_PORT, Nodes, S3_PORT};
+use ullage_integration::retry::Fault;
+use ullage_integration::settle;
+
+const BUCKET: &str = "addresses";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nodes_keep_their_identity_and_data_when_addresses_change() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    for machine in &mut nodes.machines {
+        machine.arguments.retain(|it| !it.starts_with("--name"));
+    }
+    nodes.start(3).await?;
+    nodes.s3(0).create_bucket(BUCKET).await?;
+    let content = Content::new(1, "object", 700_000);
+    nodes.s3(0).put(BUCKET, "first", Body::Content(content)).await?;
+    let before = identities(&nodes, [1, 2, 3])?;
+
+    for machine in &mut nodes.machines[1..] {
+        machine.daemon.kill()?;
+    }
+    wait_for_health_checks(&nodes, 503).await?;
+    let (status, _) = http_get((nodes.ip(1), ADMIN_PORT).into(), "/health/ready").await?;
+    ensure!(status == 200, "Kubernetes would cut off the admin API");
+    nodes.start(3).await?;
+    wait_for_health_checks(&nodes, 200).await?;
+
+    for (case, hosts) in [("new", [11, 12, 13]), ("swapped", [12, 13, 11])] {
+        let addresses = hosts.map(|host| address(&nodes, host));
+        for (machine, address) in nodes.machines.iter_mut().zip(&addresses) {
+            machine.daemon.kill()?;
+            set_flag(machine, "--address", address);
+            set_flag(machine, "--peers", addresses.join(","));
+        }
+        nodes.start(3).await?;
+        settle::until(ready_deadline(), async || {
+            let after = identities(&nodes, hosts)?;
+            ensure!(after == before, "{case}: {after:?} instead of {before:?}");
+            Ok(())
+        })
+        .await?;
+        nodes
+            .s3(1)
+            .retrying(Fault::Kill)
+            .put(BUCKET, case, Body::Content(content))
+            .await?;
+        for key in ["first", case] {
+            nodes
+                .s3(2)
+                .retrying(Fault::Kill)
+                .check(BUCKET, key, content)
+                .await?;
+        }
+    }
+    Ok(())
+}
+
+fn address(nodes: &Nodes, host: u8) -> String {
+    format!("{}:{NODE_PORT}", nodes.ip(host))
+}
+
+/// Maps the ID of each voter to its position in `hosts`, and that of each vendor to its name.
+fn identities(nodes: &Nodes, hosts: [u8; 3]) -> anyhow::Result<BTreeMap<String, String>> {
+    let admin = nodes.admin(0);
+    let voters = admin
+        .members()?
+        .members
+        .into_iter()
+        .filter(|it| it.voter)
+        .map(|member| {
+            let position = hosts
+                .iter()
+                .position(|host| address(nodes, *host) == member.address);
+            (member.node.0, format!("{position:?}"))
+        });
+    let vendors = admin.vendors()?.into_iter().map(|it| (it.vendor.0, it.name));
+    Ok(voters.chain(vendors).collect())
+}
+
+async fn wait_for_health_checks(nodes: &Nodes, expected: u16) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        for (port, path) in [
+            (NODE_PORT + 1, "/health/ready"),
+            (ADMIN_PORT, "/health/cluster"),
+            (S3_PORT, "/minio/health/cluster"),
+            (S3_PORT, "/minio/health/cluster/read"),
+        ] {
+            let (status, _) = http_get(SocketAddr::from((nodes.ip(1), port)), path).await?;
+            ensure!(status == expected, "{path} on port {port} returned {status}");
+        }
+        Ok(())
+    })
+    .await
+}
