@@ -3,11 +3,14 @@
 
 use super::activity::Activity;
 use super::copy::PARTS_IN_FLIGHT;
+use super::cross_check::CheckedListing;
 use super::failure::{Failure, Result};
 use super::job::Job;
 use super::key::{self, KeyOutcome};
-use super::listing::{History, Listing, Side};
-use super::source::is_unsupported;
+use super::listing::{History, Listing, NULL, Side};
+use super::page::{Dialect, Query, SourceBucket};
+use super::policy;
+use super::source::lacks_subresource;
 use http::Method;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -17,7 +20,7 @@ use ullage_gateway_core::cluster::session::importing;
 use ullage_gateway_core::data::settings::Bucket;
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::import::{Amount, Cursor, Progress};
-use ullage_model::namespace::rows::{ObjectOwnership, Versioning};
+use ullage_model::namespace::rows::ObjectOwnership;
 use ullage_s3_client::Request;
 
 /// The number of small transfers that run at once.
@@ -36,9 +39,11 @@ const PROBE_KEY: &str = "ullage-import-permission-check";
 pub(super) struct BucketImport {
     pub(super) job: Arc<Job>,
     pub(super) name: String,
-    pub(super) is_versioned: bool,
+    pub(super) source: SourceBucket,
     /// The creation date of the source's bucket, if it is later than that of its copy.
     pub(super) recreated: Option<WallTime>,
+    /// Whether the source has versions from before that date. It is determined before the first deletion.
+    pub(super) has_older_versions: OnceCell<bool>,
     /// How many more versions may be deleted without confirmation. It is determined before the first deletion.
     pub(super) deletions_left: OnceCell<AtomicU64>,
     /// Whether the source's objects can have tags, ACLs and locks.
@@ -60,11 +65,11 @@ impl BucketImport {
     /// Call this after the bucket's settings have been copied.
     pub(super) async fn probe(job: &Arc<Job>, name: &str, created: Option<WallTime>) -> Result<Self> {
         let local = job.store.settings_cache().bucket(name).await?;
-        let is_versioned = job.source.versioning(name).await?.0 != Versioning::Off;
+        let source = SourceBucket::probe(job, name).await?;
         let has_lock = local.features.lock.is_some();
         if has_lock {
-            supports(job, name, "retention").await?;
-            supports(job, name, "legal-hold").await?;
+            supports(job, &source, "retention").await?;
+            supports(job, &source, "legal-hold").await?;
         }
         let may_be_minio = match job.source.may_be_minio(name).await {
             // That has been reported with the bucket's settings.
@@ -75,13 +80,16 @@ impl BucketImport {
         Ok(Self {
             job: Arc::clone(job),
             name: name.to_owned(),
-            is_versioned,
-            has_tags: supports(job, name, "tagging").await?,
-            has_acls: may_have_acls && supports(job, name, "acl").await?,
+            has_tags: supports(job, &source, "tagging").await?,
+            has_acls: may_have_acls
+                && !policy::replaces_acls(&job.source, name).await?
+                && supports(job, &source, "acl").await?,
             has_lock,
             recreated: created.filter(|created| *created > local.created),
             deletions_left: OnceCell::new(),
+            has_older_versions: OnceCell::new(),
             may_be_minio,
+            source,
         })
     }
 
@@ -108,13 +116,12 @@ impl BucketImport {
         started: mpsc::Sender<StartedKey>,
     ) -> Result<Activity> {
         let (job, local) = (&*self.job, self.local().await?);
-        let side = Side::Source {
-            bucket: &self.name,
-            is_versioned: self.is_versioned,
+        let query = Query {
             with_metadata: self.may_be_minio && self.compares_metadata(),
+            ..self.source.query()
         };
-        let mut activity = Activity::new(&self.name, self.is_versioned, after.clone());
-        let mut theirs = Listing::new(job, side, after.clone());
+        let mut activity = Activity::new(&self.source, after.clone());
+        let mut theirs = CheckedListing::new(job, query, after.clone());
         let mut ours = Listing::new(job, Side::Local(&local.row), after);
         let limit = job.row.limit_bytes_per_second.unwrap_or(u64::MAX);
         let slots = (limit / SLOT_BYTES_PER_SECOND_MIN).clamp(PARTS_IN_FLIGHT as u64, SLOTS);
@@ -180,10 +187,25 @@ fn slots_for(source: &History, local: &History) -> u32 {
 
 /// Returns whether objects of the source have this subresource. Stores silently omit the tags and locks that the
 /// caller may not read from their responses, so a missing permission is an error.
-async fn supports(job: &Job, bucket: &str, subresource: &str) -> Result<bool> {
-    let request = Request::new(Method::GET, bucket, PROBE_KEY).query(subresource, "");
-    match job.source.client.call(&request).await {
-        Err(error) if is_unsupported(&error) => Ok(false),
+async fn supports(job: &Job, bucket: &SourceBucket, subresource: &str) -> Result<bool> {
+    let request = |key| Request::new(Method::GET, &bucket.name, key).query(subresource, "");
+    // SeaweedFS searches for the latest version of a missing key for 13 seconds.
+    let version = (bucket.is_versioned && bucket.dialect == Dialect::SeaweedFs).then_some(NULL);
+    let probe = request(PROBE_KEY).optional_query("versionId", version);
+    let mut result = job.source.client.call(&probe).await;
+    // SeaweedFS returns 500 for the tags of a missing key in an unversioned bucket.
+    if result
+        .as_ref()
+        .is_err_and(|error| error.code() == Some("InternalError"))
+    {
+        match &bucket.sample_key {
+            Some(key) => result = job.source.client.call(&request(key)).await,
+            None if !bucket.is_versioned => return Ok(true),
+            None => {}
+        }
+    }
+    match result {
+        Err(error) if lacks_subresource(&error) => Ok(false),
         Err(error) if error.code() == Some("AccessDenied") => Err(Failure::Problem(format!(
             "the source's access key may not read the `{subresource}` of objects; allow it s3:Get* and s3:List*"
         ))),

@@ -1,47 +1,64 @@
-//! Decides whether a source's bucket policy means the same in this store.
+//! Reads the policy of a source's bucket, and translates it according to the kind of store.
 
+use super::acl;
 use super::failure::{Failure, Result};
-use serde_json::{Value, json};
+use super::source::Source;
+use http::Method;
+use serde_json::json;
+use ullage_model::namespace::rows::CannedAcl;
+use ullage_s3_client::{Request, text};
+use ullage_s3_translate::{BucketPolicy, amazon, minio};
 
-/// Returns the policy in a form that does not depend on the order of its lists, which is random in MinIO.
-pub(super) fn translate(document: &[u8], is_from_minio: bool) -> Result<String> {
-    let mut policy: Value = serde_json::from_slice(document)
-        .map_err(|error| Failure::Problem(format!("it is not JSON: {error}")))?;
-    if is_from_minio && !items(&policy["Statement"]).iter().all(is_plain_public_grant) {
-        return Err(Failure::Problem(
-            "MinIO applies a bucket policy only to anonymous requests, so a Deny, a named principal or a wildcard for write \
-             actions would mean something else here; write an equivalent policy after finishing"
-                .to_owned(),
+pub(super) async fn read(source: &Source, bucket: &str) -> Result<BucketPolicy> {
+    if replaces_acls(source, bucket).await? {
+        let objects = format!("arn:aws:s3:::{bucket}/*");
+        let read =
+            json!({"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": objects});
+        return Ok(amazon::bucket_policy(
+            &json!({"Version": "2012-10-17", "Statement": read}),
+            bucket,
         ));
     }
-    sort(&mut policy);
-    Ok(policy.to_string())
-}
-
-/// Here a Deny would also affect signed requests but not cover versions, and `s3:Put*` would include ACLs.
-fn is_plain_public_grant(statement: &Value) -> bool {
-    let is_plain = |action: &str| {
-        !action.contains(['*', '?']) || action.starts_with("s3:Get") || action.starts_with("s3:List")
+    let Some(response) = source.setting(bucket, "policy").await? else {
+        return Ok(BucketPolicy::default());
     };
-    statement["Effect"] == "Allow"
-        && [json!("*"), json!({"AWS": "*"}), json!({"AWS": ["*"]})].contains(&statement["Principal"])
-        && statement["NotResource"].is_null()
-        && items(&statement["Action"])
-            .iter()
-            .all(|action| action.as_str().is_some_and(is_plain))
+    let document = serde_json::from_slice(response.body())
+        .map_err(|error| Failure::Problem(format!("it is not JSON: {error}")))?;
+    Ok(match source.may_be_minio(bucket).await? {
+        true => minio::bucket_policy(&document, bucket),
+        false => amazon::bucket_policy(&document, bucket),
+    })
 }
 
-fn items(value: &Value) -> &[Value] {
-    value
-        .as_array()
-        .map_or(std::slice::from_ref(value), Vec::as_slice)
+/// Whether this is a public bucket of Backblaze B2, which reports that one setting as `public-read` on the bucket and on
+/// every object. As ACLs, those would allow listing, and would keep the objects public after the bucket is made private.
+pub(super) async fn replaces_acls(source: &Source, bucket: &str) -> Result<bool> {
+    let document = match source.document(bucket, "acl", acl::ROOT).await {
+        // That is reported with the setting `acl`.
+        Err(Failure::Source(error)) if !error.is_transient() => None,
+        result => result?,
+    };
+    let is_public = document.is_some_and(|it| acl::translate(&it).0 == CannedAcl::PublicRead);
+    Ok(is_public && is_b2(source, bucket).await?)
 }
 
-fn sort(value: &mut Value) {
-    match value {
-        Value::Object(fields) => fields.values_mut().for_each(sort),
-        Value::Array(items) if items.iter().any(Value::is_object) => items.iter_mut().for_each(sort),
-        Value::Array(items) => items.sort_by_cached_key(Value::to_string),
-        _ => {}
+/// Behind a proxy, B2 is recognised by its version IDs, which have the form `4_zBUCKET_fFILE_dDATE_…`.
+async fn is_b2(source: &Source, bucket: &str) -> Result<bool> {
+    let host = source.client.config().endpoint.host_str();
+    if host.is_some_and(|it| it.ends_with(".backblazeb2.com")) {
+        return Ok(true);
     }
+    let request = Request::new(Method::GET, bucket, "")
+        .query("versions", "")
+        .query("encoding-type", "url")
+        .query("max-keys", "1");
+    let page = match source.client.call(&request).await {
+        Err(error) if error.is_transient() => return Err(error.into()),
+        // B2 supports this listing, so a store that rejects it or returns another document is not B2.
+        result => result
+            .and_then(|it| it.document("ListVersionsResult"))
+            .unwrap_or_default(),
+    };
+    let mut ids = page.children.iter().filter_map(|it| text(it, "VersionId"));
+    Ok(ids.any(|id| id.starts_with("4_z") && id.contains("_f") && id.contains("_d2")))
 }

@@ -6,7 +6,7 @@
 
 use super::failure::{Failure, Result};
 use super::job::Job;
-use super::{acl, policy};
+use super::{acl, copy, policy};
 use bytes::Bytes;
 use http::Method;
 use ullage_gateway_core::data::settings::bucket_ref;
@@ -77,11 +77,19 @@ impl Settings<'_> {
 
     async fn attempt(&self, setting: Setting, with_lifecycle: bool) -> Result<Option<ReportEntry>> {
         let name = &self.bucket.name;
-        match self
-            .job
-            .with_retries(name, || self.reconcile_one(setting, with_lifecycle))
-            .await
-        {
+        let step = || async {
+            match self.reconcile_one(setting, with_lifecycle).await {
+                // If the bucket cannot be listed either, the key has been revoked, which interrupts the pass.
+                Err(failure) if failure.is_access_denied() => {
+                    self.job.source.check_bucket(name).await?;
+                    Err(Failure::Problem(format!(
+                        "{failure}. Use a key that may read bucket settings, or finish without this one with --accept-problems"
+                    )))
+                }
+                result => result,
+            }
+        };
+        match self.job.with_retries(name, step).await {
             Err(Failure::Problem(reason)) => Ok(Some(ReportEntry::new(
                 name,
                 "",
@@ -105,6 +113,7 @@ impl Settings<'_> {
         match name {
             "inventory" if text(&document, "InventoryConfiguration").is_none() => Ok(()),
             "notification" | "replication" | "logging" | "inventory" => self.check_replaced(name).await,
+            "acl" if policy::replaces_acls(&job.source, bucket).await? => self.apply(name, None).await,
             "acl" => {
                 let (canned, drops_grants) = acl::translate(&document);
                 self.apply(
@@ -132,6 +141,7 @@ impl Settings<'_> {
                 self.apply(name, Some(document.to_document())).await
             }
             "encryption" => {
+                rename_kms_keys(&mut document);
                 self.apply(name, Some(document.to_document())).await?;
                 // Without the default KMS key, every upload would fail after the import.
                 let local = job.store.settings_cache().bucket(bucket).await?;
@@ -161,28 +171,28 @@ impl Settings<'_> {
 
     async fn policy(&self) -> Result<()> {
         const NAME: &str = "policy";
-        let (job, bucket) = (self.job, &self.bucket.name);
-        let Some(response) = job.source.setting(bucket, NAME).await? else {
-            return self.apply(NAME, None).await;
-        };
-        let result = match policy::translate(response.body(), job.source.may_be_minio(bucket).await?) {
-            Ok(policy) => self.apply(NAME, Some(policy)).await,
-            Err(failure) => Err(failure),
-        };
-        // The new policy may be stricter, so its predecessor must not keep the bucket public.
-        if matches!(result, Err(Failure::Problem(_)))
-            && !job.is_verification()
-            && job
-                .store
-                .settings_cache()
-                .bucket(bucket)
-                .await?
-                .public_cause()
-                .is_some()
-        {
-            self.apply(NAME, None).await?;
+        let policy = policy::read(&self.job.source, &self.bucket.name).await;
+        // The unreadable policy may be stricter, so its predecessor must not keep the bucket public.
+        if matches!(policy, Err(Failure::Problem(_))) && !self.job.is_verification() {
+            let local = self.job.store.settings_cache().bucket(&self.bucket.name).await?;
+            if local.public_cause().is_some() {
+                self.apply(NAME, None).await?;
+            }
         }
-        result
+        let policy = policy?;
+        let result = self.apply(NAME, policy.document).await;
+        // The rejected policy may be stricter, so the grants of its predecessor must not remain.
+        if matches!(result, Err(Failure::Problem(_))) && !self.job.is_verification() {
+            self.apply(NAME, policy.fallback).await?;
+        }
+        result?;
+        require(
+            policy.notes.is_empty(),
+            &format!(
+                "it has no exact equivalent; review it after finishing. {}",
+                policy.notes.join(" ")
+            ),
+        )
     }
 
     async fn versioning(&self) -> Result<()> {
@@ -264,6 +274,13 @@ impl Settings<'_> {
         self.job.store.change_import(command).await?;
         Ok(())
     }
+}
+
+fn rename_kms_keys(element: &mut Element) {
+    if element.name == "KMSMasterKeyID" && !element.text.is_empty() {
+        element.text = copy::local_key_name(&element.text);
+    }
+    element.children.iter_mut().for_each(rename_kms_keys);
 }
 
 fn require(condition: bool, problem: &str) -> Result<()> {

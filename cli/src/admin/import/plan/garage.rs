@@ -4,7 +4,6 @@
 //! A local alias exists only for one key, and may be the name of a different bucket for other keys, so it never appears in a policy.
 
 use super::identities::{Identities, User};
-use super::statement::{Effect, Statement};
 use crate::admin::{client, http};
 use crate::{BadConfiguration, escape};
 use anyhow::{Context as _, anyhow, bail, ensure};
@@ -16,6 +15,7 @@ use std::time::Duration;
 use ullage_model::namespace::identity::{Kind, POLICIES_PER_ENTITY, quota};
 use ullage_model::text;
 use ullage_s3_protocol::time::UnixMs;
+use ullage_s3_translate::statement::{Effect, Statement};
 use ullage_transport::secret_file;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);

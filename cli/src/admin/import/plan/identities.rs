@@ -1,6 +1,5 @@
 //! The translated users, groups and policies, and the rules that fit them into IAM's limits on names, sizes and counts.
 
-use super::statement::{self, Statement};
 use anyhow::ensure;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +12,7 @@ use ullage_s3_client::signing::sha256_hex;
 use ullage_s3_protocol::limits::ACCESS_KEY_BYTES_MAX;
 use ullage_s3_protocol::owners::{ANONYMOUS_NAME, ROOT_NAME};
 use ullage_s3_protocol::time::UnixMs;
+use ullage_s3_translate::statement::{self, Statement};
 
 /// The managed policy that denies everything, and replaces restrictions that cannot be translated.
 pub(super) const NO_ACCESS: &str = "import-no-access";

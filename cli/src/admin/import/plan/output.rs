@@ -2,7 +2,6 @@
 //! shared for review.
 
 use super::identities::{Identities, User};
-use super::statement::{self, Statement};
 use crate::escape;
 use anyhow::Context as _;
 use serde_json::{Value, json};
@@ -11,6 +10,7 @@ use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use ullage_admin_api::iam::NO_BOUNDARY;
+use ullage_s3_translate::statement::{self, Statement};
 
 /// Returns the path of the document. It is written last, so an interrupted run leaves nothing to apply.
 pub(super) fn write(identities: &Identities, directory: &Path) -> anyhow::Result<PathBuf> {

@@ -1,4 +1,4 @@
-//! Imports from MinIO, Garage and another Ullage store, as docs/operating/import.md describes them.
+//! Imports from MinIO, Garage, SeaweedFS and another Ullage store, as docs/operating/import.md describes them.
 //!
 //! Each test starts a source and a store, and runs a boto3 script from this directory against them. A script that
 //! needs a process killed or restarted prints the action, and waits for a line on its standard input.
@@ -11,10 +11,12 @@ use ullage_integration::clients::{self, Client, repository};
 use ullage_integration::daemon::binary;
 use ullage_integration::layout;
 use ullage_integration::s3::S3;
+use ullage_integration::seed;
 use ullage_integration::standalone::{Options, Standalone};
 
 use super::garage::Garage;
 use super::minio::Minio;
+use super::seaweedfs::SeaweedFs;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keeps_versions_attributes_and_settings_of_minio() -> anyhow::Result<()> {
@@ -27,6 +29,19 @@ async fn detects_the_region_of_garage_and_keeps_its_small_parts() -> anyhow::Res
         return Ok(());
     };
     run("from_garage.py", Options::single(), &garage.s3, None).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_the_keys_that_seaweedfs_lists_late_or_skips() -> anyhow::Result<()> {
+    let Some(source) = SeaweedFs::start("from_seaweedfs.py").await? else {
+        return Ok(());
+    };
+    run("from_seaweedfs.py", Options::single(), &source.s3, None).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn handles_the_listings_and_errors_of_other_services() -> anyhow::Result<()> {
+    from_minio("other_services.py", Options::single()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -106,6 +121,16 @@ async fn keeps_its_copy_and_accepts_only_known_problems() -> anyhow::Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn generated_policies_never_allow_more_than_in_minio() -> anyhow::Result<()> {
+    from_minio("minio_policies.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policies_of_amazon_and_public_buckets_of_b2_do_not_widen_access() -> anyhow::Result<()> {
+    from_minio("other_policies.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn rejects_bad_input_and_buckets_that_are_in_use() -> anyhow::Result<()> {
     from_minio("bad_input.py", Options::single()).await
 }
@@ -151,6 +176,12 @@ async fn run(script: &str, options: Options, s3: &S3, mut source: Option<Source<
         .arg(tests.join("standalone/other_stores/import").join(script))
         .env("PYTHONPATH", tests.join("clients/features"))
         .env("MC", mc)
+        .env(
+            "POLICY_SEED",
+            seed::number_from_env(seed::SEED_VARIABLE, 1).to_string(),
+        )
+        .env("POLICY_COUNT", seed::ci_or_all("15", "300"))
+        .env("LARGE_DIRECTORY_KEYS", seed::ci_or_all("5", "1100"))
         .env("ULLAGE_BIN", binary()?)
         .env("STORE_DATA", store.data())
         .env("STORE_KEK", layout::kek(store.data()))

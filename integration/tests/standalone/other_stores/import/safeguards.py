@@ -49,7 +49,7 @@ source.delete_object(Bucket="wiped", Key="only-copy")
 source.delete_bucket(Bucket="wiped")
 source.create_bucket(Bucket="wiped")
 policy = json.loads(public_policy("public"))
-policy["Statement"].append({**policy["Statement"][0], "Effect": "Deny", "Resource": ["arn:aws:s3:::public/secret/*"]})
+policy["Statement"].append({**policy["Statement"][0], "Effect": "Deny", "Resource": ["arn:aws:s3:::public/${aws:username}/*"]})
 source.put_bucket_policy(Bucket="public", Policy=json.dumps(policy))
 proxy.requests.clear()
 

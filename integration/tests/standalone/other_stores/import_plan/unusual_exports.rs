@@ -1,5 +1,6 @@
 //! Tests exports that are written here, because MinIO would need a directory server, a newer release or much time to produce them.
 
+use std::io::Write as _;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -8,6 +9,7 @@ use serde_json::{Value, json};
 use ullage_integration::settle;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_s3_protocol::time::UnixMs;
+use zip::write::{SimpleFileOptions, ZipWriter};
 
 use super::from_minio::{statement, when};
 use super::{Plan, SECRET, allowed, client, create_buckets, write_export};
@@ -191,6 +193,33 @@ async fn fits_identities_into_iam_limits_without_losing_a_deny() -> anyhow::Resu
             "{key}"
         );
     }
+    Ok(())
+}
+
+#[test]
+fn reads_export_that_was_edited_and_zipped_again() -> anyhow::Result<()> {
+    let plan_from = |folders: &[&str]| {
+        let directory = tempfile::tempdir()?;
+        let mut zip = ZipWriter::new(std::fs::File::create(directory.path().join("iam.zip"))?);
+        let options = SimpleFileOptions::default();
+        for folder in folders {
+            zip.start_file(format!("{folder}.DS_Store"), options)?;
+            for (name, content) in export().as_object().into_iter().flatten() {
+                zip.start_file(format!("__MACOSX/{folder}._{name}.json"), options)?;
+                zip.start_file(format!("{folder}{name}.json"), options)?;
+                write!(zip, "\u{feff}{content}\r")?;
+            }
+        }
+        zip.finish()?;
+        Plan::create(directory.path(), ARGUMENTS)
+    };
+    for folder in ["", "my export/iam-assets/", "export\\iam-assets\\"] {
+        let plan = plan_from(&[folder])?;
+        assert_eq!(plan.document["users"][0]["policies"], json!(["all"]));
+        assert_eq!(plan.notes, "");
+    }
+    let error = plan_from(&["old/iam-assets/", "new/iam-assets/"]).expect_err("the export is ambiguous");
+    assert!(error.to_string().contains("several exports"), "{error}");
     Ok(())
 }
 

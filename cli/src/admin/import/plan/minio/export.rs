@@ -1,6 +1,6 @@
 //! Reads the zip file of `mc admin cluster iam export`. Nothing is extracted to disk.
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -12,6 +12,8 @@ use zip::ZipArchive;
 
 /// The limit for the archive, and for each file in it after decompression.
 const FILE_BYTES_MAX: u64 = 32 << 20;
+/// Windows PowerShell writes backslashes.
+const SEPARATORS: [char; 2] = ['/', '\\'];
 
 pub(super) struct Export {
     pub(super) policies: BTreeMap<String, Value>,
@@ -88,8 +90,9 @@ impl Export {
         for name in zip.file_names() {
             unread.insert(name?.into_owned());
         }
-        unread.retain(|name| !name.ends_with('/'));
-        let mut archive = Archive { zip, unread };
+        unread.retain(|name| !name.ends_with(SEPARATORS) && !name.split(SEPARATORS).any(is_desktop_metadata));
+        let folder = export_folder(&unread)?;
+        let mut archive = Archive { zip, folder, unread };
         Ok(Self {
             policies: archive.read("policies")?,
             users: archive.read("users")?,
@@ -103,14 +106,34 @@ impl Export {
     }
 }
 
+fn is_desktop_metadata(name: &str) -> bool {
+    name.starts_with("._") || ["__MACOSX", ".DS_Store", "Thumbs.db", "desktop.ini"].contains(&name)
+}
+
+/// Returns the prefix of the export's files. It is `iam-assets/`, unless the export was unpacked and zipped again.
+fn export_folder(names: &BTreeSet<String>) -> anyhow::Result<String> {
+    let mut folders = names
+        .iter()
+        .filter_map(|name| name.strip_suffix("policies.json"))
+        .filter(|folder| folder.is_empty() || folder.ends_with(SEPARATORS))
+        .filter(|folder| names.contains(&format!("{folder}users.json")));
+    match (folders.next(), folders.next()) {
+        (Some(first), Some(second)) => bail!("it contains several exports, in {first:?} and {second:?}"),
+        (folder, _) => Ok(folder
+            .context("it has no folder with policies.json and users.json")?
+            .to_owned()),
+    }
+}
+
 struct Archive {
     zip: ZipArchive<File>,
+    folder: String,
     unread: BTreeSet<String>,
 }
 
 impl Archive {
     fn read<T: DeserializeOwned>(&mut self, stem: &str) -> anyhow::Result<T> {
-        let name = format!("iam-assets/{stem}.json");
+        let name = format!("{}{stem}.json", self.folder);
         self.unread.remove(&name);
         let mut bytes = Vec::new();
         let file = self.zip.by_name(&name).with_context(|| name.clone())?;
@@ -121,8 +144,9 @@ impl Archive {
             bytes.len() as u64 <= FILE_BYTES_MAX,
             "{name} is larger than {FILE_BYTES_MAX} bytes"
         );
+        let text = ullage_model::text::decode(&bytes).with_context(|| name.clone())?;
         // The parser's message can quote a secret key.
-        serde_json::from_slice(&bytes).map_err(|error| {
+        serde_json::from_str(&text).map_err(|error| {
             anyhow!(
                 "{name} has unexpected content at line {}, column {}",
                 error.line(),

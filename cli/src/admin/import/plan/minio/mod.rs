@@ -3,20 +3,17 @@
 //! A service account becomes a user with its parent's policies and groups. Its own policy becomes its permissions boundary, so a
 //! request needs both, as in MinIO. It cannot be a second key of its parent, because all keys of a user have the same permissions.
 
-mod actions;
-mod conditions;
 mod export;
-mod policy;
 
 use super::identities::{Identities, NO_ACCESS, User};
 use crate::{BadConfiguration, format_error_chain};
-use conditions::USER_TAG;
 use export::{Export, Mapping, ServiceAccount};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use ullage_model::namespace::identity::POLICIES_PER_ENTITY;
 use ullage_s3_protocol::time::UnixMs;
+use ullage_s3_translate::minio::{USER_TAG, identity_policy};
 
 /// The expirations with which MinIO marks a key that never expires.
 const NEVER: [&str; 2] = ["1970-01-01T00:00:00Z", "0001-01-01T00:00:00Z"];
@@ -77,7 +74,7 @@ struct Translation<'a> {
 impl<'a> Translation<'a> {
     /// Returns the names of the resulting managed policies. There are none for a policy without S3 permissions.
     fn add_policy(&mut self, name: &str, document: &Value, parts_max: usize) -> BTreeSet<String> {
-        match policy::translate(document) {
+        match identity_policy(document) {
             Ok(policy) => {
                 for reason in policy.notes {
                     self.identities.note("policy", name, reason);

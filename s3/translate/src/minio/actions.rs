@@ -4,7 +4,7 @@
 //! and `s3:DeleteObjectVersion` alone allows nothing. Wildcards are expanded, because in Ullage they would also match features
 //! that MinIO lacks, such as public ACLs.
 
-use crate::admin::import::plan::statement::Effect;
+use crate::statement::Effect;
 
 /// An action of Ullage, and the actions of MinIO that each allow the same requests.
 type Equivalent = (&'static str, &'static [&'static str]);
@@ -63,6 +63,7 @@ pub(super) const BUCKETS: Table = Table {
 
 pub(super) const OBJECTS: Table = Table {
     same: &[
+        "GetObject",
         "PutObject",
         "DeleteObject",
         "AbortMultipartUpload",
@@ -80,14 +81,17 @@ pub(super) const OBJECTS: Table = Table {
         "RestoreObject",
     ],
     different: &[
-        ("GetObject", &["GetObject", "GetObjectVersion"]),
-        ("GetObjectVersion", &["GetObject", "GetObjectVersion"]),
+        ("GetObjectVersion", &["GetObject"]),
         ("DeleteObjectVersion", &["DeleteObject"]),
         ("GetObjectVersionTagging", &["GetObjectTagging"]),
         ("PutObjectVersionTagging", &["PutObjectTagging"]),
         ("DeleteObjectVersionTagging", &["DeleteObjectTagging"]),
     ],
-    denied_by: &[("PutObjectAcl", &["PutObject"])],
+    denied_by: &[
+        ("PutObjectAcl", &["PutObject"]),
+        ("DeleteObjectVersion", &["DeleteObjectVersion"]),
+        ("GetObjectVersionAttributes", &["GetObjectVersion"]),
+    ],
 };
 
 /// The `Action` and `NotAction` elements of a statement.
@@ -106,16 +110,21 @@ impl Selection<'_> {
         let is_deny = effect == Effect::Deny;
         let any = |names: &[&str]| names.iter().any(|name| self.selects(name));
         let same = table.same.iter().copied().filter(|name| self.selects(name));
-        let different = table.different.iter().filter(|(name, sources)| match effect {
-            // `NotAction: s3:GetObject` must not allow reading through s3:GetObjectVersion, nor the reverse.
-            Effect::Allow => any(sources) && !sources.iter().any(|it| matches_any(self.not_actions, it)),
-            Effect::Deny => any(sources) || self.selects(name),
-        });
+        // A Deny of an action that MinIO never checks is honoured, because later releases may check it.
+        let is_denied = |name| is_deny && self.not_actions.is_empty() && self.selects(name);
+        let different = table
+            .different
+            .iter()
+            .filter(|(name, sources)| any(sources) || is_denied(*name));
         let denied = table
             .denied_by
             .iter()
             .filter(|(_, sources)| is_deny && any(sources));
         let mut all = Vec::from_iter(same.chain(different.chain(denied).map(|(name, _)| *name)));
+        // MinIO requires both actions, and here s3:GetObject would supply the second.
+        all.retain(|name| {
+            is_deny || *name != "GetObjectVersionAttributes" || self.selects("GetObjectVersion")
+        });
         all.sort_unstable();
         all.dedup();
         all
@@ -142,11 +151,15 @@ impl Selection<'_> {
 
 fn matches_any(patterns: &[String], name: &str) -> bool {
     let action = format!("s3:{name}");
-    patterns.iter().any(|pattern| matches(pattern, action.as_bytes()))
+    // Only this exact spelling implies s3:GetObject. A wildcard that matches it does not.
+    let is_implied = |pattern: &str| name == "GetObject" && pattern == "s3:GetObjectVersion";
+    patterns
+        .iter()
+        .any(|pattern| matches(pattern, action.as_bytes()) || is_implied(pattern))
 }
 
 /// Matches `*` and `?`. Unlike Amazon and Ullage, MinIO compares actions case-sensitively.
-fn matches(pattern: &str, text: &[u8]) -> bool {
+pub(super) fn matches(pattern: &str, text: &[u8]) -> bool {
     // The lengths of the prefixes of `text` that the pattern matches so far, in ascending order.
     let mut ends = vec![0];
     for symbol in pattern.bytes() {

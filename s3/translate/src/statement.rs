@@ -5,38 +5,41 @@ use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use ullage_model::namespace::identity::quota::MANAGED_CHARACTERS_MAX;
 
-pub(super) const ARN_PREFIX: &str = "arn:aws:s3:::";
+pub const ARN_PREFIX: &str = "arn:aws:s3:::";
 /// The space for statements in a managed policy, without the enclosing document.
 const STATEMENTS_BYTES_MAX: usize = MANAGED_CHARACTERS_MAX - 64;
 
 /// Values by operator and condition key.
-pub(super) type Conditions = BTreeMap<String, BTreeMap<String, Vec<String>>>;
+pub type Conditions = BTreeMap<String, BTreeMap<String, Vec<String>>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
-pub(super) enum Effect {
+pub enum Effect {
     Allow,
     Deny,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Statement {
-    pub(super) effect: Effect,
-    pub(super) action: Vec<String>,
+pub struct Statement {
+    pub effect: Effect,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub principal: Option<&'static str>,
+    pub action: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) resource: Vec<String>,
+    pub resource: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) not_resource: Vec<String>,
+    pub not_resource: Vec<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) condition: Conditions,
+    pub condition: Conditions,
 }
 
 impl Statement {
     /// Takes actions without `s3:`, and resources without the ARN prefix.
-    pub(super) fn new(effect: Effect, actions: &[&str], resources: impl IntoIterator<Item = String>) -> Self {
+    pub fn new(effect: Effect, actions: &[&str], resources: impl IntoIterator<Item = String>) -> Self {
         let resources = BTreeSet::from_iter(resources);
         Self {
             effect,
+            principal: None,
             action: actions.iter().map(|name| format!("s3:{name}")).collect(),
             resource: resources.iter().map(|it| format!("{ARN_PREFIX}{it}")).collect(),
             not_resource: Vec::new(),
@@ -44,11 +47,11 @@ impl Statement {
         }
     }
 
-    pub(super) fn deny_all() -> Self {
+    pub fn deny_all() -> Self {
         Self::new(Effect::Deny, &["*"], ["*".to_owned()])
     }
 
-    pub(super) fn when(mut self, operator: &str, key: &str, values: &[&str]) -> Self {
+    pub fn when(mut self, operator: &str, key: &str, values: &[&str]) -> Self {
         let values = values.iter().map(|it| (*it).to_owned()).collect();
         let keys = self.condition.entry(operator.to_owned()).or_default();
         keys.insert(key.to_owned(), values);
@@ -57,7 +60,7 @@ impl Statement {
 
     /// Returns the companion of an Allow for uploads or for creating buckets. Many clients send `x-amz-acl: private` with those
     /// requests. MinIO and Garage ignore it, whereas Ullage requires the permission to set an ACL.
-    pub(super) fn for_private_acl(&self) -> Option<Self> {
+    pub fn for_private_acl(&self) -> Option<Self> {
         let acl_action = |action: &String| match action.as_str() {
             "s3:PutObject" => Some("s3:PutObjectAcl".to_owned()),
             "s3:CreateBucket" => Some("s3:PutBucketAcl".to_owned()),
@@ -78,13 +81,13 @@ impl Statement {
     }
 }
 
-pub(super) fn document(statements: &[Statement]) -> Value {
+pub fn document(statements: &[Statement]) -> Value {
     json!({ "Version": "2012-10-17", "Statement": statements })
 }
 
 /// Distributes statements over managed policies, which together have the same effect. A statement with too many resources is
 /// split. Returns `None` if one is too large even so.
-pub(super) fn pack(statements: &[Statement]) -> Option<Vec<Vec<Statement>>> {
+pub fn pack(statements: &[Statement]) -> Option<Vec<Vec<Statement>>> {
     let mut pending = Vec::from_iter(statements.iter().rev().cloned());
     let mut policies: Vec<(usize, Vec<Statement>)> = Vec::new();
     while let Some(mut statement) = pending.pop() {
@@ -115,12 +118,23 @@ pub(super) fn pack(statements: &[Statement]) -> Option<Vec<Vec<Statement>>> {
 }
 
 /// Joins statements that differ only in their `Resource`.
-pub(super) fn merged(statements: impl IntoIterator<Item = Statement>) -> Vec<Statement> {
+pub fn merged(statements: impl IntoIterator<Item = Statement>) -> Vec<Statement> {
     let mut all: Vec<Statement> = Vec::new();
     for new in statements {
         let same = all.iter_mut().find(|it| {
-            (it.effect, &it.action, &it.not_resource, &it.condition)
-                == (new.effect, &new.action, &new.not_resource, &new.condition)
+            (
+                it.effect,
+                it.principal,
+                &it.action,
+                &it.not_resource,
+                &it.condition,
+            ) == (
+                new.effect,
+                new.principal,
+                &new.action,
+                &new.not_resource,
+                &new.condition,
+            )
         });
         match same {
             Some(statement) => statement.resource.extend(new.resource),
