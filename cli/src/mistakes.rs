@@ -65,7 +65,9 @@ fn known_command(path: &str, unknown: &str, after: &[String]) -> Option<String> 
             "manage groups and additional access keys with the IAM API on the S3 port, for example \
              `aws --endpoint-url http://127.0.0.1:9000 iam create-access-key --user-name NAME`"
         }
-        ("ullage admin", "prometheus") => "scrape /metrics on the admin port, which needs no token",
+        ("ullage admin", "prometheus") => {
+            "scrape /metrics on the admin port, which needs no token unless metrics_token_file is set"
+        }
         ("ullage admin user", "add") => {
             "run `ullage admin user create NAME`, which generates the keys. To choose them, add \
              `--access-key KEY --secret-key SECRET`"

@@ -2,16 +2,11 @@
 //! Kubernetes: extra CA certificates and a bearer token. Both are read again for every fetch, because
 //! Kubernetes replaces them while the process runs.
 
-use reqwest::Certificate;
 use serde::Deserialize;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
-use ullage_model::text;
+use ullage_transport::trusted_cas::TrustedCas;
+use ullage_transport::whole_file;
 use zeroize::Zeroizing;
-
-/// Large enough for a system's whole CA bundle.
-const FILE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// The settings `oidc_ca_file` and `oidc_token_file`.
 #[derive(Clone, Debug, Default)]
@@ -31,16 +26,15 @@ pub(crate) struct BearerToken {
 }
 
 impl OidcFiles {
-    pub(crate) fn certificates(&self) -> Result<Vec<Certificate>, String> {
+    pub(crate) fn certificates(&self) -> Result<TrustedCas, String> {
         let Some(path) = &self.ca else {
-            return Ok(Vec::new());
+            return Ok(TrustedCas::SYSTEM);
         };
         let invalid = |cause: &str| format!("oidc_ca_file {}: {cause}", path.display());
         let pem = read(path).map_err(|cause| invalid(&cause))?;
-        Certificate::from_pem_bundle(pem.as_bytes())
-            .ok()
-            .filter(|certificates| !certificates.is_empty())
-            .ok_or_else(|| invalid("expected certificates in PEM form (BEGIN CERTIFICATE)"))
+        TrustedCas::parse(&pem)
+            .map(TrustedCas::and_system)
+            .map_err(invalid)
     }
 
     pub(crate) fn bearer_token(&self) -> Result<Option<BearerToken>, String> {
@@ -69,10 +63,8 @@ impl OidcFiles {
 
 /// The file's mode is not checked: Kubernetes mounts tokens readable by every user of the container.
 fn read(path: &Path) -> Result<Zeroizing<String>, String> {
-    let mut bytes = Zeroizing::new(Vec::new());
-    File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes))
+    let text = whole_file::read_text(path, whole_file::SMALL)
+        .map(Zeroizing::new)
         .map_err(|error| error.to_string())?;
-    let text = text::decode(&bytes).map_err(|error| error.to_string())?;
     Ok(Zeroizing::new(text.trim().to_owned()))
 }

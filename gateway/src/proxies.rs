@@ -1,12 +1,15 @@
 //! Determines a request's client from its connection and from the headers of trusted proxies. `X-Forwarded-*`
 //! headers are ignored unless the connection comes from a trusted proxy.
 
-use http::HeaderMap;
+use http::uri::Authority;
+use http::{HeaderMap, HeaderValue, Request, header};
 use serde::{Deserialize, Deserializer, de};
 use std::net::{IpAddr, SocketAddr};
 use ullage_s3_policy::Network;
+use ullage_s3_protocol::{Endpoint, ProxyHost};
 
 const FORWARDED_FOR: &str = "x-forwarded-for";
+const FORWARDED_HOST: &str = "x-forwarded-host";
 const FORWARDED_PROTO: &str = "x-forwarded-proto";
 
 /// The client of a request.
@@ -27,8 +30,7 @@ impl Peer {
     }
 }
 
-/// The addresses and networks of the proxies whose `X-Forwarded-For` and `X-Forwarded-Proto` headers are
-/// trusted.
+/// The addresses and networks of the proxies whose `X-Forwarded-*` headers are trusted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TrustedProxies(Vec<Network>);
 
@@ -48,6 +50,19 @@ impl TrustedProxies {
 
     fn contains(&self, address: IpAddr) -> bool {
         self.0.iter().any(|network| network.contains(address))
+    }
+
+    /// Replaces the Host header with the `X-Forwarded-Host` of a trusted proxy.
+    pub(crate) fn restore_host<B>(&self, request: &mut Request<B>, peer: Peer, domains: &Endpoint) {
+        // A target in absolute form must keep matching the header.
+        if self.contains(peer.address)
+            && request.uri().authority().is_none()
+            && let Some((original, replaced)) = forwarded_host(request.headers(), domains)
+            && let Some(host) = request.headers_mut().get_mut(header::HOST)
+        {
+            *host = original;
+            request.extensions_mut().insert(replaced);
+        }
     }
 
     /// Returns the client of a request with `headers` on a connection from `peer`. Each proxy appends the
@@ -83,6 +98,26 @@ impl<'de> Deserialize<'de> for TrustedProxies {
         let texts = Vec::<String>::deserialize(deserializer)?;
         Self::parse(&texts).map_err(de::Error::custom)
     }
+}
+
+/// Returns the host that the client used and the one that the proxy sent, unless the latter must stay.
+fn forwarded_host(headers: &HeaderMap, domains: &Endpoint) -> Option<(HeaderValue, ProxyHost)> {
+    let original: Authority = header_list(headers, FORWARDED_HOST).first()?.parse().ok()?;
+    let sent: Authority = headers.get(header::HOST)?.to_str().ok()?.parse().ok()?;
+    let stays = if original.host().eq_ignore_ascii_case(sent.host()) {
+        // nginx's `$host` lacks the port, which clients sign.
+        original.port().is_none() || original == sent
+    } else {
+        // The proxy maps a custom domain to a bucket.
+        domains.bucket_of_host(sent.as_str()).is_some()
+    };
+    if stays {
+        return None;
+    }
+    Some((
+        HeaderValue::from_str(original.as_str()).ok()?,
+        ProxyHost(sent.to_string()),
+    ))
 }
 
 /// Returns the elements of a comma-separated list, which may be split across several headers with the same
@@ -127,6 +162,29 @@ mod tests {
         }
         let proxies = TrustedProxies::parse(&["10.0.0.0/8", " 2001:db8::1 ", ""]).unwrap();
         proxies.client(&map, peer(from, false))
+    }
+
+    #[test]
+    fn restores_host_only_if_a_trusted_proxy_has_lost_it() {
+        let proxies = TrustedProxies::parse(&["10.0.0.1"]).unwrap();
+        let domains = super::Endpoint::new(["web.test"]);
+        for (from, host, forwarded, expected) in [
+            ("10.0.0.1", "gateway:9000", "s3.test", "s3.test"),
+            ("10.0.0.2", "gateway:9000", "s3.test", "gateway:9000"),
+            ("10.0.0.1", "gateway:9000", "s3.test, inner", "s3.test"),
+            ("10.0.0.1", "gateway:9000", "not a host", "gateway:9000"),
+            ("10.0.0.1", "b.web.test", "b.web.test:8443", "b.web.test:8443"),
+            ("10.0.0.1", "s3.test:8443", "s3.test", "s3.test:8443"),
+            ("10.0.0.1", "b.web.test", "www.test", "b.web.test"),
+        ] {
+            let mut request = http::Request::get("/")
+                .header("host", host)
+                .header("x-forwarded-host", forwarded)
+                .body(())
+                .unwrap();
+            proxies.restore_host(&mut request, peer(from, false), &domains);
+            assert_eq!(request.headers()["host"], expected, "{from} {host} {forwarded}");
+        }
     }
 
     #[test]

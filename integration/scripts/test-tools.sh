@@ -3,8 +3,8 @@
 # - from PyPI, a Python environment (requirements.txt);
 # - from npm, the JavaScript clients (package-lock.json);
 # - from Debian, the AWS CLI 2, rclone, restic, s3fs, bindfs, the AWS SDKs for Ruby and Go, Chromium, nats-server, systemd-nspawn,
-#   strace, curl, the ext4, XFS and Btrfs tools, iproute2, nftables and promtool;
-# - from conda-forge, the MinIO client and server, and Garage.
+#   strace, curl, the ext4, XFS and Btrfs tools, iproute2, nftables, promtool, nginx, Caddy and HAProxy;
+# - from conda-forge, the MinIO client and server, Garage and SeaweedFS.
 # It reports each tool that cannot be installed. The tests that need it are then skipped with a message, or fail if CI=true.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
@@ -144,11 +144,11 @@ install_js() {
 install_js node-aws-sdk "$here/js" js 20
 install_js node-minio "$clients/minio" minio 18
 
-if conda_install "$tools/conda" minio-client=2025.08.13.08.35.41 minio-server=2025.01.20.14.49.07 garage=2.2.0; then
-    ln -sf ../../conda/bin/mc ../../conda/bin/minio ../../conda/bin/garage "$tools/venv/bin/"
+if conda_install "$tools/conda" minio-client=2025.08.13.08.35.41 minio-server=2025.01.20.14.49.07 garage=2.2.0 seaweedfs=4.18; then
+    ln -sf ../../conda/bin/{mc,minio,garage,weed} "$tools/venv/bin/"
 else
-    rm -f "$tools/venv/bin/mc" "$tools/venv/bin/minio" "$tools/venv/bin/garage"
-    echo "MinIO, its client and Garage could not be installed; their tests will be skipped." >&2
+    rm -f "$tools"/venv/bin/{mc,minio,garage,weed}
+    echo "MinIO, its client, Garage and SeaweedFS could not be installed; their tests will be skipped." >&2
 fi
 
 program=$tools/venv/bin/promtool
@@ -158,6 +158,8 @@ if promtool=$("$here/promtool-tool.sh" "$tools"); then
 else
     echo "promtool could not be installed; its tests will be skipped." >&2
 fi
+
+"$here/proxy-tools.sh" "$tools" || echo "nginx, Caddy and HAProxy could not be installed; their tests will be skipped." >&2
 
 program=$tools/venv/bin/ruby-aws-sdk
 if ruby=$(ruby_with_sdk); then

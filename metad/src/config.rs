@@ -14,6 +14,7 @@ use ullage_settings::format::{
     TlsAddress, TlsAddresses, TlsListener,
 };
 use ullage_settings::settings;
+use ullage_transport::metrics_token::MetricsToken;
 
 /// What a node or a standalone store keeps outside the metadata directory.
 #[derive(Clone, Debug, Default)]
@@ -169,6 +170,9 @@ settings! {
         /// Address for health checks and metrics.
         #[setting(HttpListener)]
         pub admin_listen: String = "0.0.0.0:9311".to_owned(),
+        /// File with a bearer token that `/metrics` then requires. It is read at startup.
+        #[setting(File, shown_default = "none")]
+        pub metrics_token_file: Option<PathBuf>,
         /// Addresses of all metadata nodes, including this one, as HOST:PORT separated by commas. Every node needs the same list in
         /// the same order. If all nodes are empty, the first address bootstraps the cluster. A node that joins later at a listed
         /// address becomes a voter once it has caught up.
@@ -311,6 +315,17 @@ fn invalid_setting(key: &'static str, reason: impl Into<String>) -> Error {
 }
 
 impl MetadFile {
+    /// Reads `metrics_token_file`.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, accessible to other users or invalid.
+    pub fn metrics_token(&self) -> Result<MetricsToken, Error> {
+        MetricsToken::read(self.metrics_token_file.as_deref()).map_err(|reason| Error::Setting {
+            key: "metrics_token_file",
+            reason,
+        })
+    }
+
     /// Returns the address at which other services reach this node.
     #[must_use]
     pub fn advertised(&self) -> &str {
@@ -441,7 +456,9 @@ pub fn check_memory(bytes: Option<u64>) -> Result<(), Error> {
 /// Returns the host part of a `host:port` address.
 fn host<'a>(key: &'static str, address: &'a str) -> Result<&'a str, Error> {
     let parts = address.rsplit_once(':');
-    let valid = parts.filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    let valid = parts.filter(|(host, port)| {
+        !host.is_empty() && !host.contains([' ', ',', ';', '/']) && port.parse::<u16>().is_ok()
+    });
     let (host, _) =
         valid.ok_or_else(|| invalid_setting(key, format!("{address:?} is not a valid host:port address")))?;
     Ok(host.trim_start_matches('[').trim_end_matches(']'))

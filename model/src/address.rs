@@ -40,7 +40,7 @@ pub fn parse_plain(address: &str) -> Result<&str, String> {
 /// records, is removed.
 ///
 /// # Errors
-/// Fails if the domain has any other scheme.
+/// Fails if the domain has any other scheme, or if no host name can be below it.
 pub fn domain(domain: &str) -> Result<&str, String> {
     let ("" | "http" | "https", host) = split_scheme(domain) else {
         return Err(unknown_scheme_error(domain));
@@ -49,7 +49,19 @@ pub fn domain(domain: &str) -> Result<&str, String> {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     };
-    Ok(host.strip_prefix("*.").unwrap_or(host))
+    let host = host.strip_prefix("*.").unwrap_or(host).trim_matches('.');
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label
+                .bytes()
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    if !host.split('.').all(is_label) || host.parse::<core::net::Ipv4Addr>().is_ok() {
+        return Err(format!(
+            "{domain:?} is not a domain name. Use ASCII names such as s3.example.com, separated by commas"
+        ));
+    }
+    Ok(host)
 }
 
 /// Splits an address into its lower-case scheme (empty if there is none) and the rest. Schemes other than
@@ -166,17 +178,6 @@ pub fn deserialize_plain_listener<'de, D: Deserializer<'de>>(deserializer: D) ->
     deserialize_plain(deserializer).map(with_wildcard_host)
 }
 
-/// Applies [`domain`], for use with `deserialize_with`.
-pub fn deserialize_domain<'de, D, T>(deserializer: D) -> Result<T, D::Error>
-where
-    D: Deserializer<'de>,
-    T: Addresses + Deserialize<'de>,
-{
-    T::deserialize(deserializer)?
-        .try_map(domain)
-        .map_err(D::Error::custom)
-}
-
 #[cfg(test)]
 mod tests {
     use super::{
@@ -280,6 +281,18 @@ mod tests {
             "*.s3.example.com",
         ] {
             assert_eq!(domain(text), Ok("s3.example.com"), "{text}");
+        }
+        for text in [
+            "a.test b.test",
+            "a.test;b.test",
+            "a.test/s3",
+            "a..test",
+            "*",
+            "10.0.0.1",
+            "[::1]",
+            "bücher.test",
+        ] {
+            assert!(domain(text).is_err(), "{text}");
         }
     }
 

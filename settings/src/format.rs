@@ -57,8 +57,8 @@ formats! {
     Seconds = "TIME", Seconds, [T: Amount] T => units::seconds;
     /// A duration that is stored in milliseconds.
     Milliseconds = "TIME", Milliseconds, [T: Amount] T => units::milliseconds;
-    /// A domain name. A scheme, a port and a leading `*.` are removed.
-    Domain = "DOMAIN", Text, [] Option<String> => address::deserialize_domain;
+    /// Domain names, as a list or separated by commas. A scheme, a port and a leading `*.` are removed.
+    Domains = "DOMAIN,...", List, [] Vec<String> => domains;
     /// `HOST:PORT` of a service, with an optional `https://`.
     TlsAddress = "ADDRESS", Text, [] Option<String> => address::deserialize_secured;
     /// A list of [`TlsAddress`]es.
@@ -69,6 +69,19 @@ formats! {
     TlsListener = "ADDRESS", Text, [] String => address::deserialize_secured_listener;
     /// An address at which plain HTTP is served. `:PORT` means all addresses of the machine.
     HttpListener = "ADDRESS", Text, [] String => address::deserialize_plain_listener;
+}
+
+fn domains<'de, D: Deserializer<'de>>(value: D) -> Result<Vec<String>, D::Error> {
+    let texts: Vec<String> = match toml::Value::deserialize(value)? {
+        toml::Value::String(text) => vec![text],
+        list => list.try_into().map_err(D::Error::custom)?,
+    };
+    texts
+        .iter()
+        .flat_map(|text| text.split(','))
+        .filter(|text| !text.trim().is_empty())
+        .map(|text| address::domain(text).map(str::to_owned).map_err(D::Error::custom))
+        .collect()
 }
 
 fn timestamp<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {

@@ -1,9 +1,10 @@
 //! Health checks and metrics over plain HTTP, for operators and monitoring. These are the only routes that
-//! need no authentication. They reveal nothing about the stored data.
+//! need no certificate. They reveal nothing about the stored data. The metrics can require a [`MetricsToken`].
 
+use crate::metrics_token::MetricsToken;
 use crate::network::Listener;
 use axum::Router;
-use axum::http::{StatusCode, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use futures::future::BoxFuture;
@@ -43,6 +44,7 @@ pub struct Health {
     live: HealthCheck,
     ready: HealthCheck,
     registry: Registry,
+    token: MetricsToken,
 }
 
 impl Health {
@@ -57,6 +59,7 @@ impl Health {
             live: Arc::new(|| Ok(())),
             ready: Arc::new(ready),
             registry,
+            token: MetricsToken::default(),
         }
     }
 
@@ -70,11 +73,17 @@ impl Health {
         self
     }
 
+    #[must_use]
+    pub fn with_metrics_token(self, token: MetricsToken) -> Self {
+        Self { token, ..self }
+    }
+
     fn router(self) -> Router {
         let Self {
             live,
             ready,
             registry,
+            token,
         } = self;
         Router::new()
             .route(LIVE, get(move || async move { check_response("live\n", live()) }))
@@ -82,7 +91,10 @@ impl Health {
                 READY,
                 get(move || async move { check_response("ready\n", ready()) }),
             )
-            .route(METRICS, get(move || scrape(registry)))
+            .route(
+                METRICS,
+                get(move |headers: HeaderMap| scrape(registry, token, headers)),
+            )
     }
 }
 
@@ -100,7 +112,10 @@ fn check_response(ok_text: &'static str, result: Result<(), &'static str>) -> Re
 }
 
 /// A collector may read thousands of rows, which must not delay other requests.
-async fn scrape(registry: Registry) -> Response {
+async fn scrape(registry: Registry, token: MetricsToken, headers: HeaderMap) -> Response {
+    if let Some(refusal) = token.refusal(&headers) {
+        return refusal.map(axum::body::Body::from);
+    }
     let response = tokio::task::spawn_blocking(move || metrics_response(&registry)).await;
     response.unwrap_or_else(|error| (StatusCode::INTERNAL_SERVER_ERROR, error.to_string()).into_response())
 }

@@ -2,30 +2,26 @@
 //! reloaded when they change. TLS between services is in [`crate::credentials`].
 
 use crate::network::BoxStream;
-use crate::secret_file;
 use crate::tls::provider_with_ciphers_of;
+use crate::{secret_file, whole_file};
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::ServerConfig;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::fmt::{self, Display};
-use std::fs::File;
-use std::io::{self, Read as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_rustls::TlsAcceptor;
-use ullage_model::text;
 use ullage_protocol::aes_gcm::Library;
 use zeroize::Zeroizing;
 
-/// The maximum number of bytes read from a certificate file. Real chains are a few KiB.
-const CHAIN_BYTES_MAX: u64 = 1024 * 1024;
 /// Markers of a password-protected key, in the two formats that OpenSSL writes.
 const ENCRYPTED_KEY_MARKERS: [&str; 2] = ["BEGIN ENCRYPTED PRIVATE KEY", "4,ENCRYPTED"];
 /// The ALPN identifier of HTTP/1.1.
-const HTTP_1: &[u8] = b"http/1.1";
+pub(crate) const HTTP_1: &[u8] = b"http/1.1";
 
 /// The paths of the certificate and its key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -182,14 +178,9 @@ fn file_error(file: &Path, reason: &dyn Display) -> String {
 }
 
 fn read(files: &PemFiles) -> PemReadResult {
-    let chain_error = |reason: &dyn Display| file_error(&files.certificate, reason);
-    let file = File::open(&files.certificate).map_err(|error| chain_error(&error))?;
-    let mut bytes = Vec::new();
-    let read = file.take(CHAIN_BYTES_MAX).read_to_end(&mut bytes);
-    read.map_err(|error| chain_error(&error))?;
-    let chain = text::decode(&bytes).map_err(|error| chain_error(&error))?;
     Ok(PemContents {
-        chain: chain.into_owned(),
+        chain: whole_file::read_text(&files.certificate, whole_file::SMALL)
+            .map_err(|error| file_error(&files.certificate, &error))?,
         key: secret_file::read(&files.key)?,
     })
 }
@@ -199,7 +190,7 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
     let texts = contents.as_ref().map_err(Clone::clone)?;
     let chain_error = |reason: &dyn Display| file_error(&files.certificate, reason);
     let key_error = |reason: &dyn Display| file_error(&files.key, reason);
-    let chain = CertificateDer::pem_slice_iter(texts.chain.as_bytes())
+    let chain = CertificateDer::pem_slice_iter(normalized_pem(&texts.chain).as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| chain_error(&describe_pem_error(&error)))?;
     let first = chain.first();
@@ -210,7 +201,7 @@ fn load_certificate(files: &PemFiles, contents: &PemReadResult) -> Result<Active
             &"password-protected keys are not supported; remove the password with `openssl pkey`",
         ));
     }
-    let key = PrivateKeyDer::from_pem_slice(texts.key.as_bytes());
+    let key = PrivateKeyDer::from_pem_slice(normalized_pem(&texts.key).as_bytes());
     let key = key.map_err(|error| match error {
         pem::Error::NoItemsFound => key_error(&"the file contains no private key in PEM format"),
         error => key_error(&describe_pem_error(&error)),
@@ -241,8 +232,13 @@ fn expires(certificate: &[u8]) -> Result<i64, impl Display> {
     parsed.map(|(_, parsed)| parsed.validity().not_after.timestamp().saturating_add(1))
 }
 
+/// Turns CR into LF, and likewise the byte order marks that concatenated files have between their sections.
+fn normalized_pem(text: &str) -> Zeroizing<String> {
+    Zeroizing::new(text.replace(['\r', '\u{feff}'], "\n"))
+}
+
 /// Describes a PEM error without including any of the file's contents.
-fn describe_pem_error(error: &pem::Error) -> &'static str {
+pub(crate) fn describe_pem_error(error: &pem::Error) -> &'static str {
     match error {
         pem::Error::MissingSectionEnd { .. } => "the file is truncated in the middle of a PEM section",
         _ => "the file is not valid PEM",

@@ -39,6 +39,9 @@ settings! {
         /// Address for health checks and metrics.
         #[setting(HttpListener)]
         pub admin_listen: String = "0.0.0.0:9321".to_owned(),
+        /// File with a bearer token that `/metrics` then requires. It is read at startup.
+        #[setting(File, shown_default = "none")]
+        pub metrics_token_file: Option<PathBuf>,
         /// Addresses of the metadata nodes, as HOST:PORT separated by commas.
         #[setting(TlsAddresses, shown_default = "those in the join token")]
         pub metad: Vec<String>,

@@ -5,6 +5,7 @@ use crate::error::AgentError;
 use ullage_model::fat::cluster_ca::Fingerprint;
 use ullage_model::limits::{DEVICES_PER_VENDOR, SEGMENT_BYTES};
 use ullage_model::units::format_rate;
+use ullage_transport::metrics_token::MetricsToken;
 
 /// The lowest rate limit, in bytes per second. A chunk of 4 MiB takes more than two minutes at this rate.
 const RATE_MIN: u64 = 32_000;
@@ -12,6 +13,17 @@ const RATE_MIN: u64 = 32_000;
 const MONTHLY_MIN: u64 = 10_000_000_000;
 
 impl Config {
+    /// Reads `metrics_token_file`.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, accessible to other users or invalid.
+    pub fn metrics_token(&self) -> Result<MetricsToken, AgentError> {
+        MetricsToken::read(self.metrics_token_file.as_deref()).map_err(|reason| AgentError::Config {
+            key: "metrics_token_file",
+            reason,
+        })
+    }
+
     /// Validates the settings without accessing any file.
     ///
     /// # Errors

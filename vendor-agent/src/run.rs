@@ -108,7 +108,8 @@ impl Service {
             let stop = CancellationToken::new();
             let known = Arc::new(OnceLock::new());
             let running = Supervisor::default();
-            let health = http::admin::health(Arc::clone(&known), environment.registry.clone());
+            let health = http::admin::health(Arc::clone(&known), environment.registry.clone())
+                .with_metrics_token(config.metrics_token()?);
             running.spawn(
                 "health endpoint",
                 health::serve(listeners.admin, health, stop.clone()),

@@ -18,6 +18,12 @@ pub(super) fn with_advice(error: anyhow::Error, command: &Command) -> anyhow::Er
 fn remedy(error: &anyhow::Error) -> Option<&'static str> {
     if let Some(unreachable) = error.downcast_ref::<GatewayUnreachable>() {
         return Some(match unreachable.connected {
+            true if unreachable.may_be_tls() => {
+                "check that this is the admin port. If it serves TLS, use https:// in the endpoint"
+            }
+            false if unreachable.is_certificate_rejected() => {
+                "use the host name from the gateway's certificate in --endpoint, and pass its CA with --admin-ca FILE"
+            }
             true => {
                 "check that this is the admin port, and check the gateway's log. The change may still have been applied"
             }

@@ -16,6 +16,7 @@ use ullage_admin_api::status::{GetStatus, Status};
 use ullage_admin_api::{EncodedRequest, ErrorBody, JsonRequest, PagedRequest, SERVICE};
 use ullage_s3_client::ServiceError;
 use ullage_s3_client::signing::{self, Signer};
+use ullage_transport::trusted_cas::TrustedCas;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout for a streaming response.
@@ -70,6 +71,15 @@ impl GatewayUnreachable {
     pub fn is_plain_http(&self) -> bool {
         self.cause.contains("InvalidContentType")
     }
+
+    /// Returns whether a plain request received something other than HTTP, such as a TLS alert.
+    pub fn may_be_tls(&self) -> bool {
+        self.endpoint.starts_with("http://") && self.cause.contains("invalid HTTP version")
+    }
+
+    pub fn is_certificate_rejected(&self) -> bool {
+        self.cause.contains("invalid peer certificate")
+    }
 }
 
 /// Parses `endpoint` as a URL. The scheme defaults to `http`.
@@ -104,13 +114,18 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(endpoint: &str, region: &str, credentials: Credentials) -> anyhow::Result<Self> {
+    pub fn new(
+        endpoint: &str,
+        region: &str,
+        credentials: Credentials,
+        trusted: Option<&TrustedCas>,
+    ) -> anyhow::Result<Self> {
         let endpoint = url(endpoint).map_err(|error| {
             crate::BadConfiguration(format!(
                 "invalid --endpoint {endpoint}: {error}; expected a URL such as http://host:9001, or HOST:PORT"
             ))
         })?;
-        let http = http::client(&endpoint, None)?
+        let http = http::client_trusting(&endpoint, trusted)?
             .connect_timeout(CONNECT_TIMEOUT)
             .timeout(REQUEST_TIMEOUT)
             .no_proxy();

@@ -2,8 +2,10 @@
 //! environment, the file that a standalone store writes to its data directory, and a gateway's defaults.
 
 use super::Options;
-use super::credentials::CREDENTIALS_FILE;
+use super::client::Client;
+use super::credentials::{CREDENTIALS_FILE, Credentials};
 use crate::environment::variable;
+use crate::http::read_cas;
 use crate::{BadConfiguration, escape, text_file, toml_file};
 use serde::{Deserialize, Serialize};
 use std::cell::LazyCell;
@@ -22,6 +24,7 @@ const DEFAULT_PORT: &str = "9001";
 pub struct StandaloneEndpoint {
     /// The address that the admin listener was bound to.
     pub admin_listen: String,
+    pub admin_tls_cert_file: Option<PathBuf>,
     pub region: String,
     /// The file with the root keys of a node, which keeps no copy of them.
     pub secret_file: Option<PathBuf>,
@@ -73,12 +76,38 @@ pub(super) fn check_data_directory(data: &Path) -> Result<(), BadConfiguration> 
     )))
 }
 
+/// How to reach a gateway's admin port.
+pub(super) struct Endpoint {
+    url: String,
+    region: String,
+    ca: Option<PathBuf>,
+    /// The certificate file of a gateway on this machine. It identifies the gateway, although it seldom names the local address.
+    local_certificate: Option<PathBuf>,
+}
+
+impl Endpoint {
+    pub(super) fn client(&self, credentials: Credentials) -> anyhow::Result<Client> {
+        let trusted = match (&self.local_certificate, &self.ca) {
+            (Some(file), _) => Some(read_cas("admin_tls_cert_file", file)?.pinned()),
+            (None, Some(file)) => Some(read_cas("--admin-ca", file)?),
+            (None, None) => None,
+        };
+        Client::new(&self.url, &self.region, credentials, trusted.as_ref())
+    }
+}
+
 /// Returns the endpoint and the region. Skips the AWS variables if `aws_env_is_other_store` is set.
-pub(super) fn find(options: &Options, aws_env_is_other_store: bool) -> (String, String) {
+pub(super) fn find(options: &Options, aws_env_is_other_store: bool) -> Endpoint {
     let saved = LazyCell::new(|| options.data.as_deref().and_then(StandaloneEndpoint::read));
-    let endpoint = options.endpoint.clone().unwrap_or_else(|| {
+    let local_certificate = match options.endpoint {
+        Some(_) => None,
+        None => variable("ULLAGE_ADMIN_TLS_CERT_FILE")
+            .map(PathBuf::from)
+            .or_else(|| saved.as_ref()?.admin_tls_cert_file.clone()),
+    };
+    let url = options.endpoint.clone().unwrap_or_else(|| {
         let listen = variable("ULLAGE_ADMIN_LISTEN").or_else(|| Some(saved.as_ref()?.admin_listen.clone()));
-        local_gateway_url(listen.as_deref())
+        local_gateway_url(listen.as_deref(), local_certificate.as_deref())
     });
     let aws_variable = |name| variable(name).filter(|_| !aws_env_is_other_store);
     let region = options
@@ -88,11 +117,16 @@ pub(super) fn find(options: &Options, aws_env_is_other_store: bool) -> (String, 
         .or_else(|| aws_variable("AWS_DEFAULT_REGION"))
         .or_else(|| variable("ULLAGE_REGION"))
         .or_else(|| Some(saved.as_ref()?.region.clone()));
-    (endpoint, region.unwrap_or_else(|| DEFAULT_REGION.to_owned()))
+    Endpoint {
+        url,
+        region: region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+        ca: options.admin_ca.clone(),
+        local_certificate,
+    }
 }
 
 /// Returns the URL of a gateway on this machine that is configured to listen on `listen`.
-pub fn local_gateway_url(listen: Option<&str>) -> String {
+pub fn local_gateway_url(listen: Option<&str>, certificate: Option<&Path>) -> String {
     let listen = listen.unwrap_or_default();
     let (host, port) = listen.rsplit_once(':').unwrap_or_default();
     let host = match host.trim_start_matches("http://") {
@@ -101,7 +135,8 @@ pub fn local_gateway_url(listen: Option<&str>) -> String {
         host => host,
     };
     let port = if port.is_empty() { DEFAULT_PORT } else { port };
-    format!("http://{host}:{port}")
+    let scheme = certificate.map_or("http", |_| "https");
+    format!("{scheme}://{host}:{port}")
 }
 
 #[cfg(test)]
@@ -118,7 +153,7 @@ mod tests {
             (Some("127.0.3.1:9001"), "http://127.0.3.1:9001"),
             (Some("[::1]:9001"), "http://[::1]:9001"),
         ] {
-            assert_eq!(local_gateway_url(listen), endpoint, "{listen:?}");
+            assert_eq!(local_gateway_url(listen, None), endpoint, "{listen:?}");
         }
     }
 }

@@ -76,6 +76,9 @@ pub struct Options {
     /// from --data, then port 9001 on this machine].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, env = "ULLAGE_ADMIN_ENDPOINT")]
     endpoint: Option<String>,
+    /// File with the CA certificates (PEM) of an https:// endpoint [default: the system's].
+    #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "FILE", env = "ULLAGE_ADMIN_CA")]
+    admin_ca: Option<PathBuf>,
     /// Data directory of a standalone store or a node. The credentials, address and region are read from it [default:
     /// none].
     #[arg(long, global = true, display_order = GLOBAL_FLAG_ORDER, value_name = "DIR")]
@@ -249,19 +252,19 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let aws_env_is_other_store = options.targets_other_store();
     let given = options.access_key.clone().zip(options.secret_key.clone());
     let credentials = Credentials::find(given, options.data.as_deref(), aws_env_is_other_store);
-    let (endpoint, region) = endpoint::find(&options, aws_env_is_other_store);
+    let endpoint = endpoint::find(&options, aws_env_is_other_store);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.context("cannot start the async runtime")?;
     let Some(command) = &options.command else {
         let keys = credentials.as_ref().cloned().unwrap_or_default();
-        let client = Client::new(&endpoint, &region, keys)?;
+        let client = endpoint.client(keys)?;
         return runtime.block_on(overview::run(&client, &options, credentials.err()));
     };
     if let Command::Import(import::ImportCommand::Plan(arguments)) = command {
         // It needs neither a store nor credentials.
         return runtime.block_on(import::plan::run(arguments, out));
     }
-    let client = Client::new(&endpoint, &region, credentials?)?;
+    let client = endpoint.client(credentials?)?;
     let result = runtime.block_on(dispatch(&client, command, out));
     result.map_err(|error| advice::with_advice(explain_credential_source(error, &options), command))
 }

@@ -5,12 +5,13 @@ use crate::{BadConfiguration, text_file};
 use anyhow::{Context as _, anyhow};
 use reqwest::header::CONTENT_TYPE;
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, StatusCode, Url};
+use reqwest::{Client, StatusCode, Url};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use ullage_model::text::trimmed;
+use ullage_transport::trusted_cas::TrustedCas;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -68,13 +69,10 @@ impl ApiServer {
         )?;
         let ca_path = account.join("ca.crt");
         let pem = read(&ca_path)?;
-        let certificates = Certificate::from_pem_bundle(pem.as_bytes()).ok();
-        let certificates = certificates.filter(|certificates| !certificates.is_empty());
-        let certificates = certificates.ok_or_else(|| {
-            BadConfiguration(format!("{}: the file contains no certificate", ca_path.display()))
-        })?;
+        let trusted = TrustedCas::parse(&pem)
+            .map_err(|cause| BadConfiguration(format!("{}: {cause}", ca_path.display())))?;
         let http = Client::builder()
-            .tls_certs_only(certificates)
+            .tls_backend_preconfigured(trusted.client_config()?)
             .https_only(true)
             .no_proxy()
             // Never follow redirects, so that the token is not sent to another server.

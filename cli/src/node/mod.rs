@@ -68,6 +68,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let root = Credentials::from_secret_file(&config.secret_file)?;
     config.gateway.root_access_key = Some(root.access_key);
     config.gateway.root_secret_key = Some(root.secret_key.into());
+    config
+        .gateway
+        .check_files()
+        .map_err(|error| BadConfiguration(error.to_string()))?;
     layout::check(&config)?;
     cluster_ca::configure_vendor(&mut config, &cas)?;
     layout::prevent_second_cluster(&mut config)?;
@@ -245,7 +249,10 @@ fn print_banner<'a>(config: &NodeConfig, agents: impl Iterator<Item = &'a AgentC
     );
     println!(
         "console       {}/console/",
-        local_gateway_url(Some(&gateway.admin_listen.to_string()))
+        local_gateway_url(
+            Some(&gateway.admin_listen.to_string()),
+            gateway.admin_tls_cert_file.as_deref()
+        )
     );
     println!("root keys     in {}", config.secret_file.display());
     match &config.metad {

@@ -178,8 +178,8 @@ mod tests {
             .settings()
             .expect_err("plain HTTP on a non-loopback address must be rejected");
         assert!(refused.to_string().contains("admin_listen"), "{refused}");
+        assert!(super::check_address("metad", "a:1;b:1").is_err());
         for (flag, value, expected) in [
-            ("--metad", "a:1;b:1", "HOST:PORT"),
             ("--metad", "http://a:1", "TLS"),
             ("--listen", "https://127.0.0.1:9000", "plain HTTP"),
             ("--upload-memory", "1,5GiB", "1,5GiB"),

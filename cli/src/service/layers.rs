@@ -120,7 +120,12 @@ pub fn invalid_settings(file: Option<&Path>, reason: &dyn std::fmt::Display) -> 
 /// `BadConfiguration`, naming the setting.
 pub fn check_address(name: &str, address: &str) -> Result<(), BadConfiguration> {
     let parts = address.rsplit_once(':');
-    match parts.map(|(host, port)| (host.is_empty(), port.parse::<u16>())) {
+    match parts.map(|(host, port)| {
+        (
+            host.is_empty() || host.contains([' ', ',', ';', '/']),
+            port.parse::<u16>(),
+        )
+    }) {
         Some((false, Ok(_))) => Ok(()),
         _ => Err(BadConfiguration(format!("{name} = {address:?} is not HOST:PORT"))),
     }

@@ -40,6 +40,9 @@ impl Options {
 /// Runs `ullage metad`.
 pub fn run(options: &Options) -> anyhow::Result<()> {
     let settings = options.settings()?;
+    settings
+        .metrics_token()
+        .map_err(|error| crate::BadConfiguration(error.to_string()))?;
     if options.common.handle_check_config() {
         return Ok(());
     }

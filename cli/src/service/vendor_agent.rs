@@ -47,6 +47,9 @@ impl Options {
 /// Runs `ullage vendor-agent`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let config = options.settings()?;
+    config
+        .metrics_token()
+        .map_err(|error| crate::BadConfiguration(error.to_string()))?;
     if options.common.handle_check_config() {
         return Ok(());
     }

@@ -67,6 +67,12 @@ impl Services {
         layout.record_endpoint(&StandaloneEndpoint {
             admin_listen: addresses.1.to_string(),
             region: settings.gateway.region.clone(),
+            admin_tls_cert_file: settings
+                .gateway
+                .admin_tls_cert_file
+                .as_ref()
+                .map(std::path::absolute)
+                .transpose()?,
             secret_file: None,
         })?;
         let root = RootKeys {

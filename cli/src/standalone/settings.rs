@@ -195,11 +195,11 @@ impl Settings {
         if let Err(error) = permissive.check() {
             return bad(error.to_string());
         }
-        if let Some((key, address)) = self.gateway.exposed_listener() {
-            let flag = key.replace('_', "-");
+        if let Some((prefix, address)) = self.gateway.exposed_listener() {
+            let prefix = prefix.replace('_', "-");
             return bad(format!(
-                "--{flag} {address}: this would expose plain HTTP to other machines; serve S3 over TLS \
-                 (--tls-cert-file), put a TLS proxy in front of a loopback address, or pass --insecure"
+                "--{prefix}listen {address}: this would expose plain HTTP to other machines; serve it over TLS \
+                 (--{prefix}tls-cert-file and --{prefix}tls-key-file), put a TLS proxy in front of a loopback address, or pass --insecure"
             ));
         }
         Ok(())
@@ -327,7 +327,7 @@ mod tests {
             assert_eq!(settings.store.device_capacity, Some(2 << 30), "{encoding}");
             assert_eq!(settings.gateway.upload_memory, 1 << 30);
             assert_eq!(settings.gateway.listen.to_string(), "127.0.0.1:9100");
-            assert_eq!(settings.gateway.domain.as_deref(), Some("s3.example.com"));
+            assert_eq!(settings.gateway.domain, ["s3.example.com"]);
         }
         let text = "data = \"d\"\ntrusted_proxies = [\"10.0.0.0/8\"]\nshutdown_delay_s = \"5s\"\n";
         std::fs::write(&file, text)?;
@@ -352,7 +352,7 @@ mod tests {
         let settings = resolve(&[&flags[..], &["--domain", "*.example.com", "--insecure", "No"]].concat())?;
         assert_eq!(settings.store.device_capacity, Some(10_000_000_000));
         assert_eq!(settings.gateway.inline_bytes, 4096);
-        assert_eq!(settings.gateway.domain.as_deref(), Some("example.com"));
+        assert_eq!(settings.gateway.domain, ["example.com"]);
         Ok(())
     }
 
@@ -361,7 +361,7 @@ mod tests {
         let flags = "--data d --keep-free 1GiB --website-domain web.test --lifecycle-day-ms 10s";
         let settings = resolve(&flags.split(' ').collect::<Vec<_>>())?;
         assert_eq!(settings.device.keep_free, KeepFree::Bytes(1 << 30));
-        assert_eq!(settings.gateway.website_domain.as_deref(), Some("web.test"));
+        assert_eq!(settings.gateway.website_domain, ["web.test"]);
         assert_eq!(settings.metad.lifecycle_day_ms, Some(10_000));
         assert_eq!(settings.gateway.data, None);
         assert!(CommandLine::try_parse_from(["ullage", "--kek-file", "k"]).is_err());

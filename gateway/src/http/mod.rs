@@ -18,7 +18,7 @@ use crate::api::oidc::Issuers;
 use crate::api::s3::operations::WorkerHost;
 use crate::api::s3::pipeline::{S3Api, operation_names};
 use crate::api::select_slots::SelectSlots;
-use crate::config::GatewayConfig;
+use crate::config::{GatewayConfig, ListenerFiles};
 use crate::oidc_files::OidcFiles;
 use crate::workers::context::WorkerContext;
 use crate::workers::reports::{self, Reports};
@@ -37,7 +37,6 @@ use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
-use ullage_transport::public_tls::PublicTls;
 use ullage_transport::supervisor::Supervisor;
 
 /// The settings of the listeners.
@@ -53,8 +52,7 @@ pub struct ServerSettings {
     /// For slow operations, the longest that a client waits for the response headers, and then for each
     /// further byte. This is [`RESPONSE_KEEP_ALIVE_INTERVAL`] except in tests.
     pub keepalive_interval: Duration,
-    /// The TLS configuration of the S3 listener. `None` serves plain HTTP.
-    pub tls: Option<PublicTls>,
+    pub files: ListenerFiles,
     pub shutdown_timing: ShutdownTiming,
 }
 
@@ -66,7 +64,7 @@ impl ServerSettings {
     /// `Error::Config` with the name of a file that cannot be used.
     pub fn new(config: GatewayConfig, root: CurrentRootKeys) -> Result<Self, Error> {
         Ok(Self {
-            tls: config.tls()?,
+            files: config.listener_files()?,
             oidc_files: config.oidc_files()?,
             access_log_interval: Duration::from_secs(config.access_log_interval_s),
             keepalive_interval: RESPONSE_KEEP_ALIVE_INTERVAL,
@@ -126,13 +124,24 @@ pub fn run(
             )
             .map_err(bad_metrics)?,
         );
-        if let Some(tls) = &settings.tls {
-            certificate::register_expiry_metric(&parts.registry, tls).map_err(bad_metrics)?;
+        let certificates: Vec<_> = [
+            ("S3", &settings.files.s3_tls),
+            ("admin", &settings.files.admin_tls),
+        ]
+        .into_iter()
+        .filter_map(|(port, tls)| Some((port, tls.clone()?)))
+        .collect();
+        for (port, tls) in &certificates {
+            certificate::register_expiry_metric(&parts.registry, port, tls).map_err(bad_metrics)?;
         }
         let (ready, signals) = (parts.ready.clone(), ShutdownSignals::default());
         let shared = Arc::new(ApiContext {
             s3: S3Address {
-                scheme: if settings.tls.is_some() { "https" } else { "http" },
+                scheme: if settings.files.s3_tls.is_some() {
+                    "https"
+                } else {
+                    "http"
+                },
                 address: listeners.s3.local_addr().ok(),
             },
             endpoint: Endpoint::new(&settings.config.domain),
@@ -179,13 +188,17 @@ pub fn run(
             Arc::clone(&shared),
             parts.local_fats,
             parts.registry,
+            settings.files.metrics_token,
             Arc::clone(&metrics),
             &background,
         );
         let admin = Arc::new(Console::new(admin, Arc::clone(&s3), Arc::clone(&metrics)));
         let connections = (metrics.s3_connections.clone(), metrics.admin_connections.clone());
         let options = ListenerOptions {
-            tls: settings.tls.clone(),
+            tls: settings.files.s3_tls,
+            domains: Arc::new(Endpoint::new(
+                shared.config.domain.iter().chain(&shared.config.website_domain),
+            )),
             proxies: Arc::new(settings.config.trusted_proxies),
             signals: signals.clone(),
             connections_max: limits.s3,
@@ -195,7 +208,8 @@ pub fn run(
             ..ShutdownSignals::default()
         };
         let admin_options = ListenerOptions {
-            tls: None,
+            tls: settings.files.admin_tls,
+            domains: Arc::default(),
             proxies: Arc::clone(&options.proxies),
             signals: admin_signals.clone(),
             connections_max: limits.admin,
@@ -224,10 +238,12 @@ pub fn run(
         };
         let side_tasks = async {
             let reloading = async {
-                match &settings.tls {
-                    Some(tls) => certificate::reload_periodically(tls).await,
-                    None => std::future::pending().await,
+                let mut reloads = Vec::new();
+                for (port, tls) in &certificates {
+                    reloads.push(certificate::reload_periodically(port, tls));
                 }
+                futures::future::join_all(reloads).await;
+                std::future::pending::<()>().await;
             };
             tokio::join!(
                 signals.run(settings.shutdown_timing, &ready, &shutdown),

@@ -4,11 +4,12 @@
 
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 use reqwest::redirect::Policy;
-use reqwest::{Certificate, Client, ClientBuilder, Response, Url};
+use reqwest::{Client, ClientBuilder, Response, Url};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 use ullage_model::namespace::outbox::{Endpoint, TargetRow};
+use ullage_transport::trusted_cas::TrustedCas;
 
 /// The timeout for connecting to a target, and for publishing an event.
 pub(super) const TARGET_TIMEOUT: Duration = Duration::from_secs(15);
@@ -100,24 +101,58 @@ impl Resolve for Resolver {
 
 /// Creates a client for `url` that trusts the PEM certificates in `ca_certificates`, or the system's CAs if
 /// there are none.
-pub(super) fn client(url: &Url, ca_certificates: Option<&str>) -> reqwest::Result<Client> {
-    builder(url, ca_certificates)?.build()
+pub(super) fn client(url: &Url, ca_certificates: Option<&str>) -> io::Result<Client> {
+    builder(url, ca_certificates)?.build().map_err(io::Error::other)
 }
 
 /// Returns a builder with the settings of [`client`], for a caller that adds its own.
-pub(super) fn builder(url: &Url, ca_certificates: Option<&str>) -> reqwest::Result<ClientBuilder> {
+pub(super) fn builder(url: &Url, ca_certificates: Option<&str>) -> io::Result<ClientBuilder> {
     let client = Client::builder()
         .user_agent(concat!("Ullage/", env!("CARGO_PKG_VERSION")))
         .no_proxy()
         .redirect(Policy::none())
         .dns_resolver(Resolver)
         .connect_timeout(TARGET_TIMEOUT);
-    Ok(match ca_certificates {
-        Some(pem) => client.tls_certs_only(Certificate::from_pem_bundle(pem.as_bytes())?),
+    let trusted = match ca_certificates {
+        Some(pem) => TrustedCas::parse(pem).map_err(io::Error::other)?,
         // Minimal systems have no CA certificates, and plain HTTP does not need any.
-        None if url.scheme() == "http" => client.tls_certs_only([]),
-        None => client,
-    })
+        None if url.scheme() == "http" => return Ok(client.tls_certs_only([])),
+        None => TrustedCas::SYSTEM,
+    };
+    Ok(client.tls_backend_preconfigured(trusted.client_config()?))
+}
+
+/// Validates the operator's CA certificates for the server at `url`, and returns those to store. Every gateway polls the rows of
+/// targets and imports, so a bundle that exceeds `bytes_max` is reduced to the certificates that the server's chain refers to.
+pub(crate) async fn cas_to_store(
+    url: &Url,
+    pem: Option<&str>,
+    bytes_max: usize,
+) -> Result<Option<String>, String> {
+    let Some(pem) = pem else { return Ok(None) };
+    let trusted = TrustedCas::parse(pem)
+        .map_err(|cause| format!("`ca` does not contain a PEM certificate: {cause}"))?;
+    let whole = trusted.to_pem();
+    if whole.len() <= bytes_max {
+        return Ok(Some(whole));
+    }
+    if url.scheme() == "http" {
+        return Ok(None);
+    }
+    let handshake = async {
+        let addresses = resolve(host(url), url.port().unwrap_or(443)).await?;
+        let stream = tokio::net::TcpStream::connect(&addresses[..]).await?;
+        trusted.needed_for(host(url).to_owned(), Box::new(stream)).await
+    };
+    let needed = tokio::time::timeout(TARGET_TIMEOUT, handshake)
+        .await
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .map_err(|error| format!(
+            "cannot select the CA of {} from the bundle: {error}. Check that the server is reachable and that the bundle \
+             contains its CA, or supply only that CA",
+            host(url)
+        ))?;
+    Ok(Some(needed.to_pem()))
 }
 
 /// Reads a response body, or only the start of a long one.

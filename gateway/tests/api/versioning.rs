@@ -168,8 +168,13 @@ async fn suspended_buckets_replace_the_null_version_and_keep_the_others() {
     let client = bucket(&gateway).await;
     let one = put(&client, "key", b"one").await;
     set_versioning(&client, "Suspended").await;
-    assert_eq!(put(&client, "key", b"two").await, "null");
-    assert_eq!(put(&client, "key", b"three").await, "null");
+    let source = format!("/first/key?versionId={one}");
+    let copied = client
+        .send("PUT", "/first/key", &[("x-amz-copy-source", &source)], b"")
+        .await;
+    assert_eq!(copied.expect(200).header("x-amz-version-id"), None);
+    let written = client.send("PUT", "/first/key", &[], b"three").await;
+    assert_eq!(written.expect(200).header("x-amz-version-id"), None);
     assert_eq!(
         get(&client, "/first/key").await,
         (200, b"three".to_vec(), Some("null".into()))

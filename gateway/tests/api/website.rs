@@ -317,8 +317,8 @@ fn website_domain_cannot_shadow_the_s3_domain() {
         ("test", false),
     ] {
         let config = GatewayConfig {
-            domain: Some("s3.test".to_owned()),
-            website_domain: Some(websites.to_owned()),
+            domain: vec!["s3.test".to_owned()],
+            website_domain: vec![websites.to_owned()],
             ..GatewayConfig::default()
         };
         assert_eq!(config.check().is_ok(), is_valid, "{websites}");

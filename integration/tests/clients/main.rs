@@ -7,6 +7,7 @@
 mod accounts;
 mod admin_api;
 mod aws_v2;
+mod edge;
 mod encryption;
 mod events;
 mod iam;

@@ -95,7 +95,7 @@ async fn unusable_oidc_files_are_rejected_at_start() -> anyhow::Result<()> {
     std::fs::write(work.path("token"), "hush")?;
     rejected("expected a JWT").await?;
     std::fs::write(work.path("root.pem"), "hush")?;
-    rejected("expected certificates in PEM form").await
+    rejected("no certificate in PEM form").await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -79,8 +79,8 @@ assert copied["CopySourceVersionId"] == one and copied["VersionId"] not in (one,
 assert body_of() == b"one"
 
 set_versioning("Suspended")
-assert put(b"null one") == "null"
-assert put(b"null two") == "null"
+assert put(b"null one") is None
+assert put(b"null two") is None
 assert body_of(VersionId="null") == b"null two"
 assert len(all_versions()) == 4
 assert s3.delete_object(Bucket=BUCKET, Key=KEY)["VersionId"] == "null"

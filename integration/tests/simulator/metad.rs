@@ -160,6 +160,7 @@ fn settings(host: &MetadHost) -> MetadFile {
         peers: addresses,
         // Unused, because the CA is passed in directly.
         cluster_secret_file: PathBuf::new(),
+        metrics_token_file: None,
         join_key_file: None,
         restore_from: None,
         restore_until: None,

@@ -60,7 +60,8 @@ pub(super) async fn run(
     let listener = listen(&*network, "admin_listen", &file.admin_listen).await?;
     let health = Health::new(registry, || {
         Err("this node's replica is damaged, and waits to be rebuilt from the other nodes")
-    });
+    })
+    .with_metrics_token(file.metrics_token()?);
     let done = stop.child_token();
     let replace = async {
         let mut next_log = Instant::now();

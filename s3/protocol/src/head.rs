@@ -36,7 +36,7 @@ impl Endpoint {
     }
 
     /// Returns the bucket in a Host header, or `None` for path style.
-    fn bucket_of_host(&self, host: &str) -> Option<String> {
+    pub fn bucket_of_host(&self, host: &str) -> Option<String> {
         if self.domains.is_empty() {
             return None;
         }
@@ -45,12 +45,21 @@ impl Endpoint {
             _ => host,
         };
         let name = name.trim_end_matches('.').to_ascii_lowercase();
-        self.domains.iter().find_map(|domain| {
-            let bucket = name.strip_suffix(domain.as_str())?.strip_suffix('.')?;
-            (!bucket.is_empty()).then(|| bucket.to_owned())
-        })
+        // The longest domain decides, so that `s3.example.com` is not a bucket of `example.com` if both are domains.
+        let prefix = self
+            .domains
+            .iter()
+            .filter_map(|domain| name.strip_suffix(domain.as_str()))
+            .filter(|prefix| prefix.is_empty() || prefix.ends_with('.'))
+            .min_by_key(|prefix| prefix.len())?;
+        let bucket = prefix.strip_suffix('.')?;
+        (!bucket.is_empty()).then(|| bucket.to_owned())
     }
 }
+
+/// A request extension with the Host header that a trusted proxy sent, if its `X-Forwarded-Host` has replaced that header.
+#[derive(Clone, Debug)]
+pub struct ProxyHost(pub String);
 
 /// The kind of resource that a request addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -71,6 +80,7 @@ pub struct Head<'a> {
     /// The [`length_bit`] of every header name. Most lookups are for absent headers, and this avoids parsing and hashing their names.
     name_lengths: u64,
     host: &'a str,
+    proxy_host: Option<&'a str>,
     raw_path: &'a str,
     query: Vec<(Cow<'a, str>, Cow<'a, str>)>,
     bucket: Option<Cow<'a, str>>,
@@ -106,6 +116,11 @@ impl<'a> Head<'a> {
             return Err(ErrorCode::RequestHeaderSectionTooLarge.into());
         }
         let bucket_of_host = endpoint.bucket_of_host(host);
+        let proxy_host = parts
+            .extensions
+            .get::<ProxyHost>()
+            .map(|host| host.0.as_str())
+            .filter(|host| endpoint.bucket_of_host(host) == bucket_of_host);
         let is_virtual_host = bucket_of_host.is_some();
         let (bucket, key) = address(raw_path, bucket_of_host)?;
         Ok(Self {
@@ -116,6 +131,7 @@ impl<'a> Head<'a> {
                 .keys()
                 .fold(0, |bits, name| bits | length_bit(name.as_str())),
             host,
+            proxy_host,
             raw_path,
             query: parse_query(raw_query)?,
             bucket,
@@ -140,6 +156,12 @@ impl<'a> Head<'a> {
     #[inline]
     pub fn host(&self) -> &'a str {
         self.host
+    }
+
+    /// Returns the [`ProxyHost`] if it addresses the same resource as the host. An application may presign a URL for the gateway's
+    /// internal name, which its proxy then restores.
+    pub(crate) fn proxy_host(&self) -> Option<&'a str> {
+        self.proxy_host
     }
 
     /// Returns whether the bucket is in the host name rather than in the path.

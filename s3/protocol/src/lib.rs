@@ -62,6 +62,6 @@ pub mod xml;
 
 pub use body::{BodyDecoder, BodyPlan, BodyUse, RequiredDigests};
 pub use error::{ErrorCode, Result, S3Error};
-pub use head::{Endpoint, Head};
+pub use head::{Endpoint, Head, ProxyHost};
 pub use responses::{Reply, RequestIds};
 pub use sigv4::{Authenticated, Credential, Realm, SigningKeys};

@@ -97,6 +97,11 @@ pub fn format_version_id(name: Option<VersionName>) -> Option<String> {
     name.map(|name| name.to_string())
 }
 
+/// Like [`format_version_id`], for the response to a write, which omits the `null` version of a suspended bucket.
+pub fn format_written_version_id(name: Option<VersionName>) -> Option<String> {
+    format_version_id(name.filter(|name| !matches!(name, VersionName::Null)))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsConnector;
 use ullage_transport::public_tls::{PemFiles, PublicTls, ReloadOutcome};
+use ullage_transport::trusted_cas::TrustedCas;
 
 const NAME: &str = "s3.test";
 
@@ -101,6 +102,48 @@ async fn serves(tls: &PublicTls, certified: &TestCertificate) -> bool {
         }
     };
     tokio::join!(client, server).0 == Some(true)
+}
+
+#[tokio::test]
+async fn directly_trusted_certificate_must_be_current_and_name_the_host() {
+    for (names, common_name, years, error) in [
+        (&[NAME][..], "other.test", 2020..2100, None),
+        (&[], NAME, 2020..2100, None),
+        (&[], "other.test", 2020..2100, Some("not valid for name")),
+        (&["other.test"], NAME, 2020..2100, Some("not valid for name")),
+        (&[NAME], NAME, 2020..2021, Some("Expired")),
+        (&[NAME], NAME, 2099..2100, Some("NotValidYet")),
+    ] {
+        let key = KeyPair::generate().unwrap();
+        let names: Vec<String> = names.iter().copied().map(str::to_owned).collect();
+        let mut params = CertificateParams::new(names).unwrap();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params
+            .distinguished_name
+            .push(rcgen::DnType::CommonName, common_name);
+        params.not_before = date_time_ymd(years.start, 1, 1);
+        params.not_after = date_time_ymd(years.end, 1, 1);
+        let der = params.self_signed(&key).unwrap().der().clone();
+        let served = TestCertificate {
+            certificate: pem("CERTIFICATE", &der),
+            key: pem("PRIVATE KEY", key.serialized_der()),
+            der,
+        };
+        let (_directory, tls) = open_tls(&served);
+        let bundle = TrustedCas::parse(&(self_signed(2100).certificate + &served.certificate)).unwrap();
+        let (near, far) = tokio::io::duplex(64 * 1024);
+        let (needed, _) = tokio::join!(
+            bundle.needed_for(NAME.to_owned(), Box::new(near)),
+            tls.accept(Box::new(far))
+        );
+        match error {
+            None => assert_eq!(needed.unwrap().to_pem(), served.certificate),
+            Some(expected) => {
+                let found = needed.unwrap_err().to_string();
+                assert!(found.contains(expected), "{found}");
+            }
+        }
+    }
 }
 
 #[tokio::test]

@@ -57,7 +57,7 @@ impl MockS3 {
             access_key: "key".to_owned(),
             secret_key: "secret".to_owned(),
         };
-        let client = Client::new(&self.url, "us-east-1", keys)?;
+        let client = Client::new(&self.url, "us-east-1", keys, None)?;
         let options = Checkout {
             object: "cellar/wine".to_owned(),
             file: file.to_owned(),

@@ -2,6 +2,7 @@
 
 use super::acl;
 use super::failure::{Failure, Result, invalid_response};
+use super::secret::SourceSecret;
 use crate::workers::outbound;
 use http::Method;
 use std::collections::BTreeMap;
@@ -20,9 +21,13 @@ use ullage_s3_protocol::xml::Element;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Enough for a page of 1,000 of the longest keys with their metadata.
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
+/// The root elements of the settings that Google Cloud Storage returns in formats of its own.
+const GOOGLE_ROOTS: [&str; 3] = ["CorsConfig", "EncryptionConfiguration", "Logging"];
 
 pub(super) struct Source {
     pub(super) client: Client,
+    /// Whether the operator has stated that the source's ETags need not be digests of the data.
+    pub(super) has_opaque_etags: bool,
 }
 
 /// Checks that the source accepts the keys in `row`, and returns the names of the buckets to import. If the source
@@ -63,8 +68,10 @@ pub(crate) async fn check_access(
 
 fn advice(failure: &Failure) -> &'static str {
     match failure.status() {
-        Some(403) => "Check the source's access key, its secret and its permissions",
-        Some(404) => "Check the bucket's name and the URL",
+        Some(403) => {
+            "Check the source's access key, its secret and its permissions. A key that may not list all buckets needs --bucket, and temporary credentials need --source-session-token-file"
+        }
+        Some(301 | 404) => "Check the bucket's name and the URL",
         _ => {
             "Check http:// or https://, the CA, and that the gateways can reach the source's S3 port at this URL"
         }
@@ -74,13 +81,16 @@ fn advice(failure: &Failure) -> &'static str {
 impl Source {
     pub(super) fn new(row: &ImportRow, store: &Store, clock: &Arc<dyn Clock>) -> Result<Self> {
         let endpoint = outbound::store_url(&row.url).map_err(Failure::Interrupted)?;
-        let http = outbound::builder(&endpoint, row.ca.as_deref()).map_err(Error::Transport)?;
+        let http = outbound::builder(&endpoint, row.ca.as_deref())
+            .map_err(|error| Failure::Interrupted(error.to_string()))?;
+        let secret = store.import_secret(row)?;
+        let secret = SourceSecret::parse(&secret);
         let config = Config {
             endpoint,
             region: row.region.clone(),
             access_key: row.access_key.clone(),
-            secret_key: store.import_secret(row)?,
-            session_token: None,
+            secret_key: secret.key.to_owned().into(),
+            session_token: secret.session_token.map(str::to_owned),
             idle_timeout: IDLE_TIMEOUT,
             attempts: 1,
             response_bytes_max: RESPONSE_BYTES_MAX,
@@ -89,6 +99,7 @@ impl Source {
         // With HTTP/2, all transfers would share one connection and its flow-control window.
         let client = Client::new(http.http1_only(), config).map_err(Error::Transport)?;
         Ok(Self {
+            has_opaque_etags: secret.opaque_etags,
             client: client.with_clock(move || UnixMs(clock.wall().0)),
         })
     }
@@ -109,7 +120,7 @@ impl Source {
 
     async fn all_buckets(&self) -> Result<BTreeMap<String, Option<WallTime>>> {
         let (mut buckets, mut token) = (BTreeMap::new(), None::<String>);
-        loop {
+        for _ in 0..BUCKETS_PER_USER {
             let request =
                 Request::new(Method::GET, "", "").optional_query("continuation-token", token.as_deref());
             let page = self
@@ -117,7 +128,6 @@ impl Source {
                 .call(&request)
                 .await?
                 .document("ListAllMyBucketsResult")?;
-            let before = buckets.len();
             for bucket in page.all("Buckets").flat_map(|list| list.all("Bucket")) {
                 let created = text(bucket, "CreationDate").and_then(UnixMs::parse_iso8601);
                 buckets.insert(
@@ -125,28 +135,27 @@ impl Source {
                     created.map(|it| WallTime(it.0)),
                 );
             }
-            token = required_text(&page, "ContinuationToken").ok().map(str::to_owned);
-            if token.is_none() {
+            let Ok(next) = required_text(&page, "ContinuationToken") else {
                 return Ok(buckets);
+            };
+            if token.as_deref() == Some(next) || buckets.len() as u64 > BUCKETS_PER_USER {
+                break;
             }
-            if buckets.len() == before || buckets.len() as u64 > BUCKETS_PER_USER {
-                return Err(invalid_response(
-                    "the list of buckets does not end; select buckets with --bucket",
-                ));
-            }
+            token = Some(next.to_owned());
         }
+        Err(invalid_response(
+            "the list of buckets does not end; select buckets with --bucket",
+        ))
     }
 
-    /// Checks that the bucket can be listed.
-    pub(super) async fn check_bucket(&self, bucket: &str) -> std::result::Result<(), Error> {
+    /// Checks that the bucket can be listed, and returns a page with at most one key.
+    pub(super) async fn check_bucket(&self, bucket: &str) -> std::result::Result<Response, Error> {
         let request = Request::new(Method::GET, bucket, "")
             .query("list-type", "2")
             .query("encoding-type", "url");
-        self.client
-            .call(&request.query("max-keys", "1"))
-            .await?
-            .document("ListBucketResult")
-            .map(drop)
+        let response = self.client.call(&request.query("max-keys", "1")).await?;
+        response.document("ListBucketResult")?;
+        Ok(response)
     }
 
     /// Returns a bucket's setting, or `None` if it is not set or the source does not have that feature.
@@ -161,7 +170,7 @@ impl Source {
                 Ok(None)
             }
             Ok(response) => Ok(Some(response)),
-            Err(error) if is_unsupported(&error) => Ok(None),
+            Err(error) if lacks_subresource(&error) => Ok(None),
             // Garage sends no error code for these two. A proxy in front of a store that is down may do the same.
             Err(Error::Service(error))
                 if error.status == 404
@@ -180,19 +189,21 @@ impl Source {
         }
     }
 
-    /// Like [`Source::setting`], for an XML document. An empty document counts as not set.
+    /// Like [`Source::setting`], for an XML document. A document without values counts as not set.
     pub(super) async fn document(
         &self,
         bucket: &str,
         subresource: &str,
         root: &str,
     ) -> Result<Option<Element>> {
-        let document = self
-            .setting(bucket, subresource)
-            .await?
-            .map(|it| it.document(root))
-            .transpose()?;
-        Ok(document.filter(|it| !it.children.is_empty()))
+        let Some(response) = self.setting(bucket, subresource).await? else {
+            return Ok(None);
+        };
+        let is_blank_as = |root: &&str| response.document(root).is_ok_and(|it| is_blank(&it));
+        match response.document(root) {
+            Err(_) if GOOGLE_ROOTS.iter().any(is_blank_as) => Ok(None),
+            document => Ok(Some(document?).filter(|it| !is_blank(it))),
+        }
     }
 
     /// Recognises MinIO by its lack of ACLs, which Garage shares, because a proxy may replace the `Server` header.
@@ -220,10 +231,22 @@ impl Source {
     }
 }
 
-/// Whether the source does not implement the operation.
-pub(super) fn is_unsupported(error: &Error) -> bool {
+/// SeaweedFS and Ceph describe a missing setting with nested empty elements. Only one element has a meaning when it is empty.
+fn is_blank(element: &Element) -> bool {
+    element.name != "EventBridgeConfiguration"
+        && element.text.trim().is_empty()
+        && element.children.iter().all(is_blank)
+}
+
+/// Whether the source does not have the subresource that was requested. Google Cloud Storage calls an unknown one an
+/// invalid argument, and also the ACLs of a bucket with uniform access.
+pub(super) fn lacks_subresource(error: &Error) -> bool {
     error
         .status()
         .is_some_and(|status| matches!(status.as_u16(), 405 | 501))
-        || error.code() == Some("NotImplemented")
+        || matches!(
+            error.code(),
+            Some("NotImplemented" | "InvalidArgument" | "AccessControlListNotSupported")
+        )
+        || matches!(error, Error::Service(it) if it.status == 400 && it.message.contains("uniform bucket-level access"))
 }

@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use reqwest::Url;
 use std::sync::atomic::Ordering;
 use tokio::sync::Mutex;
+use ullage_transport::trusted_cas::TrustedCas;
 use zeroize::Zeroizing;
 
 const DEFAULT_PORT: u16 = 4222;
@@ -94,11 +95,16 @@ impl Nats {
         // The servers are given as addresses, so the certificate's name must be given separately. Without
         // `tls_optional` that would demand TLS for nats:// too, where the server decides; tls:// always uses
         // it.
-        let options = options
+        let mut options = options
             .name("ullage")
             .ignore_discovered_servers()
             .tls_server_name(host)
             .tls_optional();
+        if self.url.scheme() == "tls" {
+            let mut tls = TrustedCas::SYSTEM.client_config().map_err(Failure::temporary)?;
+            tls.alpn_protocols.clear();
+            options = options.tls_client_config(tls);
+        }
         ullage_transport::install_default_tls_provider();
         let client = Box::pin(options.connect(servers))
             .await

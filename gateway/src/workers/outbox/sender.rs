@@ -44,7 +44,7 @@ impl Sender {
         let ca_certificates = row.authorities.as_deref();
         let connection = match row.endpoint.clone() {
             Endpoint::Webhook => Connection::Webhook(Webhook {
-                client: outbound::client(&url, ca_certificates)?,
+                client: outbound::client(&url, ca_certificates).map_err(Failure::temporary)?,
                 url,
                 token: secret,
             }),
@@ -65,7 +65,7 @@ impl Sender {
                 region,
                 access_key,
             } => Connection::S3(Box::new(Remote::new(
-                outbound::builder(&url, ca_certificates)?,
+                outbound::builder(&url, ca_certificates).map_err(Failure::temporary)?,
                 (url, bucket, region),
                 (access_key, secret.unwrap_or_default()),
                 clock,

@@ -99,6 +99,7 @@ impl Cluster {
             admin_listen: self.addresses[at].replace(":9310", ":9311"),
             peers: self.addresses.clone(),
             cluster_secret_file: "unused".into(),
+            metrics_token_file: None,
             join_key_file: self.join_key.clone(),
             restore_from: None,
             restore_until: None,

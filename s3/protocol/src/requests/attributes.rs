@@ -52,7 +52,7 @@ impl GetObjectAttributes {
             bucket: bucket(head)?,
             key: key(head)?,
             version_id: version_id(head)?,
-            customer_key: sse::customer_key(head)?,
+            customer_key: sse::customer_key_of_read(head)?,
             requested: RequestedAttributes::parse(&head.list_header(ATTRIBUTES)?.unwrap_or_default())?,
             max_parts: number(head, "x-amz-max-parts", limits::LIST_KEYS_MAX)?.min(limits::LIST_KEYS_MAX),
             part_number_marker: number(head, "x-amz-part-number-marker", 0)?,

@@ -77,7 +77,7 @@ impl ReadObject {
             overrides: ResponseOverrides::parse(head)?,
             checksum_mode,
             offer,
-            customer_key: sse::customer_key(head)?,
+            customer_key: sse::customer_key_of_read(head)?,
         })
     }
 

@@ -21,6 +21,7 @@ pub(super) enum WhitespaceFolding {
 /// be UTF-8.
 pub(super) fn request(
     head: &Head<'_>,
+    host: &str,
     (path, folded): (&str, WhitespaceFolding),
     signed_headers: &str,
     payload: &str,
@@ -37,7 +38,9 @@ pub(super) fn request(
         out.extend_from_slice(name.as_bytes());
         out.push(b':');
         if name == "host" {
-            out.extend_from_slice(head.host().as_bytes());
+            out.extend_from_slice(host.as_bytes());
+        } else if let Some(value) = removed_by_proxy(head, name) {
+            out.extend_from_slice(value.as_bytes());
         } else {
             for (index, value) in head.headers().get_all(name).iter().enumerate() {
                 if index > 0 {
@@ -53,6 +56,18 @@ pub(super) fn request(
     out.push(b'\n');
     out.extend_from_slice(payload.as_bytes());
     out
+}
+
+/// Returns the only value that the signed header `name` can have had, if it is one that proxies remove and it is missing. These
+/// headers describe only the transfer, so restoring them does not change what the signature permits.
+fn removed_by_proxy(head: &Head<'_>, name: &str) -> Option<&'static str> {
+    let value = match name {
+        "expect" => "100-continue",
+        "transfer-encoding" => "chunked",
+        "content-length" if !head.has_body() => "0",
+        _ => return None,
+    };
+    (!head.headers().contains_key(name)).then_some(value)
 }
 
 /// Decodes and re-encodes the path, so that different encodings of the same key have the same signature. The

@@ -109,9 +109,6 @@ pub(super) fn check_presigned_time(head: &Head<'_>, now: UnixMs) -> Result<Strin
         .filter(|text| text.len() <= 10 && text.bytes().all(|b| b.is_ascii_digit()))
         .and_then(|text| text.parse().ok())
         .ok_or_else(|| bad("X-Amz-Expires should be a number"))?;
-    if expires == 0 {
-        return Err(bad("X-Amz-Expires must be at least one second"));
-    }
     if expires > limits::PRESIGNED_SECONDS_MAX {
         return Err(bad(
             "X-Amz-Expires must be less than a week (in seconds); that is, the given X-Amz-Expires must be \
@@ -123,7 +120,7 @@ pub(super) fn check_presigned_time(head: &Head<'_>, now: UnixMs) -> Result<Strin
             .with("ServerTime", now.iso8601()));
     }
     let end = UnixMs::from_seconds(time.seconds() + expires);
-    if now.seconds() > end.seconds() {
+    if expires == 0 || now.seconds() > end.seconds() {
         return Err(S3Error::new(ErrorCode::AccessDenied, "Request has expired")
             .with("X-Amz-Expires", expires.to_string())
             .with("Expires", end.iso8601())

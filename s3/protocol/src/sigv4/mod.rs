@@ -242,16 +242,18 @@ impl Credential {
             None => payload::of_request(head, claim.scheme)?,
         };
         let forms = canonical::forms(head, claim.signed_headers);
-        let canonical_request = |(path, folded): &(Cow<'_, str>, _)| {
-            canonical::request(head, (path, *folded), claim.signed_headers, payload_text)
+        let canonical_request = |host: &str, (path, folded): &(Cow<'_, str>, _)| {
+            canonical::request(head, host, (path, *folded), claim.signed_headers, payload_text)
         };
         let string_to_sign =
             |request: &[u8]| canonical::string_to_sign(&timestamp, scope.without_key, request);
-        let others = forms[1..]
-            .iter()
-            .map(|form| string_to_sign(&canonical_request(form)));
+        let others = std::iter::once(head.host())
+            .chain(head.proxy_host())
+            .flat_map(|host| forms.iter().map(move |form| (host, form)))
+            .skip(1)
+            .map(|(host, form)| string_to_sign(&canonical_request(host, form)));
         let other_strings_to_sign = others.collect();
-        let canonical_request = canonical_request(&forms[0]);
+        let canonical_request = canonical_request(head.host(), &forms[0]);
         let string_to_sign = string_to_sign(&canonical_request);
         Ok(Self {
             version: Version::Four,

@@ -262,11 +262,12 @@ fn presigned_example_is_valid_only_until_it_expires() {
     check_presigned(PRESIGNED, &[], 0, Ok(()));
     check_presigned(PRESIGNED, &[], 86_400, Ok(()));
     check_presigned(PRESIGNED, &[], 86_401, Err(ErrorCode::AccessDenied));
+    let never_valid = PRESIGNED.replace("Expires=86400", "Expires=0");
+    check_presigned(&never_valid, &[], 0, Err(ErrorCode::AccessDenied));
     let early = PRESIGNED.replace("20130524T000000Z", "20130524T001501Z");
     check_presigned(&early, &[], 0, Err(ErrorCode::AccessDenied));
     let malformed = Err(ErrorCode::AuthorizationQueryParametersError);
     for (from, to) in [
-        ("Expires=86400", "Expires=0"),
         ("Expires=86400", "Expires=604801"),
         ("Expires=86400", "Expires=-1"),
         ("&X-Amz-Expires=86400", ""),

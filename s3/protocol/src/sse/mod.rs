@@ -115,6 +115,18 @@ impl RequestedEncryption {
     }
 }
 
+/// Like [`customer_key`], for a read, which must not select an encryption method.
+pub(crate) fn customer_key_of_read(head: &Head<'_>) -> Result<Option<CustomerKey>> {
+    match head.header(METHOD)? {
+        Some(method) => Err(S3Error::argument(
+            METHOD,
+            method,
+            "x-amz-server-side-encryption header is not supported for this operation.",
+        )),
+        None => customer_key(head),
+    }
+}
+
 /// Parses the SSE-C key for the request's object.
 pub fn customer_key(head: &Head<'_>) -> Result<Option<CustomerKey>> {
     parse_customer_key(

@@ -108,8 +108,8 @@ impl UnixMs {
     pub fn parse_http_date(text: &str) -> Option<Self> {
         let text = text.trim();
         if let Some((weekday, rest)) = text.split_once(", ") {
-            // `+0000` is the email date format, which early S3 signers also used.
-            let zones = [" GMT", " UTC", " +0000"];
+            // `+0000` and `-0000` are the email date format, which some S3 signers use.
+            let zones = [" GMT", " UTC", " +0000", " -0000"];
             let rest = zones.iter().find_map(|zone| rest.strip_suffix(zone))?;
             if DAYS.contains(&weekday) {
                 let mut words = rest.split(' ');
@@ -230,6 +230,7 @@ mod tests {
         let expected = Some(UnixMs::from_seconds(784_111_777));
         for text in [
             "Sun, 06 Nov 1994 08:49:37 GMT",
+            "Sun, 06 Nov 1994 08:49:37 -0000",
             "Sunday, 06-Nov-94 08:49:37 GMT",
             "Sun Nov  6 08:49:37 1994",
         ] {

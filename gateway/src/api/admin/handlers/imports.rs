@@ -1,9 +1,9 @@
 //! Starts and controls imports from other stores. Gateways run them in the background (`crate::workers::import`).
 
-use super::targets::{check_ca, check_secret};
+use super::targets::check_secret;
 use crate::api::admin::call::{Call, Handler, handler};
 use crate::api::admin::error::{AdminError, Result};
-use crate::workers::import::check_access;
+use crate::workers::import::{SourceSecret, check_access};
 use crate::workers::outbound;
 use http::StatusCode;
 use std::time::Duration;
@@ -12,13 +12,16 @@ use ullage_admin_api::imports::{
     ListImports, PauseImport, RemoveImport, ResumeImport, StartImport, VerifyImport,
 };
 use ullage_gateway_core::error::Error;
+use ullage_model::levels::IMPORT_OPTIONS_LEVEL;
 use ullage_model::namespace::import::{Control, Import, ImportCommand, ImportRow, PassKind, ReportList};
-use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER};
-use ullage_model::rejection::{ImportProblem, Rejection};
+use ullage_model::namespace::rows::{BucketUsageRow, ROOT_USER, WrappedKey};
+use ullage_model::rejection::{ImportProblem, Rejection, check_level};
 use ullage_model::units::parse_rate;
 
 const REGION_DEFAULT: &str = "us-east-1";
 const SOURCE_CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The part of an import's row that CA certificates may fill.
+const CA_BYTES_MAX: usize = 14 * 1024;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListImports => list),
@@ -62,16 +65,22 @@ async fn start(call: &Call, StartImport { name, body: new }: StartImport) -> Res
     {
         return Err(AdminError::conflict(ImportProblem::Exists(name).to_string()));
     }
-    outbound::store_url(&new.url).map_err(AdminError::invalid)?;
-    check_ca(new.ca.as_deref())?;
-    check_secret(&new.secret)?;
+    let url = outbound::store_url(&new.url).map_err(AdminError::invalid)?;
+    let ca = outbound::cas_to_store(&url, new.ca.as_deref(), CA_BYTES_MAX)
+        .await
+        .map_err(AdminError::invalid)?;
+    let secret = SourceSecret {
+        key: &new.secret,
+        session_token: new.session_token.as_deref(),
+        opaque_etags: new.opaque_etags.unwrap_or_default(),
+    };
     let mut row = ImportRow {
-        secret: call.store.seal_import_secret(&name, &new.url, &new.secret),
+        secret: seal(call, &name, &new.url, &secret)?,
         name: name.clone(),
         url: new.url,
         region: new.region.unwrap_or_else(|| REGION_DEFAULT.to_owned()),
         access_key: new.access_key,
-        ca: new.ca,
+        ca,
         buckets: new.buckets,
         limit_bytes_per_second: new.limit.as_deref().map_or(Ok(None), parse_limit)?,
     };
@@ -86,6 +95,22 @@ async fn start(call: &Call, StartImport { name, body: new }: StartImport) -> Res
     }
     call.store.change_import(ImportCommand::Start(row)).await?;
     get(call, GetImport { name }).await
+}
+
+fn seal(call: &Call, name: &str, url: &str, secret: &SourceSecret<'_>) -> Result<WrappedKey> {
+    check_secret(secret.key)?;
+    if secret
+        .session_token
+        .is_some_and(|token| check_secret(token).is_err())
+    {
+        return Err(AdminError::invalid(
+            "the session token must be a single non-empty line",
+        ));
+    }
+    if secret.session_token.is_some() || secret.opaque_etags {
+        check_level(call.store.view().format_level, IMPORT_OPTIONS_LEVEL).map_err(Error::Rejected)?;
+    }
+    Ok(call.store.seal_import_secret(name, url, &secret.to_text()))
 }
 
 /// Reports the usual conflicts at once. The import itself checks each bucket atomically when it takes it over.
@@ -131,11 +156,26 @@ async fn resume(call: &Call, ResumeImport { name, body: change }: ResumeImport) 
     if let Some(limit) = &change.limit {
         row.limit_bytes_per_second = parse_limit(limit)?;
     }
-    if let Some(secret) = &change.secret {
-        check_secret(secret)?;
-        row.secret = call.store.seal_import_secret(&name, &row.url, secret);
+    let changes_secret = change.secret.is_some() || change.session_token.is_some();
+    if changes_secret || change.opaque_etags.is_some() {
+        let stored = match call.store.import_secret(&row) {
+            // A new secret also replaces one whose key-encryption key is gone.
+            Err(_) if change.secret.is_some() => String::new().into(),
+            stored => stored?,
+        };
+        let stored = SourceSecret::parse(&stored);
+        let secret = SourceSecret {
+            key: change.secret.as_deref().unwrap_or(stored.key),
+            session_token: if changes_secret {
+                change.session_token.as_deref()
+            } else {
+                stored.session_token
+            },
+            opaque_etags: change.opaque_etags.unwrap_or(stored.opaque_etags),
+        };
+        row.secret = seal(call, &name, &row.url, &secret)?;
     }
-    if change.access_key.is_some() || change.secret.is_some() {
+    if change.access_key.is_some() || changes_secret {
         row.access_key = change.access_key.unwrap_or(row.access_key);
         check_source(call, &mut row).await?;
     }

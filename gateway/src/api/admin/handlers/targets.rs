@@ -6,7 +6,6 @@ use crate::api::admin::error::{AdminError, Result};
 use crate::workers::outbound;
 use crate::workers::outbox::sender::Sender;
 use http::StatusCode;
-use reqwest::Certificate;
 use ullage_admin_api::targets::{
     AddTarget, GetReplication, ListTargets, RemoveTarget, Replication, Resync, StartResync,
     Target as TargetView, TestTarget, TestedTarget,
@@ -17,6 +16,8 @@ use ullage_model::rejection::OutboxProblem;
 
 /// Enough for almost three hours at 100 changes per second.
 const QUEUE_LIMIT_DEFAULT: u64 = 1_000_000;
+/// The part of a target's row that CA certificates may fill.
+const CA_BYTES_MAX: usize = 11 * 1024;
 
 pub(super) const HANDLERS: &[Handler] = &[
     handler!(ListTargets => list),
@@ -45,11 +46,13 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
         endpoint: new.endpoint()?,
         url: new.url,
         secret: None,
-        authorities: new.ca,
+        authorities: None,
         queue_limit: new.queue_limit.unwrap_or(QUEUE_LIMIT_DEFAULT),
     };
-    outbound::url(&row).map_err(AdminError::invalid)?;
-    check_ca(row.authorities.as_deref())?;
+    let url = outbound::url(&row).map_err(AdminError::invalid)?;
+    row.authorities = outbound::cas_to_store(&url, new.ca.as_deref(), CA_BYTES_MAX)
+        .await
+        .map_err(AdminError::invalid)?;
     if let Some(secret) = &new.secret {
         check_secret(secret)?;
         row.secret = Some(call.store.seal_target_secret(&row, secret));
@@ -61,15 +64,6 @@ async fn add(call: &Call, AddTarget { name, body: new }: AddTarget) -> Result<Ta
         })
         .await?;
     Ok(view(call, &configured(call, &name).await?))
-}
-
-pub(super) fn check_ca(pem: Option<&str>) -> Result<()> {
-    if let Some(pem) = pem
-        && !Certificate::from_pem_bundle(pem.as_bytes()).is_ok_and(|found| !found.is_empty())
-    {
-        return Err(AdminError::invalid("`ca` does not contain a PEM certificate"));
-    }
-    Ok(())
 }
 
 pub(super) fn check_secret(secret: &str) -> Result<()> {

@@ -33,7 +33,7 @@ use ullage_s3_protocol::requests::copy::{CopyObject, check_length};
 use ullage_s3_protocol::requests::needs::{RequestDetails, RequiredPermission, VersionActions};
 use ullage_s3_protocol::responses::CopyResponse;
 use ullage_s3_protocol::tagging::Tags;
-use ullage_s3_protocol::versioning::format_version_id;
+use ullage_s3_protocol::versioning::{format_version_id, format_written_version_id};
 use ullage_s3_protocol::{ErrorCode, Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[Operation {
@@ -91,7 +91,7 @@ async fn object(call: &Call<'_>, request: &CopyObject) -> Result<Reply> {
     Ok(response
         .into_reply()
         .with_encryption(headers)
-        .with_version(format_version_id(copied.version))
+        .with_version(format_written_version_id(copied.version))
         .with_source_version(format_version_id(source_version)))
 }
 

@@ -33,7 +33,7 @@ use ullage_s3_protocol::requests::UploadRequest;
 use ullage_s3_protocol::requests::multipart::{CompleteMultipartUpload, CreateMultipartUpload};
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::responses::{CompleteUploadResponse, CreateUploadResponse, deleted};
-use ullage_s3_protocol::versioning::format_version_id;
+use ullage_s3_protocol::versioning::format_written_version_id;
 use ullage_s3_protocol::{BodyUse, ErrorCode, Reply, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -227,7 +227,7 @@ async fn complete(call: &Call<'_>, body: Body<'_>, request: &CompleteMultipartUp
     Ok(response
         .into_reply()
         .with_encryption(encryption_headers)
-        .with_version(format_version_id(completed.version))
+        .with_version(format_written_version_id(completed.version))
         .with_headers(expiration))
 }
 

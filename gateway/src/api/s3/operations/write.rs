@@ -34,7 +34,7 @@ use ullage_s3_protocol::convert::{
 use ullage_s3_protocol::requests::needs::RequiredPermissions;
 use ullage_s3_protocol::requests::write::{OFFSET, PutObject, UploadPart};
 use ullage_s3_protocol::responses::{PutObjectResponse, UploadPartResponse};
-use ullage_s3_protocol::versioning::format_version_id;
+use ullage_s3_protocol::versioning::format_written_version_id;
 use ullage_s3_protocol::{BodyPlan, BodyUse, ErrorCode, Reply, RequiredDigests, Result, S3Error, sse};
 
 pub(super) const OPERATIONS: &[Operation] = &[
@@ -169,7 +169,7 @@ pub(super) async fn store_object<S: ByteSource>(
             .and_then(object_checksum)
             .map(|object| object.checksum),
     };
-    Ok((response, format_version_id(stored.version)))
+    Ok((response, format_written_version_id(stored.version)))
 }
 
 async fn upload_part(call: &Call<'_>, body: Body<'_>, request: &UploadPart) -> Result<Reply> {
