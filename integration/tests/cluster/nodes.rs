@@ -338,6 +338,7 @@ fn node_explains_mistakes_and_exits() -> anyhow::Result<()> {
     for directory in ["gateway", "metad"] {
         std::fs::create_dir_all(unlisted.data.join(directory))?;
     }
+    std::fs::write(unlisted.data.join("metad/ullage-metad"), "")?;
     ensure_rejected(&mut unlisted.command()?, "--peers does not list")?;
     std::fs::write(&nodes.secret_file, "ab".repeat(32))?;
     ensure_rejected(&mut third.command()?, "ullage keygen --node")?;
