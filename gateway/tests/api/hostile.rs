@@ -327,9 +327,13 @@ async fn forwarding_headers_from_clients_are_not_trusted() {
         ("x-amz-metadata-directive", "COPY"),
     ] {
         allow_if(&format!(r#"{{"StringEquals":{{"s3:{key}":"{value}"}}}}"#)).await;
+        let (status, code) = match key {
+            "x-amz-server-side-encryption" => (400, "InvalidArgument"),
+            _ => (403, "AccessDenied"),
+        };
         send_get(&format!("{key}: {value}\r\n"))
             .await
-            .expect_error(403, "AccessDenied");
+            .expect_error(status, code);
     }
     let own = send_get("x-ullage-release: offer\r\n").await;
     assert!((400..=501).contains(&own.status), "{}", own.text());

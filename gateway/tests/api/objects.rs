@@ -601,10 +601,10 @@ async fn name_that_is_invalid_for_new_buckets_still_works_for_existing_bucket() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sse_s3_header_is_accepted_on_reads_and_writes() {
+async fn sse_s3_header_is_accepted_only_on_writes() {
     let gateway = Gateway::start_upgraded().await;
     let client = bucket(&gateway).await;
-    for method in ["PUT", "GET", "HEAD"] {
+    for (method, status) in [("PUT", 200), ("GET", 400), ("HEAD", 400)] {
         client
             .send(
                 method,
@@ -613,7 +613,7 @@ async fn sse_s3_header_is_accepted_on_reads_and_writes() {
                 b"",
             )
             .await
-            .expect(200);
+            .expect(status);
     }
 }
 

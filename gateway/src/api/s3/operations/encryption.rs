@@ -205,8 +205,8 @@ pub(super) fn unlock(
     Ok(describe(&object.version.metadata, customer))
 }
 
-/// As in S3, a read must not specify an encryption method. `AES256` is ignored for compatibility with earlier
-/// releases, because applications may send it with every request.
+/// As in S3, a read must not specify an encryption method. The parser rejects the header, which leaves the
+/// query parameter. There `AES256` is ignored, so that URLs presigned for earlier releases keep working.
 pub(super) async fn reject_method_header(call: &Call<'_>) -> Result<()> {
     if let Ok(Some(method)) = call.request.head.amz(METHOD)
         && !method.is_empty()

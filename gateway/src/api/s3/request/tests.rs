@@ -192,6 +192,10 @@ fn ignores_unknown_and_inapplicable_headers() {
         ("DELETE", "/buck/k?uploadId=u", "AbortMultipartUpload"),
     ] {
         for header in unknown.into_iter().chain(inapplicable) {
+            if header.0 == "x-amz-server-side-encryption" && matches!(operation, "GetObject" | "HeadObject") {
+                assert_rejected(method, target, &[header], ErrorCode::InvalidArgument);
+                continue;
+            }
             let request = parse_ok(method, target, &[header]);
             assert_eq!(request.operation.name, operation, "{header:?}");
         }
