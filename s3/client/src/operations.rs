@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use http::Method;
 use std::time::Duration;
 use ullage_s3_protocol::checksum::Checksum;
-use ullage_s3_protocol::xml::XmlWriter;
+use ullage_s3_protocol::xml::{Element, XmlWriter};
 
 /// Some stores assemble the parts of an upload before they send anything.
 const COMPLETE_IDLE_TIMEOUT: Duration = Duration::from_secs(900);
@@ -157,11 +157,13 @@ impl Client {
     ) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
             let mut keys = Vec::new();
+            let mut token = None::<String>;
             loop {
                 let request = Request::new(Method::GET, bucket, "")
                     .query("list-type", "2")
                     .query("prefix", prefix)
-                    .optional_query("start-after", after.as_deref());
+                    .optional_query("start-after", after.as_deref())
+                    .optional_query("continuation-token", token.as_deref());
                 let page = self.call(&request).await?.document("ListBucketResult")?;
                 let mut last = None;
                 for object in page.all("Contents") {
@@ -172,13 +174,18 @@ impl Client {
                     keys.extend(filter(key).then(|| key.to_owned()));
                     last = Some(key);
                 }
-                if text(&page, "IsTruncated") != Some("true") || last.is_none() {
+                if !is_truncated(&page) {
                     return Ok(keys);
                 }
-                if last == after.as_deref() {
+                // A page may be empty, for example if the store has only found delete markers so far.
+                let next = match (required_text(&page, "NextContinuationToken"), last) {
+                    (Err(_), Some(last)) => (Some(last.to_owned()), None),
+                    (next_token, _) => (None, Some(next_token?.to_owned())),
+                };
+                if next == (after, token) {
                     return Err(repeated_page());
                 }
-                after = last.map(str::to_owned);
+                (after, token) = next;
             }
         })
     }
@@ -193,8 +200,7 @@ impl Client {
         Box::pin(async move {
             let (mut versions, mut markers) = (Vec::new(), [None::<String>, None]);
             loop {
-                let request = Request::new(Method::GET, bucket, "")
-                    .query("versions", "")
+                let request = Request::list_versions(bucket)
                     .query("prefix", prefix)
                     .optional_query("key-marker", markers[0].as_deref())
                     .optional_query("version-id-marker", markers[1].as_deref());
@@ -210,7 +216,7 @@ impl Client {
                         });
                     }
                 }
-                if text(&page, "IsTruncated") != Some("true") {
+                if !is_truncated(&page) {
                     return Ok(versions);
                 }
                 let version = text(&page, "NextVersionIdMarker").filter(|id| !id.is_empty());
@@ -222,6 +228,15 @@ impl Client {
                 markers = next;
             }
         })
+    }
+}
+
+fn is_truncated(page: &Element) -> bool {
+    match text(page, "IsTruncated") {
+        Some(value) => !value.trim().eq_ignore_ascii_case("false"),
+        None => ["NextContinuationToken", "NextKeyMarker"]
+            .into_iter()
+            .any(|name| required_text(page, name).is_ok()),
     }
 }
 

@@ -92,6 +92,13 @@ impl Request {
         }
     }
 
+    /// A ListObjectVersions request. Without the header, Google Cloud Storage responds in a format of its own.
+    pub fn list_versions(bucket: &str) -> Self {
+        Self::new(Method::GET, bucket, "")
+            .query("versions", "")
+            .header("x-amz-interop-list-objects-format", "enabled")
+    }
+
     /// Adds a query parameter, which the client encodes.
     pub fn query(mut self, name: &str, value: &str) -> Self {
         self.query.push((name.to_owned(), value.to_owned()));

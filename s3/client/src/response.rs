@@ -29,14 +29,19 @@ impl StreamingResponse {
         }
         // Report the status even if the error document cannot be read.
         let body = response.read(ERROR_BYTES_MAX).await.unwrap_or_default();
-        Err(Error::Service(ServiceError::parse(status, &body).unwrap_or(
-            ServiceError {
-                status,
-                code: String::new(),
-                message: String::new(),
-                region: String::new(),
-            },
-        )))
+        let mut error = ServiceError::parse(status, &body).unwrap_or(ServiceError {
+            status,
+            code: String::new(),
+            message: String::new(),
+            region: String::new(),
+        });
+        // Amazon's redirects name the region only in a header.
+        if status.is_redirection()
+            && let Some(region) = response.headers().get("x-amz-bucket-region")
+        {
+            error.region = String::from_utf8_lossy(region.as_bytes()).into_owned();
+        }
+        Err(Error::Service(error))
     }
 
     pub fn headers(&self) -> &HeaderMap {

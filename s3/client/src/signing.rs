@@ -21,8 +21,9 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 const CONTENT_SHA256: &str = "x-amz-content-sha256";
 const DATE: &str = "x-amz-date";
 const SECURITY_TOKEN: &str = "x-amz-security-token";
-/// Headers that a proxy may rewrite, and that Amazon's SDKs therefore do not sign.
-const UNSIGNED_HEADERS: [&str; 4] = [
+/// Headers that a proxy may rewrite, and that are therefore not signed. Google Cloud Storage extends `Accept-Encoding`.
+const UNSIGNED_HEADERS: [&str; 5] = [
+    "accept-encoding",
     "authorization",
     "transfer-encoding",
     "user-agent",

@@ -57,6 +57,12 @@ pub(super) enum ImportCommand {
         /// File that contains the new secret key for the source [default: unchanged].
         #[arg(long, value_name = "FILE")]
         source_secret_file: Option<PathBuf>,
+        /// File that contains the session token that belongs to the new secret key [default: no token].
+        #[arg(long, value_name = "FILE", requires = "source_secret_file")]
+        source_session_token_file: Option<PathBuf>,
+        /// Import data that does not match its ETag with a warning, if two reads agree [default: unchanged].
+        #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+        opaque_etags: Option<bool>,
     },
     /// Compare every version and setting with the source. Exits with status 1 if any differs.
     Verify(Named),
@@ -96,6 +102,12 @@ pub(super) struct StartArguments {
     /// File that contains the secret key for the source.
     #[arg(long, value_name = "FILE")]
     source_secret_file: PathBuf,
+    /// File that contains the session token of temporary credentials [default: no token].
+    #[arg(long, value_name = "FILE")]
+    source_session_token_file: Option<PathBuf>,
+    /// Import data that does not match its ETag with a warning, if two reads agree. Use this if the source's ETags are not MD5 digests.
+    #[arg(long)]
+    opaque_etags: bool,
     /// The source's region [default: detected].
     #[arg(long, value_name = "REGION")]
     source_region: Option<String>,
@@ -150,10 +162,17 @@ pub(super) async fn run(client: &Client, command: &ImportCommand, out: Printer) 
             rate,
             source_access_key,
             source_secret_file,
+            source_session_token_file,
+            opaque_etags,
         } => {
             let body = ImportChange {
                 limit: rate.clone(),
                 access_key: source_access_key.clone(),
+                session_token: read_flag_file(
+                    "--source-session-token-file",
+                    source_session_token_file.as_deref(),
+                )?,
+                opaque_etags: *opaque_etags,
                 secret: read_flag_file("--source-secret-file", source_secret_file.as_deref())?,
             };
             client
@@ -262,6 +281,11 @@ impl StartArguments {
             access_key: self.source_access_key.clone(),
             secret: read_flag_file("--source-secret-file", Some(&self.source_secret_file))?
                 .unwrap_or_default(),
+            session_token: read_flag_file(
+                "--source-session-token-file",
+                self.source_session_token_file.as_deref(),
+            )?,
+            opaque_etags: self.opaque_etags.then_some(true),
             region: self.source_region.clone(),
             ca: read_flag_file("--source-ca", self.source_ca.as_deref())?,
             buckets: self.bucket.clone(),

@@ -1,9 +1,11 @@
 //! Detects writers that the operator forgot to stop. Their later writes would be left behind, because a finished import
 //! cannot be resumed. The final pass lists each recently changed bucket a second time, and compares the two listings.
 
+use super::cross_check::CheckedListing;
 use super::failure::{Failure, Result};
 use super::job::Job;
-use super::listing::{History, Listing, Side};
+use super::listing::History;
+use super::page::SourceBucket;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::time::Duration;
 use ullage_model::cluster_time::WallTime;
@@ -14,10 +16,8 @@ const RECENT_MS: u64 = 10_000;
 const QUIET_MS: u64 = 3000;
 
 /// A summary of the source's listing of one bucket.
-#[derive(Default)]
 pub(super) struct Activity {
-    pub(super) bucket: String,
-    is_versioned: bool,
+    pub(super) bucket: SourceBucket,
     /// The key after which the listing started.
     after: Option<String>,
     digest: DefaultHasher,
@@ -27,12 +27,13 @@ pub(super) struct Activity {
 }
 
 impl Activity {
-    pub(super) fn new(bucket: &str, is_versioned: bool, after: Option<String>) -> Self {
+    pub(super) fn new(bucket: &SourceBucket, after: Option<String>) -> Self {
         Self {
-            bucket: bucket.to_owned(),
-            is_versioned,
+            bucket: bucket.clone(),
             after,
-            ..Self::default()
+            digest: DefaultHasher::new(),
+            newest: None,
+            had_changes: false,
         }
     }
 
@@ -53,12 +54,8 @@ impl Activity {
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(QUIET_MS.saturating_sub(age_ms))).await;
-        let side = Side::Source {
-            bucket: &self.bucket,
-            is_versioned: self.is_versioned,
-            with_metadata: false,
-        };
-        let (mut listing, mut again) = (Listing::new(job, side, self.after.clone()), Self::default());
+        let mut listing = CheckedListing::new(job, self.bucket.query(), self.after.clone());
+        let mut again = Self::new(&self.bucket, None);
         while let Some(key) = listing.peek().await?.map(str::to_owned) {
             again.add(&listing.take(&key).await?);
         }

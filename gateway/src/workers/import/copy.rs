@@ -140,14 +140,28 @@ async fn attempt(
 fn kms_key(object: SourceObject<'_>, headers: &HeaderMap) -> Option<String> {
     header(headers, sse::METHOD).filter(|method| method.starts_with("aws:kms"))?;
     let name = header(headers, sse::KMS_KEY).unwrap_or_default();
-    if name.is_empty() || name.contains(":key/") || KmsKeyId::parse(name).is_some() {
+    if is_foreign_key(name) {
         warn(
             object,
             "its KMS key is identified by an ID of the source, so it is encrypted with this store's default KMS key",
         );
-        return Some(format!("alias/{DEFAULT_ALIAS}"));
     }
-    Some(name.to_owned())
+    Some(local_key_name(name))
+}
+
+/// Returns the name in this store of a KMS key of the source.
+pub(super) fn local_key_name(name: &str) -> String {
+    match name.split_once(":alias/") {
+        _ if is_foreign_key(name) => format!("alias/{DEFAULT_ALIAS}"),
+        Some((_, alias)) => format!("alias/{alias}"),
+        None => name.to_owned(),
+    }
+}
+
+/// Whether no key of this store can be given this name. Amazon's multi-region IDs start with `mrk-`.
+fn is_foreign_key(name: &str) -> bool {
+    let is_multi_region = name.strip_prefix("mrk-").is_some_and(|id| id.len() == 32);
+    name.is_empty() || name.contains(":key/") || is_multi_region || KmsKeyId::parse(name).is_some()
 }
 
 fn class(object: SourceObject<'_>, headers: &HeaderMap) -> String {
@@ -442,7 +456,11 @@ impl Transfer<'_> {
                 self.object,
                 "the data is unverified: the source encrypts it, and reports no digest",
             ),
-            Some(Etag::Md5(_)) if !self.is_encrypted => return Err(Failure::Mismatch("ETag")),
+            Some(Etag::Md5(_)) if !self.is_encrypted && !self.job.source.has_opaque_etags => {
+                return Err(Failure::Mismatch(
+                    "ETag. If the object is intact and the source's ETags are not MD5 digests, run `import resume` with --opaque-etags",
+                ));
+            }
             // Copied parts and SSE-S3 have arbitrary ETags in some stores. A second read rules out damage in transit.
             Some(_) => {
                 let mut last = self.last_digest.lock();

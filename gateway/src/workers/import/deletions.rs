@@ -5,9 +5,11 @@
 //! The source is compared with the largest size that the bucket has had here, so that many small losses add up.
 
 use super::bucket::BucketImport;
+use super::cross_check::CheckedListing;
 use super::failure::{Failure, Result};
-use super::listing::{Listing, Side};
+use super::listing::{History, Version};
 use std::sync::atomic::{AtomicU64, Ordering};
+use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::import::{ImportCommand, PassKind};
 
 /// A smaller bucket often loses half of its versions in normal use, so only losing all of them counts.
@@ -17,10 +19,20 @@ const LARGE_BUCKET_VERSIONS: u64 = 100;
 const PEAK_VERSIONS: &str = "peak versions";
 
 /// Returns a problem if a version that the source no longer has must be kept.
-pub(super) async fn check_deletion(bucket: &BucketImport) -> Result<()> {
+pub(super) async fn check_deletion(bucket: &BucketImport, version: &Version) -> Result<()> {
     check_replacement(bucket)?;
     if is_confirmed(bucket) {
         return Ok(());
+    }
+    if let Some(date) = bucket.recreated.filter(|date| version.modified < *date)
+        && !*bucket
+            .has_older_versions
+            .get_or_try_init(|| source_predates(bucket, date))
+            .await?
+    {
+        return Err(withheld(
+            "its bucket was created again, perhaps after a loss of data",
+        ));
     }
     let left = bucket.deletions_left.get_or_try_init(|| budget(bucket)).await?;
     left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
@@ -54,10 +66,15 @@ async fn budget(bucket: &BucketImport) -> Result<AtomicU64> {
     let peak = record_peak(bucket, local).await?;
     let is_large = peak >= LARGE_BUCKET_VERSIONS;
     let expected = if is_large { peak.div_ceil(2) } else { 1 };
-    Ok(AtomicU64::new(match source_has_fewer(bucket, expected).await? {
-        true => 0,
-        false if is_large => local.saturating_sub(expected),
-        false => local,
+    let mut found = 0;
+    let mut is_enough = |history: &History| {
+        found += history.amount().versions;
+        found >= expected
+    };
+    Ok(AtomicU64::new(match any_key(bucket, &mut is_enough).await? {
+        false => 0,
+        true if is_large => local.saturating_sub(expected),
+        true => local,
     }))
 }
 
@@ -83,20 +100,27 @@ async fn record_peak(bucket: &BucketImport, current: u64) -> Result<u64> {
     Ok(peak.max(current))
 }
 
-/// Lists no more than `expected` versions, rounded up to a page.
-async fn source_has_fewer(bucket: &BucketImport, expected: u64) -> Result<bool> {
-    let side = Side::Source {
-        bucket: &bucket.name,
-        is_versioned: bucket.is_versioned,
-        with_metadata: false,
-    };
-    let mut listing = Listing::new(&bucket.job, side, None);
-    let mut found = 0;
-    while found < expected {
-        let Some(key) = listing.peek().await?.map(str::to_owned) else {
+/// Amazon also changes the creation date along with a bucket's settings. An older version proves that it is the same bucket.
+async fn source_predates(bucket: &BucketImport, created: WallTime) -> Result<bool> {
+    // Elsewhere, older versions may come from an incomplete restore of a replica, which keeps their dates.
+    if !bucket.source.is_amazon {
+        return Ok(false);
+    }
+    // Some stores round the dates of versions down to seconds.
+    let is_older = |version: &Version| version.modified.0 / 1000 < created.0 / 1000;
+    any_key(bucket, &mut |history| history.versions.iter().any(is_older)).await
+}
+
+/// Lists the source until a key meets the condition.
+async fn any_key(
+    bucket: &BucketImport,
+    condition: &mut (dyn FnMut(&History) -> bool + Send),
+) -> Result<bool> {
+    let mut listing = CheckedListing::new(&bucket.job, bucket.source.query(), None);
+    while let Some(key) = listing.peek().await?.map(str::to_owned) {
+        if condition(&listing.take(&key).await?) {
             return Ok(true);
-        };
-        found += listing.take(&key).await?.amount().versions;
+        }
     }
     Ok(false)
 }

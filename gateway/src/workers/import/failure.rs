@@ -13,7 +13,7 @@ pub(super) type Result<T> = std::result::Result<T, Failure>;
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Failure {
     /// It is not known yet whether this concerns one request or the whole source.
-    #[error("a request to the source failed: {}", with_causes(.0))]
+    #[error("a request to the source failed: {}{}", with_causes(.0), remedy(.0))]
     Source(#[from] SourceError),
     /// This store cannot accept data at the moment.
     #[error("{0}")]
@@ -37,12 +37,34 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    pub(super) fn is_access_denied(&self) -> bool {
+        matches!(self, Self::Source(error) if error.code() == Some("AccessDenied"))
+    }
+
     /// Returns the HTTP status with which the source rejected the request.
     pub(super) fn status(&self) -> Option<u16> {
         match self {
             Self::Source(error) => error.status().map(|status| status.as_u16()),
             _ => None,
         }
+    }
+}
+
+/// Returns a sentence to append to the errors that a flag resolves.
+fn remedy(error: &SourceError) -> String {
+    let SourceError::Service(error) = error else {
+        return String::new();
+    };
+    match error.code.as_str() {
+        "ExpiredToken" | "InvalidToken" | "InvalidTokenId" => {
+            ". Temporary credentials need a current token: pass them to `import start` or `import resume` with --source-session-token-file".to_owned()
+        }
+        "PermanentRedirect" | "TemporaryRedirect" | "IllegalLocationConstraintException" => {
+            let is_plain = |region: &&str| !region.is_empty() && region.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
+            let region = Some(error.region.as_str()).filter(is_plain).unwrap_or("REGION");
+            format!(". The bucket is in another region. Start one import per region, and select its buckets with --bucket; at Amazon, use --from https://s3.{region}.amazonaws.com")
+        }
+        _ => String::new(),
     }
 }
 

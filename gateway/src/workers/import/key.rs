@@ -5,19 +5,25 @@
 
 use super::bucket::BucketImport;
 use super::copy;
+use super::cross_check::{head, version_id};
 use super::deletions;
 use super::failure::{Failure, Result};
-use super::listing::{History, VERSIONS_PER_KEY_MAX, Version, is_still_listed};
+use super::listing::{History, Listing, NULL, VERSIONS_PER_KEY_MAX, Version};
 use super::metadata::{SourceObject, TagsAndLock, difference};
 use http::Method;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicU64;
+use tokio::sync::OnceCell;
 use ullage_gateway_core::data::get::ObjectName;
 use ullage_gateway_core::data::settings::bucket_ref;
 use ullage_gateway_core::data::store::DeleteRequest;
 use ullage_model::ids::{REPLACED_ID_PREFIX, VersionName};
 use ullage_model::namespace::import::{Amount, ImportCommand, PassKind, ReportEntry};
 use ullage_model::namespace::request::{Actor, Conditions};
+
+/// A longer history is not listed again for each version that fails, which would take quadratic time. The final pass
+/// still reports those versions.
+const RELISTED_VERSIONS_MAX: usize = 1000;
 
 #[derive(Default)]
 pub(super) struct KeyOutcome {
@@ -30,6 +36,7 @@ pub(super) struct KeyOutcome {
 pub(super) fn is_in_sync(source: &History, local: &History) -> bool {
     let mut pairs = source.versions.iter().zip(&local.versions);
     source.omitted == 0
+        && !source.is_unreliable
         && source.versions.len() == local.versions.len()
         && pairs.all(|(source, local)| source.identity() == local.identity() && source.has_copy(local))
 }
@@ -48,6 +55,10 @@ pub(super) async fn reconcile(
         );
         problems.push(ReportEntry::new(&bucket.name, key, "", &reason));
     }
+    if source.is_unreliable {
+        let reason = "the source omits its current version from ListObjectVersions. That version is imported if HEAD confirms its ETag, but older ones may be missing; repair the source's index, or finish with --accept-problems";
+        problems.push(ReportEntry::new(&bucket.name, key, "", reason));
+    }
     let mut record = |version: &Version, result: Result<()>| match result {
         // A source that is in use changes all the time, and the next pass catches up.
         Err(Failure::Changed) if bucket.job.kind == PassKind::Copy => Ok(()),
@@ -63,6 +74,7 @@ pub(super) async fn reconcile(
         result => result,
     };
     let listed: BTreeSet<VersionName> = source.versions.iter().map(Version::name).collect();
+    let relisted = OnceCell::new();
     let mut copies = BTreeMap::new();
     for (position, version) in local.versions.iter().enumerate() {
         let name = version.name();
@@ -71,7 +83,7 @@ pub(super) async fn reconcile(
         } else {
             record(
                 version,
-                remove_unlisted(SourceObject { bucket, key, version }).await,
+                Box::pin(remove_unlisted(SourceObject { bucket, key, version }, &relisted)).await,
             )?;
         }
     }
@@ -98,7 +110,7 @@ pub(super) async fn reconcile(
                     .with_retries(&bucket.name, || make_newest(object))
                     .await
             }
-            copy => import(object, copy.is_some(), &read)
+            copy => import(object, source, copy.is_some(), &read)
                 .await
                 .inspect(|()| next_position = usize::MAX),
         };
@@ -114,7 +126,12 @@ fn differs(reason: &str) -> Result<()> {
     Err(Failure::Problem(reason.to_owned()))
 }
 
-async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) -> Result<()> {
+async fn import(
+    object: SourceObject<'_>,
+    history: &History,
+    has_old_copy: bool,
+    read: &AtomicU64,
+) -> Result<()> {
     let job = &object.bucket.job;
     if has_old_copy {
         deletions::check_replacement(object.bucket)?;
@@ -125,9 +142,8 @@ async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) 
     }
     let copied = copy::version(object, read).await;
     if matches!(copied, Err(Failure::Changed))
-        && job
-            .with_retries(&object.bucket.name, || is_still_listed(object))
-            .await?
+        && history.versions.len() <= RELISTED_VERSIONS_MAX
+        && is_still_listed(object).await?
     {
         return differs("the source lists it, but does not return it with the listed size and ETag");
     }
@@ -139,6 +155,14 @@ async fn import(object: SourceObject<'_>, has_old_copy: bool, read: &AtomicU64) 
         }
     });
     Ok(())
+}
+
+async fn is_still_listed(SourceObject { bucket, key, version }: SourceObject<'_>) -> Result<bool> {
+    let history = Listing::one_key(&bucket.job, &bucket.source, key).await?;
+    Ok(history
+        .versions
+        .iter()
+        .any(|it| it.id == version.id && it.has_copy(version)))
 }
 
 async fn make_newest(object: SourceObject<'_>) -> Result<()> {
@@ -155,22 +179,20 @@ async fn make_newest(object: SourceObject<'_>) -> Result<()> {
 
 /// Deletes a version that the source does not list. A degraded store may omit versions from a listing, so the source
 /// must confirm that the version is gone.
-async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
+async fn remove_unlisted(object: SourceObject<'_>, relisted: &OnceCell<BTreeSet<VersionName>>) -> Result<()> {
     let job = &object.bucket.job;
     if job.is_verification() {
         return differs("the source does not have it");
     }
-    if object
-        .bucket
-        .recreated
-        .is_some_and(|date| object.version.modified < date)
-    {
-        return differs(
-            "the source's bucket was created again without it, perhaps after a loss of data. Its copy is kept; delete it after finishing if it is not needed",
-        );
-    }
-    Box::pin(deletions::check_deletion(object.bucket)).await?;
+    deletions::check_deletion(object.bucket, object.version).await?;
     let has_replaced_id = object.version.id.starts_with(REPLACED_ID_PREFIX);
+    // HEAD proves nothing about an ID that the source never issued, and some stores return 404 for a delete marker.
+    if has_replaced_id || object.version.is_delete_marker {
+        let names = relisted.get_or_try_init(|| existing_versions(object)).await?;
+        if names.contains(&object.version.name()) {
+            return Err(Failure::Changed);
+        }
+    }
     let remove = || async {
         match job
             .source
@@ -190,6 +212,20 @@ async fn remove_unlisted(object: SourceObject<'_>) -> Result<()> {
     job.with_retries(&object.bucket.name, remove).await?;
     job.tracker.update(|progress| progress.deleted += 1);
     Ok(())
+}
+
+/// Returns the versions in a new listing of the key. Fails if HEAD shows that this listing is incomplete.
+async fn existing_versions(
+    SourceObject { bucket, key, .. }: SourceObject<'_>,
+) -> Result<BTreeSet<VersionName>> {
+    let history = Listing::one_key(&bucket.job, &bucket.source, key).await?;
+    let current = head(&bucket.job, &bucket.source, key, None).await?;
+    // SeaweedFS reports a `null` version for the name of a directory.
+    let id = current.as_ref().map(version_id).filter(|id| *id != NULL);
+    if id.is_some_and(|id| history.versions.iter().all(|it| it.id != id)) {
+        return Err(Failure::Changed);
+    }
+    Ok(history.versions.iter().map(Version::name).collect())
 }
 
 async fn delete(object: SourceObject<'_>) -> Result<()> {

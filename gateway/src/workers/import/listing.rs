@@ -1,28 +1,27 @@
-//! Lists a bucket of either store key by key, with all versions of each key. Only one page and one key are in memory.
+//! Lists a bucket of either store in ascending order of keys, with all versions of each key.
+//!
+//! A listing normally is one sequence of pages, of which one is in memory. For a store with [`directory_order`], further
+//! sequences cover the keys that a page has skipped. Each is started when the listing reaches its prefix, so memory
+//! depends on how deeply such prefixes are nested, and not on the number of keys.
 
-use super::failure::{Failure, Result, invalid_response};
+use super::directory_order;
+use super::failure::{Failure, Result};
 use super::job::Job;
-use super::metadata::{SourceObject, TagsAndLock};
-use http::Method;
+use super::metadata::TagsAndLock;
+use super::page::{Dialect, Marker, Query, Scope, SourceBucket, local_page};
+use futures::future::BoxFuture;
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, VecDeque};
 use ullage_model::checksum::Etag;
 use ullage_model::cluster_time::WallTime;
-use ullage_model::ids::{ImportedVersionId, VersionName};
-use ullage_model::limits::LIST_PAGE_KEYS_MAX;
+use ullage_model::ids::{ImportedVersionId, REPLACED_ID_PREFIX, VersionName};
 use ullage_model::namespace::import::Amount;
-use ullage_model::namespace::lookup::{ListedVersion, VersionsRequest};
 use ullage_model::namespace::rows::BucketRow;
 use ullage_model::origin::SourceVersion;
-use ullage_s3_client::{Error, Request, required_text, text};
-use ullage_s3_protocol::etag::ETag;
-use ullage_s3_protocol::percent::decode_query;
-use ullage_s3_protocol::time::UnixMs;
-use ullage_s3_protocol::xml::Element;
 
 /// Stores list a key's versions newest first, but they are imported oldest first, so they must fit in memory.
 pub(super) const VERSIONS_PER_KEY_MAX: usize = 100_000;
-const NULL: &str = "null";
+pub(super) const NULL: &str = "null";
 
 /// A version or delete marker in a listing.
 #[derive(Debug)]
@@ -36,7 +35,7 @@ pub(super) struct Version {
     pub(super) etag: Option<Etag>,
     /// Only MinIO includes these in listings.
     pub(super) tags_and_lock: Option<Box<TagsAndLock>>,
-    is_latest: bool,
+    pub(super) is_latest: bool,
 }
 
 impl Version {
@@ -69,6 +68,8 @@ pub(super) struct History {
     pub(super) versions: Vec<Version>,
     /// The number of older versions beyond [`VERSIONS_PER_KEY_MAX`].
     pub(super) omitted: u64,
+    /// Whether the source's version listing lacks the current version, and therefore perhaps others.
+    pub(super) is_unreliable: bool,
 }
 
 impl History {
@@ -83,24 +84,38 @@ impl History {
 
 #[derive(Clone, Copy)]
 pub(super) enum Side<'a> {
-    /// Unversioned buckets are listed with ListObjectsV2, because some stores have nothing else.
-    Source {
-        bucket: &'a str,
-        is_versioned: bool,
-        with_metadata: bool,
-    },
+    Source(Query<'a>),
     Local(&'a BucketRow),
 }
 
-/// Where a page starts: after a key, and after a version ID or at a continuation token.
-type Marker = [Option<String>; 2];
-type Page = (Vec<(String, Version)>, Option<Marker>);
+/// The pages of one scope.
+struct Sequence {
+    scope: Scope,
+    entries: VecDeque<(String, Version)>,
+    next_page: Option<Marker>,
+    /// The largest key that has been in `entries`.
+    largest: String,
+}
+
+impl Sequence {
+    fn new(scope: Scope, after: Option<String>) -> Self {
+        Self {
+            scope,
+            entries: VecDeque::new(),
+            next_page: Some([after, None]),
+            largest: String::new(),
+        }
+    }
+
+    fn front(&self) -> Option<&str> {
+        self.entries.front().map(|(key, _)| key.as_str())
+    }
+}
 
 pub(super) struct Listing<'a> {
     job: &'a Job,
     side: Side<'a>,
-    entries: VecDeque<(String, Version)>,
-    next_page: Option<Marker>,
+    sequences: Vec<Sequence>,
     last_key: Option<String>,
 }
 
@@ -109,35 +124,104 @@ impl<'a> Listing<'a> {
         Self {
             job,
             side,
-            entries: VecDeque::new(),
-            next_page: Some([after.clone(), None]),
+            sequences: vec![Sequence::new(Scope::Prefix(String::new()), after.clone())],
             last_key: after,
         }
     }
 
+    /// Lists a single key of the source, which does not depend on the markers between keys.
+    pub(super) fn one_key(
+        job: &'a Job,
+        bucket: &'a SourceBucket,
+        key: &'a str,
+    ) -> BoxFuture<'a, Result<History>> {
+        let mut listing = Self {
+            job,
+            side: Side::Source(bucket.query()),
+            sequences: vec![Sequence::new(Scope::Prefix(key.to_owned()), None)],
+            last_key: None,
+        };
+        Box::pin(async move { listing.take(key).await })
+    }
+
     /// Returns the next key without consuming it.
     pub(super) async fn peek(&mut self) -> Result<Option<&str>> {
-        while self.entries.is_empty()
-            && let Some(marker) = self.next_page.take()
-        {
-            let (mut entries, next) = self.page(&marker).await?;
-            // Some stores repeat the key of the marker, or list all delete markers of a page separately.
-            entries.retain(|(key, _)| self.last_key.as_ref() != Some(key));
-            entries.sort_by(|a, b| a.0.cmp(&b.0));
-            if next == Some(marker) {
+        while let Some(index) = self.first_sequence() {
+            let sequence = &mut self.sequences[index];
+            if !sequence.entries.is_empty() {
+                return Ok(self.sequences[index].front());
+            }
+            match sequence.next_page.take() {
+                Some(marker) => self.load(index, marker).await?,
+                None => drop(self.sequences.remove(index)),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the sequence that may have the smallest key. In a tie the newest wins, because an older one may have
+    /// only some of the key's versions.
+    fn first_sequence(&self) -> Option<usize> {
+        (0..self.sequences.len()).rev().min_by_key(|index| {
+            let sequence = &self.sequences[*index];
+            sequence.front().unwrap_or(sequence.scope.lower_bound())
+        })
+    }
+
+    fn load(&mut self, index: usize, marker: Marker) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let walks_directories = self.dialect() == Some(Dialect::SeaweedFs);
+            let sequence = &mut self.sequences[index];
+            let mut page = match self.side {
+                Side::Local(bucket) => local_page(self.job, bucket, &marker).await?,
+                Side::Source(query) => query.page(self.job, &sequence.scope, &marker).await?,
+            };
+            if page.next == Some(marker) {
                 return Err(Failure::Problem(
                     "the source repeats the same page of the listing".to_owned(),
                 ));
             }
-            (self.entries, self.next_page) = (entries.into(), next);
+            page.entries.retain(|(key, _)| sequence.scope.contains(key));
+            let is_in_order = page.entries.iter().all(|(key, _)| match walks_directories {
+                true => directory_order::may_follow(key, &sequence.largest),
+                false => *key >= sequence.largest && Some(key) >= self.last_key.as_ref(),
+            });
+            if !is_in_order {
+                return Err(Failure::Problem(
+                    "the source does not list its keys in ascending order".to_owned(),
+                ));
+            }
+            // Some stores repeat the key of the marker. Other sequences have covered the keys that are late.
+            page.entries
+                .retain(|(key, _)| *key >= sequence.largest && Some(key) > self.last_key.as_ref());
+            sequence.entries = page.entries.into();
+            sequence.next_page = page.next;
+            let Some((largest, _)) = sequence.entries.back() else {
+                return Ok(());
+            };
+            let previous = std::mem::replace(&mut sequence.largest, largest.clone());
+            if walks_directories
+                && sequence.next_page.is_some()
+                && let Side::Source(query) = self.side
+            {
+                let scopes =
+                    directory_order::skipped_scopes(self.job, query, &sequence.scope, &previous, largest)
+                        .await?;
+                self.sequences.extend(
+                    scopes
+                        .into_iter()
+                        .map(|scope| Sequence::new(scope, self.last_key.clone())),
+                );
+            }
+            Ok(())
+        })
+    }
+
+    fn dialect(&self) -> Option<Dialect> {
+        match self.side {
+            Side::Source(query) => Some(query.bucket.dialect),
+            Side::Local(_) => None,
         }
-        let key = self.entries.front().map(|(key, _)| key.as_str());
-        if key.is_some() && key < self.last_key.as_deref() {
-            return Err(Failure::Problem(
-                "the source does not list its keys in ascending order".to_owned(),
-            ));
-        }
-        Ok(key)
     }
 
     /// Consumes the versions of `key`. There are none unless it is the next key.
@@ -149,7 +233,8 @@ impl<'a> Listing<'a> {
         // A listing restarts a key if the version that it was to continue after has been deleted.
         let mut seen = BTreeSet::new();
         while self.peek().await? == Some(key)
-            && let Some((_, version)) = self.entries.pop_front()
+            && let Some(index) = self.first_sequence()
+            && let Some((_, version)) = self.sequences[index].entries.pop_front()
         {
             if history.versions.len() == VERSIONS_PER_KEY_MAX {
                 history.omitted += 1;
@@ -157,35 +242,16 @@ impl<'a> Listing<'a> {
                 history.versions.push(version);
             }
         }
-        if matches!(self.side, Side::Source { .. }) {
-            history.versions = merge_delete_markers(history.versions);
+        match self.side {
+            Side::Source(query) if query.lists_versions && query.bucket.dialect == Dialect::Google => {
+                order_generations(&mut history.versions)
+            }
+            Side::Source(_) => history.versions = merge_delete_markers(history.versions),
+            Side::Local(_) => {}
         }
         history.versions.reverse();
         self.last_key = Some(key.to_owned());
         Ok(history)
-    }
-
-    async fn page(&self, marker: &Marker) -> Result<Page> {
-        let job = self.job;
-        match self.side {
-            Side::Local(bucket) => local_page(job, bucket, marker).await,
-            Side::Source {
-                bucket,
-                is_versioned,
-                with_metadata,
-            } => {
-                let fetch = || async {
-                    match source_page(job, (bucket, None), marker, is_versioned, with_metadata).await {
-                        // MinIO uses the names of user metadata as XML names, even if they are not valid.
-                        Err(Failure::Source(Error::InvalidResponse(_))) if with_metadata => {
-                            source_page(job, (bucket, None), marker, is_versioned, false).await
-                        }
-                        page => page,
-                    }
-                };
-                job.with_retries(bucket, fetch).await
-            }
-        }
     }
 }
 
@@ -193,152 +259,33 @@ impl<'a> Listing<'a> {
 /// the markers, even if the source's clock has jumped.
 fn merge_delete_markers(newest_first: Vec<Version>) -> Vec<Version> {
     let mut earliest = [WallTime(u64::MAX); 2];
+    // SeaweedFS marks every `null` version as the latest.
+    let has_latest_id = newest_first.iter().any(|it| it.is_latest && it.id != NULL);
     let with_rank = |version: Version| {
         let date = &mut earliest[usize::from(version.is_delete_marker)];
         *date = version.modified.min(*date);
-        (Reverse((version.is_latest, *date)), version)
+        let is_latest = version.is_latest && !(has_latest_id && version.id == NULL);
+        (Reverse((is_latest, *date)), version)
     };
     let mut ranked: Vec<_> = newest_first.into_iter().map(with_rank).collect();
     ranked.sort_by_key(|(rank, _)| *rank);
     ranked.into_iter().map(|(_, version)| version).collect()
 }
 
-/// Returns whether the version is unchanged in the first page of a new listing of its key.
-pub(super) async fn is_still_listed(SourceObject { bucket, key, version }: SourceObject<'_>) -> Result<bool> {
-    let (entries, _) = source_page(
-        &bucket.job,
-        (&bucket.name, Some(key)),
-        &[None, None],
-        bucket.is_versioned,
-        false,
-    )
-    .await?;
-    Ok(entries
-        .iter()
-        .any(|(other, listed)| other == key && listed.id == version.id && listed.has_copy(version)))
-}
-
-async fn local_page(job: &Job, bucket: &BucketRow, [key, version]: &Marker) -> Result<Page> {
-    let request = VersionsRequest {
-        bucket: bucket.bucket,
-        prefix: String::new(),
-        delimiter: String::new(),
-        after: key
-            .clone()
-            .map(|key| (key, version.as_deref().and_then(VersionName::parse))),
-        limit: LIST_PAGE_KEYS_MAX,
-    };
-    let page = job.store.versions(bucket, request).await?;
-    let entries = page.versions.into_iter().map(|(key, is_latest, listed)| {
-        let (name, modified, bytes, etag) = match listed {
-            ListedVersion::Object(row) => (row.name(), row.modified, row.bytes, Some(row.etag)),
-            ListedVersion::DeleteMarker(row) => (row.name(), row.modified, 0, None),
-        };
-        let version = Version {
-            id: name.to_string(),
-            modified,
-            is_delete_marker: etag.is_none(),
-            bytes,
-            etag,
+/// Sorts Google's versions newest first. A deleted key has no latest version there, and needs a delete marker here.
+fn order_generations(versions: &mut Vec<Version>) {
+    versions.reverse();
+    versions.sort_by_key(|it| Reverse((it.is_latest, it.modified)));
+    if let Some(newest) = versions.first().filter(|it| !it.is_latest) {
+        let marker = Version {
+            id: format!("{REPLACED_ID_PREFIX}deleted-{}", newest.id),
+            modified: newest.modified,
+            is_delete_marker: true,
+            bytes: 0,
+            etag: None,
             tags_and_lock: None,
-            is_latest,
+            is_latest: true,
         };
-        (key, version)
-    });
-    let next = page
-        .next
-        .map(|(key, version)| [Some(key), version.map(|name| name.to_string())]);
-    Ok((entries.collect(), next))
-}
-
-async fn source_page(
-    job: &Job,
-    (bucket, prefix): (&str, Option<&str>),
-    marker: &Marker,
-    is_versioned: bool,
-    with_metadata: bool,
-) -> Result<Page> {
-    let (operation, markers, root) = match is_versioned {
-        true => (
-            ("versions", ""),
-            ["key-marker", "version-id-marker"],
-            "ListVersionsResult",
-        ),
-        false => (
-            ("list-type", "2"),
-            ["start-after", "continuation-token"],
-            "ListBucketResult",
-        ),
-    };
-    let request = Request::new(Method::GET, bucket, "")
-        .query(operation.0, operation.1)
-        .query("encoding-type", "url")
-        .optional_query("prefix", prefix)
-        .optional_query(markers[0], marker[0].as_deref())
-        .optional_query(markers[1], marker[1].as_deref())
-        .optional_query("metadata", with_metadata.then_some("true"));
-    let page = job.source.client.call(&request).await?.document(root)?;
-    let is_encoded = text(&page, "EncodingType") == Some("url");
-    let decode = |key: &str| match is_encoded {
-        true => decode_query(key)
-            .map(String::from)
-            .ok_or_else(|| invalid_response(format!("the key {key} is not UTF-8"))),
-        false => Ok(key.to_owned()),
-    };
-    let mut entries = Vec::new();
-    for entry in &page.children {
-        if matches!(entry.name.as_str(), "Contents" | "Version" | "DeleteMarker") {
-            entries.push((decode(required_text(entry, "Key")?)?, parse_version(entry)?));
-        }
-    }
-    let next = match required_text(&page, "IsTruncated")?.trim() {
-        "false" => None,
-        _ if is_versioned => Some([
-            Some(decode(required_text(&page, "NextKeyMarker")?)?),
-            required_text(&page, "NextVersionIdMarker")
-                .ok()
-                .map(str::to_owned),
-        ]),
-        _ => Some([
-            None,
-            Some(required_text(&page, "NextContinuationToken")?.to_owned()),
-        ]),
-    };
-    Ok((entries, next))
-}
-
-fn parse_version(entry: &Element) -> Result<Version> {
-    let is_delete_marker = entry.name == "DeleteMarker";
-    let modified = UnixMs::parse_iso8601(required_text(entry, "LastModified")?);
-    let size = if is_delete_marker {
-        "0"
-    } else {
-        required_text(entry, "Size")?
-    };
-    Ok(Version {
-        id: required_text(entry, "VersionId").unwrap_or(NULL).to_owned(),
-        modified: WallTime(
-            modified
-                .ok_or_else(|| invalid_response("a LastModified is not a date"))?
-                .0,
-        ),
-        is_delete_marker,
-        bytes: size
-            .trim()
-            .parse()
-            .map_err(|_| invalid_response("a Size is not a number"))?,
-        etag: text(entry, "ETag")
-            .filter(|_| !is_delete_marker)
-            .and_then(parse_etag),
-        tags_and_lock: TagsAndLock::from_listing(entry).map(Box::new),
-        is_latest: text(entry, "IsLatest") == Some("true"),
-    })
-}
-
-pub(super) fn parse_etag(text: &str) -> Option<Etag> {
-    let etag = ETag::parse(text);
-    match etag.as_str().split_once('-') {
-        Some((digest, parts)) => Some(Etag::Multipart(ETag::parse(digest).md5()?, parts.parse().ok()?)),
-        None => etag.md5().map(Etag::Md5),
+        versions.insert(0, marker);
     }
 }

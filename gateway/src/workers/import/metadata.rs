@@ -3,12 +3,13 @@
 use super::acl;
 use super::bucket::BucketImport;
 use super::failure::{Failure, Result};
-use super::listing::{Version, parse_etag};
-use super::source::is_unsupported;
+use super::listing::Version;
+use super::page::{Dialect, parse_etag};
+use super::source::lacks_subresource;
 use http::{HeaderMap, HeaderValue, Method};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::namespace::lock::Retention;
-use ullage_model::namespace::rows::Metadata;
+use ullage_model::namespace::rows::{CannedAcl, Metadata};
 use ullage_model::retention::Mode;
 use ullage_s3_client::{Error, Request, StreamingResponse, text};
 use ullage_s3_protocol::convert::row_metadata;
@@ -44,7 +45,11 @@ pub(super) struct SourceObject<'a> {
 
 impl SourceObject<'_> {
     pub(super) fn request(&self, method: Method) -> Request {
-        let id = self.bucket.is_versioned.then_some(self.version.id.as_str());
+        let id = self
+            .bucket
+            .source
+            .is_versioned
+            .then_some(self.version.id.as_str());
         Request::new(method, &self.bucket.name, self.key).optional_query("versionId", id)
     }
 
@@ -54,21 +59,26 @@ impl SourceObject<'_> {
             Some(number) => self.request(method).query("partNumber", &number.to_string()),
             None => self.request(method).header("x-amz-checksum-mode", "ENABLED"),
         };
-        let response = self
-            .bucket
-            .job
-            .source
-            .client
-            .stream(&request)
-            .await
-            .map_err(explain)?;
+        let client = &self.bucket.job.source.client;
+        let is_listed = |headers: &HeaderMap| {
+            (part.is_some() || number(headers, "content-length").is_none_or(|it| it == self.version.bytes))
+                && header(headers, "etag").and_then(parse_etag) == self.version.etag
+        };
+        let response = client.stream(&request).await.map_err(explain)?;
         let headers = response.headers();
-        let has_other_size =
-            part.is_none() && number(headers, "content-length").is_some_and(|it| it != self.version.bytes);
-        if has_other_size || header(headers, "etag").and_then(parse_etag) != self.version.etag {
-            return Err(Failure::Changed);
+        let was_decompressed = header(headers, "x-goog-stored-content-encoding") == Some("gzip")
+            && !headers.contains_key("content-encoding");
+        if is_listed(headers) && !was_decompressed {
+            return Ok(response);
         }
-        Ok(response)
+        drop(response);
+        // Google and Cloudflare decompress an object that is stored with gzip, unless the client accepts gzip.
+        // Accepting it from the start would let proxies compress other objects.
+        let request = request.header("accept-encoding", "gzip");
+        let response = client.stream(&request).await.map_err(explain)?;
+        is_listed(response.headers())
+            .then_some(response)
+            .ok_or(Failure::Changed)
     }
 
     /// Returns the metadata, given the response headers of `method`, and whether grants of the ACL were dropped.
@@ -91,6 +101,10 @@ impl SourceObject<'_> {
         if self.bucket.has_acls {
             (metadata.acl, drops_grants) = acl::translate(&self.document("acl", acl::ROOT).await?);
         }
+        // SeaweedFS stores the ACL of an object, but does not enforce it.
+        if self.bucket.source.dialect == Dialect::SeaweedFs && metadata.acl != CannedAcl::Private {
+            (metadata.acl, drops_grants) = (CannedAcl::Private, true);
+        }
         Ok((metadata, drops_grants))
     }
 
@@ -99,7 +113,14 @@ impl SourceObject<'_> {
         let request = self.request(Method::GET).query(subresource, "");
         match self.bucket.job.source.client.call(&request).await {
             Ok(response) => Ok(response.document(root)?),
-            Err(error) if is_unsupported(&error) || error.code() == Some("NoSuchTagSet") => {
+            // Other stores use this code for a key or version ID that they reject, which may well have tags.
+            Err(error)
+                if error.code() == Some("InvalidArgument")
+                    && self.bucket.source.dialect != Dialect::Google =>
+            {
+                Err(explain(error))
+            }
+            Err(error) if lacks_subresource(&error) || error.code() == Some("NoSuchTagSet") => {
                 Ok(Element::default())
             }
             Err(error) => Err(explain(error)),

@@ -10,19 +10,24 @@ mod activity;
 mod body;
 mod bucket;
 mod copy;
+mod cross_check;
 mod deletions;
+mod directory_order;
 mod failure;
 mod job;
 mod key;
 mod layout;
 mod listing;
 mod metadata;
+mod page;
 mod pass;
 mod policy;
+mod secret;
 mod settings;
 mod source;
 mod tracker;
 
+pub(crate) use secret::SourceSecret;
 pub(crate) use source::check_access;
 
 use super::context::WorkerContext;

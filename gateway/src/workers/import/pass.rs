@@ -5,6 +5,7 @@ use super::bucket::BucketImport;
 use super::failure::{Failure, Result};
 use super::job::Job;
 use super::listing::{Listing, Side};
+use super::page::SourceBucket;
 use super::settings::Settings;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,7 +21,6 @@ use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::import::{Amount, Cursor, ImportCommand, ImportedBucket, PassKind, ReportEntry};
 use ullage_model::namespace::lookup::UploadsRequest;
 use ullage_model::namespace::request::Actor;
-use ullage_model::namespace::rows::Versioning;
 use ullage_s3_protocol::names::check_bucket_name;
 
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
@@ -227,6 +227,8 @@ async fn check_readable(job: &Job, bucket: &str) -> Result<()> {
             | "AllAccessDisabled"
             | "NoSuchBucket"
             | "PermanentRedirect"
+            | "TemporaryRedirect"
+            | "IllegalLocationConstraintException"
             | "AuthorizationHeaderMalformed",
         ) => Failure::Problem(Failure::Source(error).to_string()),
         _ => error.into(),
@@ -237,7 +239,7 @@ async fn report_writers(job: &Job, activities: &[Activity]) -> Result<()> {
     for activity in activities {
         match activity.check_stopped(job).await {
             Err(Failure::Problem(reason)) => {
-                let problem = ReportEntry::new(&activity.bucket, "", "", &reason);
+                let problem = ReportEntry::new(&activity.bucket.name, "", "", &reason);
                 job.tracker.advance(vec![problem], |_| ()).await?;
             }
             result => result?,
@@ -324,20 +326,10 @@ async fn count(job: Arc<Job>, buckets: Vec<String>) {
 }
 
 async fn count_bucket(job: &Job, bucket: &str, total: &mut Amount) -> Result<()> {
-    let is_versioned = job
-        .with_retries(bucket, || job.source.versioning(bucket))
-        .await?
-        .0
-        != Versioning::Off;
-    let mut listing = Listing::new(
-        job,
-        Side::Source {
-            bucket,
-            is_versioned,
-            with_metadata: false,
-        },
-        None,
-    );
+    let bucket = job
+        .with_retries(bucket, || SourceBucket::probe(job, bucket))
+        .await?;
+    let mut listing = Listing::new(job, Side::Source(bucket.query()), None);
     while let Some(key) = listing.peek().await?.map(str::to_owned) {
         *total += listing.take(&key).await?.amount();
     }

@@ -10,3 +10,4 @@ mod migration_guide;
 mod minio;
 pub mod proxy;
 mod queues;
+mod seaweedfs;

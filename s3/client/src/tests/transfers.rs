@@ -162,3 +162,29 @@ async fn listings_follow_pages_and_stop_at_a_repeated_one() {
     assert!(head.contains("start-after=a "), "{head}");
     assert!(matches!(keys, Err(Error::InvalidResponse(_))), "{keys:?}");
 }
+
+#[tokio::test]
+async fn empty_truncated_page_does_not_end_a_listing() {
+    let (listener, client) = start();
+    let page = |is_truncated: bool, rest: &str| {
+        format!("<ListBucketResult><IsTruncated>{is_truncated}</IsTruncated>{rest}</ListBucketResult>")
+    };
+    let server = async {
+        respond(
+            &listener,
+            &page(true, "<NextContinuationToken>t+1</NextContinuationToken>"),
+        )
+        .await;
+        respond(&listener, &page(false, "<Contents><Key>a</Key></Contents>")).await
+    };
+    let listing = async { assert_eq!(client.list_keys("bucket", "", |_| true).await.unwrap(), ["a"]) };
+    let ((), head) = tokio::join!(listing, server);
+    assert!(head.contains("continuation-token=t%2B1 "), "{head}");
+
+    let without_token = page(true, "");
+    let (keys, _) = tokio::join!(
+        client.list_keys("bucket", "", |_| true),
+        respond(&listener, &without_token)
+    );
+    assert!(matches!(keys, Err(Error::InvalidResponse(_))), "{keys:?}");
+}
