@@ -33,6 +33,16 @@ export interface AccountQuota {
   bytes: Quantity | null;
 }
 
+/** The new rate limits of an account. A limit that is null or absent is removed. */
+export interface AccountRateLimit {
+  /** The account's name or ID. */
+  account: string;
+  /** Uploaded plus downloaded bytes per second at each gateway, at least 64 KiB. */
+  bytes_per_second?: Quantity | null;
+  /** S3 requests per second at each gateway, at least 1. */
+  requests_per_second?: number | null;
+}
+
 /** An account with its usage and quota. */
 export interface AccountUsage {
   /** The access key of its root user. Present only if the request set it. */
@@ -41,6 +51,8 @@ export interface AccountUsage {
   account: string;
   /** The plaintext bytes of all versions and parts in its buckets. Null before format level 7. */
   bytes: number | null;
+  /** The limit on uploaded plus downloaded bytes per second at each gateway, or null for no limit. */
+  bytes_per_second: number | null;
   /** Its canonical user ID for S3 ACLs. */
   canonical_id: string;
   /** Its email address. */
@@ -49,6 +61,8 @@ export interface AccountUsage {
   name: string;
   /** The limit on `bytes`, or null for no limit. */
   quota_bytes: number | null;
+  /** The limit on S3 requests per second at each gateway, or null for no limit. */
+  requests_per_second: number | null;
 }
 
 /** What a request changed, or would change in a dry run. */
@@ -735,8 +749,12 @@ export interface ImportChange {
   access_key?: string | null;
   /** The rate limit, such as `50MiB/s`, or `none`. */
   limit?: string | null;
+  /** Whether data that does not match its ETag is imported with a warning, if two reads agree. */
+  opaque_etags?: boolean | null;
   /** The secret key at the source. */
   secret?: string | null;
+  /** The session token of temporary credentials. A new `secret` without it removes the token. */
+  session_token?: string | null;
 }
 
 /** One pass over the source's buckets. Counts of versions include delete markers. */
@@ -1082,10 +1100,14 @@ export interface NewImport {
   ca?: string | null;
   /** The rate limit, such as `50MiB/s`. */
   limit?: string | null;
+  /** Whether data that does not match its ETag is imported with a warning, if two reads agree. The default is false. */
+  opaque_etags?: boolean | null;
   /** The source's region. By default it is detected. */
   region?: string | null;
   /** The secret key at the source. */
   secret: string;
+  /** The session token of temporary credentials. */
+  session_token?: string | null;
   /** The source's S3 endpoint: `http://` or `https://`, without a path. */
   url: string;
 }
@@ -1994,6 +2016,11 @@ export interface Routes {
   /** Sets or removes the quota for all buckets of an account together */
   "PUT /v1/accounts/quota": {
     body: AccountQuota;
+    response: AccountUsage;
+  };
+  /** Replaces the limits on an account's requests and bytes per second at each gateway */
+  "PUT /v1/accounts/rate-limit": {
+    body: AccountRateLimit;
     response: AccountUsage;
   };
   /** Lists the storage audit results of all vendors that have not been removed */

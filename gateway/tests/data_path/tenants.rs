@@ -40,7 +40,8 @@ fn start_uploads(harness: &Harness, user: UserId) -> Vec<JoinHandle<Option<Error
 
 #[tokio::test(start_paused = true)]
 async fn other_account_or_user_gets_half_of_the_upload_memory() {
-    for other in [AccountId(1).root(), UserId(2)] {
+    // The reserve is a 17th chunk, of which a single account may use only half.
+    for (other, expected) in [(AccountId(1).root(), (9, 8)), (UserId(2), (8, 8))] {
         let harness = Harness::new(Setup {
             upload_memory: 16 * CHUNK,
             ..Setup::default()
@@ -50,7 +51,10 @@ async fn other_account_or_user_gets_half_of_the_upload_memory() {
         let heavy = start_uploads(&harness, HEAVY);
         sleep(Duration::from_secs(6)).await;
         let started = Instant::now();
-        tenant::scope(other, harness.put("small", &harness.body(1024)))
+        let mut request = unknown_length_request();
+        request.bytes = Some(1024);
+        let mut small = harness.upload("small", &harness.body(1024), Conditions::default());
+        tenant::scope(other, harness.store.put(&request, &mut small))
             .await
             .unwrap();
         assert!(started.elapsed() < PREEMPTION_DELAY);
@@ -58,8 +62,7 @@ async fn other_account_or_user_gets_half_of_the_upload_memory() {
 
         let others = start_uploads(&harness, other);
         sleep(Duration::from_secs(6)).await;
-        // One of the 17 chunks is the reserve.
-        assert_eq!((running(&heavy), running(&others)), (9, 8));
+        assert_eq!((running(&heavy), running(&others)), expected);
         for preempted in heavy.into_iter().filter(JoinHandle::is_finished) {
             assert!(matches!(preempted.await.unwrap(), Some(Error::SlowDown(_))));
         }
