@@ -53,17 +53,15 @@ pub(crate) fn must_close() -> bool {
 impl Connection {
     fn claim(&self, user: UserId) -> bool {
         let mut shares = self.shares.0.lock();
-        match self.user.get() {
-            Some(previous) if previous == user => {}
-            Some(previous) => {
+        if self.user.get() != Some(user) {
+            if let Some(previous) = self.user.take() {
                 shares.release(previous, 1);
-                shares.take(user, 1);
             }
-            None if shares.fits(user, 1) => shares.take(user, 1),
-            None => {
+            if !shares.fits(user, 1) {
                 self.must_close.set(true);
                 return false;
             }
+            shares.take(user, 1);
         }
         self.user.set(Some(user));
         self.must_close
@@ -77,5 +75,19 @@ impl Drop for Connection {
         if let Some(user) = self.user.get() {
             self.shares.0.lock().release(user, 1);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn user_above_its_share_cannot_take_over_a_connection_of_the_reserve() {
+        let (heavy, light) = (UserId(7), UserId(8));
+        let shares = ConnectionShares::new(800);
+        shares.0.lock().take(heavy, 700);
+        let claims = shares.scope(async { (claim(light), claim(heavy), must_close()) });
+        assert_eq!(claims.await, (true, false, true));
     }
 }
