@@ -105,11 +105,11 @@ fn value_of<'a>(name: &str, written: &'a str) -> Option<&'a str> {
         .match_indices(['#', ';'])
         .map(|(start, _)| &written[..start])
         .filter(|before| before.ends_with(char::is_whitespace));
-    let quoted_before_comment = commented.clone().find_map(|before| unquoted(before.trim_end()));
-    match (unquoted(written), quoted_before_comment) {
-        (Some(_), Some(_)) => None,
-        (Some(value), None) | (None, Some(value)) => Some(value),
-        (None, None) => (commented.next().is_none() && !written.starts_with("# ")).then_some(written),
+    match unquoted(written) {
+        Some(value) => commented
+            .all(|before| unquoted(before.trim_end()).is_none())
+            .then_some(value),
+        None => (commented.next().is_none() && !written.starts_with("# ")).then_some(written),
     }
 }
 
@@ -204,7 +204,7 @@ mod tests {
             (ROOT, "root_secret_key = # fill in", None),
             (ROOT, "root_secret_key = \"hush\" # from \"vault\"", None),
             (ROOT, "# note\nhush\n", None),
-            (ROOT, "root_secret_key = \"a #b\"  # note", Some("a #b")),
+            (ROOT, "root_secret_key = \"a #b\"  # note", None),
             (ROOT, "root_secret_key = \"a # b\"", Some("a # b")),
             (ROOT, "root_secret_key = #a#b;c d", Some("#a#b;c d")),
             (ROOT, "# note\rroot_secret_key = a\rkek = 00\r", Some("a")),
