@@ -111,7 +111,7 @@ pub(super) fn surroundings(config: &NodeConfig) -> Surroundings {
     Surroundings {
         high_water: Some(config.data.join(HIGH_WATER_FILE)),
         cluster_data: evidence
-            .find_map(|(directory, name)| directory.join(name).exists().then(|| directory.clone())),
+            .find_map(|(directory, name)| has_files(&directory.join(name)).then(|| directory.clone())),
     }
 }
 

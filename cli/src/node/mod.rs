@@ -64,6 +64,9 @@ impl Options {
 /// Runs `ullage node`.
 pub fn run(options: Options) -> anyhow::Result<()> {
     let mut config = options.config()?;
+    if config.secret_file.starts_with(&config.data) && !options.common.check_config {
+        crate::data_directory::revoke_group_access(&config.secret_file)?;
+    }
     let cas = check_secrets(&config.secret_file)?;
     let root = Credentials::from_secret_file(&config.secret_file)?;
     config.gateway.root_access_key = Some(root.access_key);

@@ -95,6 +95,7 @@ impl Layout {
             fs::rename(&temporary, &kek).with_context(|| format!("cannot create {}", kek.display()))?;
         }
         revoke_group_access(&kek)?;
+        revoke_group_access(&root.join(CREDENTIALS_FILE))?;
         let credentials = credentials(&root, keys)?;
         let text = toml::to_string(&topology).context("cannot serialize the store's settings as TOML")?;
         replace(&file, &text)?;
