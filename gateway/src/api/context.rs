@@ -20,9 +20,15 @@ use std::time::Duration;
 use tokio::sync::SetOnce;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::environment::{Clock, Randomness};
+use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use ullage_transport::supervisor::TaskFailure;
+
+/// No bucket can have this name, so its lookup always reaches the metadata service.
+const HEALTH_LOOKUP_BUCKET: &str = "-";
+/// Longer than an election.
+const HEALTH_LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 use zeroize::Zeroizing;
 
 /// The prefix of the name of the console's session cookie.
@@ -244,17 +250,24 @@ impl ApiContext {
 
     /// The check for load balancers. Readiness ignores the quorum, because Kubernetes would otherwise also cut off the admin API,
     /// which reports the outage.
-    pub(crate) fn cluster_health(&self) -> (StatusCode, &'static str) {
-        if !self.is_ready() {
-            (StatusCode::SERVICE_UNAVAILABLE, "not ready\n")
-        } else if self.store().is_some_and(|store| store.reaches_quorum()) {
-            (StatusCode::OK, "ready\n")
-        } else {
-            (
-                StatusCode::SERVICE_UNAVAILABLE,
-                "this gateway cannot reach a quorum of the metadata nodes\n",
-            )
-        }
+    pub(crate) async fn cluster_health(&self) -> (StatusCode, &'static str) {
+        let problem = match self.serving().filter(|_| self.is_ready()) {
+            None => "not ready\n",
+            Some(store) if !store.reaches_quorum() => {
+                "this gateway cannot reach a quorum of the metadata nodes\n"
+            }
+            Some(store) => {
+                // Sessions are renewed even while the metadata service refuses to serve objects, as after a rollback.
+                let lookup = Box::pin(store.settings_cache().bucket(HEALTH_LOOKUP_BUCKET));
+                match tokio::time::timeout(HEALTH_LOOKUP_TIMEOUT, lookup).await {
+                    Ok(Ok(_) | Err(Error::Rejected(_))) => return (StatusCode::OK, "ready\n"),
+                    Ok(Err(_)) | Err(_) => {
+                        "the metadata service serves no objects; run `ullage admin status`\n"
+                    }
+                }
+            }
+        };
+        (StatusCode::SERVICE_UNAVAILABLE, problem)
     }
 
     /// Returns whether the gateway has a session and is not shutting down.

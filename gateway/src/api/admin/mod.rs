@@ -83,7 +83,7 @@ impl AdminApi {
     }
 
     /// Returns the response if the request is for one of [`PUBLIC_ROUTES`].
-    fn public_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
+    async fn public_response(&self, parts: &Parts) -> Option<Response<ResponseBody>> {
         let is_read = matches!(parts.method, Method::GET | Method::HEAD);
         let path = parts.uri.path();
         if [health::METRICS, BUCKET_METRICS].contains(&path)
@@ -102,7 +102,7 @@ impl AdminApi {
                 text(status, TEXT, body.to_owned())
             }
             CLUSTER_HEALTH => {
-                let (status, body) = self.shared.cluster_health();
+                let (status, body) = self.shared.cluster_health().await;
                 text(status, TEXT, body.to_owned())
             }
             health::READY if self.shared.is_ready() => text(StatusCode::OK, TEXT, "ready\n".to_owned()),
@@ -221,7 +221,7 @@ impl Api for AdminApi {
     async fn respond(self: Arc<Self>, request: Request<Incoming>, _peer: Peer) -> Response<ResponseBody> {
         let (parts, incoming) = request.into_parts();
         let mut body = RequestBody::new(incoming, &parts.headers, self.received.clone());
-        let unauthenticated = match self.public_response(&parts) {
+        let unauthenticated = match self.public_response(&parts).await {
             Some(response) => Some(response),
             None => self.bucket_metrics_response(&parts).await,
         };

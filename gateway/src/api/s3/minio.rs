@@ -33,7 +33,7 @@ pub(super) async fn health(shared: &ApiContext, parts: &Parts) -> Option<Reply> 
         "live" => shared.liveness(),
         "ready" if shared.is_ready() => (StatusCode::OK, "ready\n"),
         "ready" => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
-        "cluster" | "cluster/read" => shared.cluster_health(),
+        "cluster" | "cluster/read" => shared.cluster_health().await,
         _ => return None,
     };
     if !matches!(parts.method, Method::GET | Method::HEAD) || shared.websites.is_host_of(parts) {

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use ullage_integration::admin_json::{Copy, Finding};
 use ullage_integration::cluster::{AgentPlan, Node, Plan};
 use ullage_integration::daemon::output_within;
-use ullage_integration::http1::Body;
+use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::settle;
 use ullage_model::signature::{PublicKey, Signature};
@@ -44,6 +44,8 @@ async fn older_metadata_serves_and_deletes_nothing_until_the_loss_is_accepted() 
     store.s3.get(BUCKET, &lost[0]).await?.expect(503)?;
     let finding = wait_for(&store, "metadata_rolled_back", "vendor").await?;
     assert_eq!(finding.severity, "critical");
+    let gateway = store.cluster.gateways[0].address;
+    assert_eq!(http_status(gateway, "/minio/health/cluster").await?, 503);
     ensure!(store.admin.status()?.summary.starts_with("unavailable"));
     ensure!(store.s3.put(BUCKET, "new", Body::Empty).await.is_err());
     let rejection = delete_quarantined(&store)
