@@ -74,6 +74,19 @@ pub fn bucket_policy(document: &Value, bucket: &str) -> BucketPolicy {
             }
         }
     }
+    let tests_address = |it: &Value| {
+        it["Condition"]
+            .to_string()
+            .to_ascii_lowercase()
+            .contains("\"aws:sourceip\":")
+    };
+    if statements.iter().any(tests_address) {
+        notes.push(
+            "It tests aws:SourceIp. If clients connect through a proxy, add it to the gateways' trusted_proxies. \
+             Otherwise the policy sees the proxy's address, and may allow more."
+                .to_owned(),
+        );
+    }
     let translated = canonical(with(&statements));
     statements.retain(|it| it["Effect"] == "Deny");
     BucketPolicy {

@@ -5,7 +5,7 @@ use ullage_s3_client::text;
 use ullage_s3_protocol::xml::Element;
 
 pub(super) const ROOT: &str = "AccessControlPolicy";
-pub(super) const GRANTS_DROPPED: &str = "the ACL has grants that no canned ACL expresses, which were not imported; grant that access with a policy";
+pub(super) const GRANTS_DROPPED: &str = "the ACL has grants that no canned ACL expresses or that the source does not enforce, which were not imported; grant that access with a policy";
 
 /// Returns the ID of the ACL's owner. MinIO and Garage have no ACLs, and return a document without an owner
 /// that only describes the caller's access.

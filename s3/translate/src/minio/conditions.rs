@@ -141,6 +141,8 @@ impl Test<'_> {
             "aws:username" | "aws:userid" | "s3:signatureversion" | "s3:authType" => {
                 holder == Holder::Identity
             }
+            // MinIO also tests the version of a copy's source for its destination, where Ullage finds none.
+            "s3:versionid" if match_restricts && actions.contains(&"PutObject") => false,
             // If a request lacks one of these, it is empty in MinIO but absent in Ullage.
             "aws:Referer" | "aws:UserAgent" | "s3:versionid" => {
                 is_plain("String") && !self.values.iter().any(|it| it.bytes().all(|byte| byte == b'*'))

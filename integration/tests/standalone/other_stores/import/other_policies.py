@@ -25,6 +25,7 @@ POLICIES = {
         {**statement("Allow", "PutObject"), "Principal": {"AWS": "arn:aws:iam::111122223333:user/ann"}},
         statement("Deny", "GetObject", "@/secret"),
     ],
+    "address": [statement("Deny", "GetObject", "@/secret", "NotIpAddress", "aws:SourceIp", "192.0.2.0/24")],
     "extension": [statement("Deny", "GetObject Unknown", "@/secret")],
 }
 
@@ -54,7 +55,7 @@ for bucket in ("backblaze", *POLICIES):
     put(bucket, "open")
     put(bucket, "secret")
 first_pass(url=Proxy(imitate).url)
-assert_problems(("network", "aws:SourceVpc"), ("partner", "principals"), ("extension", "s3:Unknown"))
+assert_problems(("network", "aws:SourceVpc"), ("partner", "principals"), ("extension", "s3:Unknown"), ("address", "proxy"))
 admin("import finish old --accept-problems")
 
 anonymous = client(config=Config(signature_version=UNSIGNED))

@@ -18,6 +18,7 @@ REQUESTS = [
     "DELETE /retagged?tagging",
     *(f"PUT /{key}" for key in ("new", "new/", "dir/new", "~/new")),
     *(f"PUT /new x-amz-{header}" for header in ("acl=private", "tagging=a=b", "tagging=A=b", "copy-source=@/key")),
+    "PUT /new x-amz-copy-source=@/key?versionId=null",
     "PUT /new x-amz-storage-class=STANDARD",
     "PUT /new x-amz-server-side-encryption=AES256",
     "POST /new?uploads",
@@ -99,6 +100,7 @@ DIFFERENT = [
     [statement("Allow", "GetObject", "@/?")],
     [statement("Allow", "GetObject", "@/*", "StringEquals", "s3:ExistingObjectTag/a", "b")],
     [ALL, statement("Deny", "GetObject", "@/*", "StringEquals", "s3:authType", "Anonymous")],
+    [ALL, statement("Deny", "PutObject", "@/*", "StringEquals", "s3:versionid", "null")],
 ]
 
 
