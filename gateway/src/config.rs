@@ -253,12 +253,6 @@ impl GatewayConfig {
                 "admin_tls_cert_file and admin_tls_key_file must be set together".to_owned(),
             ));
         }
-        if self.listen == self.admin_listen && self.listen.port() != 0 {
-            return Err(Error::Config(format!(
-                "listen and admin_listen are both {}: give each its own port",
-                self.listen
-            )));
-        }
         match self.exposed_listener() {
             Some((prefix, address)) => Err(Error::Config(format!(
                 "{prefix}listen = {address} would serve plain HTTP on a non-loopback address; set {prefix}tls_cert_file and \
@@ -502,7 +496,6 @@ mod tests {
             (r#"{"root_access_key": "a"}"#, "root_secret_key"),
             (r#"{"admin_tls_cert_file": "c"}"#, "admin_tls_key_file"),
             (r#"{"admin_listen": ":9001"}"#, "admin_tls_cert_file"),
-            (r#"{"admin_listen": "127.0.0.1:9000"}"#, "its own port"),
             (
                 r#"{"root_access_key": "a,b", "root_secret_key": "s"}"#,
                 "no comma",

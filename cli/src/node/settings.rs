@@ -3,7 +3,7 @@
 
 use super::address::{METAD, METAD_HEALTH, NodeAddress, VENDOR, VENDOR_HEALTH};
 use crate::BadConfiguration;
-use crate::service::check_address;
+use crate::service::addresses;
 use serde::{Deserialize, Deserializer};
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -175,10 +175,16 @@ impl Settings {
         metad.check()?;
         agent.check()?;
         gateway.check()?;
-        if !gateway.vendor_advertise.is_empty() {
-            check_address("vendor_advertise", &gateway.vendor_advertise)?;
-        }
         let is_peer = metad.peers.iter().any(|peer| is_same(peer, metad.advertised()));
+        let mut listeners = vec![
+            ("the node's vendor", agent.listen.as_str()),
+            ("the vendor's health endpoint", agent.admin_listen.as_str()),
+        ];
+        if is_peer {
+            listeners.push(("the metadata node", &metad.listen));
+            listeners.push(("the metadata node's health endpoint", &metad.admin_listen));
+        }
+        addresses::check_gateway(&gateway, &listeners)?;
         Ok(NodeConfig {
             data: node.data,
             secret_file: node.secret_file,

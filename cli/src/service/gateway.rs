@@ -1,8 +1,8 @@
 //! `ullage gateway`.
 
-use super::layers::{check_address, invalid_settings, load, missing_setting, overrides_from, secret};
+use super::layers::{invalid_settings, load, missing_setting, overrides_from, secret};
 use super::root_keys::RootKeyFiles;
-use super::{Common, signals};
+use super::{Common, addresses, signals};
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context as _;
 use prometheus::Registry;
@@ -60,13 +60,7 @@ impl Options {
         if let Some((name, _)) = required.into_iter().find(|(_, is_given)| !is_given) {
             return Err(missing_setting(file, name).into());
         }
-        for address in &config.metad {
-            check_address("metad", address).map_err(|error| invalid_settings(file, &error))?;
-        }
-        if !config.vendor_advertise.is_empty() {
-            check_address("vendor_advertise", &config.vendor_advertise)
-                .map_err(|error| invalid_settings(file, &error))?;
-        }
+        addresses::check_gateway(&config, &[]).map_err(|error| invalid_settings(file, &error))?;
         Ok(config)
     }
 }
@@ -178,7 +172,7 @@ mod tests {
             .settings()
             .expect_err("plain HTTP on a non-loopback address must be rejected");
         assert!(refused.to_string().contains("admin_listen"), "{refused}");
-        assert!(super::check_address("metad", "a:1;b:1").is_err());
+        assert!(crate::service::check_address("metad", "a:1;b:1").is_err());
         for (flag, value, expected) in [
             ("--metad", "http://a:1", "TLS"),
             ("--listen", "https://127.0.0.1:9000", "plain HTTP"),

@@ -1,7 +1,7 @@
 //! `ullage metad`.
 
 use super::layers::{invalid_settings, load, overrides_from};
-use super::{Common, recover, signals};
+use super::{Common, addresses, recover, signals};
 use crate::{BadConfiguration, backups, process_metrics};
 use rand::TryRngCore;
 use rand::rngs::OsRng;
@@ -32,6 +32,7 @@ impl Options {
         let file = self.common.config.as_deref();
         let settings: MetadFile = load(file, overrides_from(&self.flags)?)?;
         settings.check().map_err(|error| invalid_settings(file, &error))?;
+        addresses::check_metad(&settings).map_err(|error| invalid_settings(file, &error))?;
         backups::source::from_settings(&settings)?;
         Ok(settings)
     }

@@ -2,6 +2,7 @@
 //! environment and flags, and then runs the service until a signal stops it. The services themselves are in
 //! their own crates.
 
+pub mod addresses;
 pub mod gateway;
 pub mod layers;
 pub mod metad;
@@ -24,7 +25,7 @@ pub struct Common {
     pub config: Option<PathBuf>,
     /// Validate the settings and exit without starting the service.
     #[arg(long)]
-    check_config: bool,
+    pub check_config: bool,
 }
 
 impl Common {

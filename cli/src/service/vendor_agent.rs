@@ -1,7 +1,7 @@
 //! `ullage vendor-agent`: runs the agent, or lists its local FAT.
 
-use super::layers::{check_address, invalid_settings, load, overrides_from};
-use super::{Common, signals};
+use super::layers::{invalid_settings, load, overrides_from};
+use super::{Common, addresses, signals};
 use crate::{BadConfiguration, process_metrics};
 use anyhow::Context;
 use rand::TryRngCore;
@@ -31,15 +31,7 @@ impl Options {
         let file = self.common.config.as_deref();
         let config: Config = load(file, overrides_from(&self.flags)?)?;
         config.check().map_err(|error| invalid_settings(file, &error))?;
-        let addresses = [
-            ("listen", &config.listen),
-            ("admin_listen", &config.admin_listen),
-            ("advertise", &config.advertise),
-        ];
-        let addresses = addresses.into_iter().filter(|(_, address)| !address.is_empty());
-        for (name, address) in addresses.chain(config.metad.iter().map(|address| ("metad", address))) {
-            check_address(name, address).map_err(|error| invalid_settings(file, &error))?;
-        }
+        addresses::check_agent(&config).map_err(|error| invalid_settings(file, &error))?;
         Ok(config)
     }
 }

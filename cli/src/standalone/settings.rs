@@ -202,7 +202,7 @@ impl Settings {
                  (--{prefix}tls-cert-file and --{prefix}tls-key-file), put a TLS proxy in front of a loopback address, or pass --insecure"
             ));
         }
-        Ok(())
+        crate::service::addresses::check_gateway(&self.gateway, &[])
     }
 }
 
@@ -268,6 +268,7 @@ mod tests {
             (["--inline-bytes", "1000000"], "inline_bytes"),
             (["--lifecycle-day-ms", "1"], "lifecycle_day_ms"),
             (["--region", ""], "region"),
+            (["--admin-listen", "127.0.0.1:9000"], "its own port"),
             (["--tls-cert-file", "c"], "tls_key_file"),
             (["--trusted-proxies", "proxy-1"], "proxy-1"),
         ] {

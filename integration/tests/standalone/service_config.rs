@@ -86,6 +86,49 @@ fn invalid_settings_are_reported_with_their_file_and_create_nothing() -> anyhow:
     Ok(())
 }
 
+#[test]
+fn rejects_only_addresses_that_cannot_work() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let [metad, gateway, agent] = VALID_CONFIGS;
+    let node = (
+        "node",
+        "address = '127.0.0.1'\npeers = ['127.0.0.1']\nsecret_file = 'secret'",
+    );
+    let (zero, wildcard, shared) = (Some("port 0"), Some("wildcard"), Some("same port"));
+    for ((service, valid), flags, rejection) in [
+        (metad, "--peers a:0", zero),
+        (metad, "--advertise a:0", zero),
+        (metad, "--peers a:1,[::]:1", wildcard),
+        (metad, "--admin-listen 127.0.0.1:9310", shared),
+        (metad, "--admin-listen [::1]:9310", None),
+        (gateway, "--metad a:0", zero),
+        (gateway, "--metad 0.0.0.0:9310", None),
+        (gateway, "--vendor-listen :1 --vendor-advertise a:0", zero),
+        (gateway, "--vendor-listen :9001 --vendor-advertise a:1", shared),
+        (gateway, "--admin-listen 127.0.0.1:9000", shared),
+        (gateway, "--admin-listen 127.0.0.2:9000", None),
+        (agent, "--metad a:0", zero),
+        (agent, "--advertise a:0", zero),
+        (agent, "--advertise 0.0.0.0:9320 --metad a:1", wildcard),
+        (agent, "--advertise 0.0.0.0:9320", None),
+        (agent, "--listen a:1 --admin-listen A:1", shared),
+        (agent, "--listen a:0 --admin-listen a:0", None),
+        (agent, "--listen :9321 --advertise a:0 --outbound-only", None),
+        (node, "--listen 127.0.0.1:9311", shared),
+        (node, "--admin-listen 127.0.0.1:9320", shared),
+    ] {
+        let path = write_config(directory.path(), valid, "")?;
+        let mut line = vec![service, "--check-config", "--config", &path];
+        line.extend(flags.split(' '));
+        let output = run(&line, &[])?;
+        match rejection {
+            Some(reason) => assert_rejected(&output, &[reason, &path]),
+            None => assert_success(&output),
+        }
+    }
+    Ok(())
+}
+
 /// Covers files as Notepad and PowerShell save them, and sizes, durations and addresses as people write them.
 #[test]
 fn accepts_windows_encodings_and_human_readable_values() -> anyhow::Result<()> {

@@ -100,10 +100,14 @@ impl Nats {
             .ignore_discovered_servers()
             .tls_server_name(host)
             .tls_optional();
-        if self.url.scheme() == "tls" {
-            let mut tls = TrustedCas::SYSTEM.client_config().map_err(Failure::temporary)?;
-            tls.alpn_protocols.clear();
-            options = options.tls_client_config(tls);
+        match TrustedCas::SYSTEM.client_config() {
+            Ok(mut tls) => {
+                tls.alpn_protocols.clear();
+                options = options.tls_client_config(tls);
+            }
+            Err(error) if self.url.scheme() == "tls" => return Err(Failure::temporary(error)),
+            // Plain NATS needs no CA. If the server requires TLS, the handshake fails and is reported.
+            Err(error) => tracing::debug!(%error, "connecting to NATS without CA certificates"),
         }
         ullage_transport::install_default_tls_provider();
         let client = Box::pin(options.connect(servers))

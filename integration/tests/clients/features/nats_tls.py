@@ -31,8 +31,19 @@ def nats_server(name: str, *options: str) -> Iterator[str]:
             server.kill()
 
 
-with nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.key") as tls, nats_server("open") as plain:
+# OpenSSL marks a self-signed certificate as a CA. The gateway reads root.pem for each new connection.
+REQUEST = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout own.key -out own.crt -subj /CN=localhost"
+subprocess.run([*REQUEST.split(), "-addext", "subjectAltName=DNS:localhost"], check=True)
+with Path("root.pem").open("a") as roots:
+    roots.write(Path("own.crt").read_text())
+
+with (
+    nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.key") as tls,
+    nats_server("own", "--tls", "--tlscert", "own.crt", "--tlskey", "own.key") as self_signed,
+    nats_server("open") as plain,
+):
     urls = {
+        "self-signed": f"nats://localhost:{self_signed}",
         "by-name": f"nats://localhost:{tls}",
         "explicit": f"tls://localhost:{tls}",
         "plain": f"nats://localhost:{plain}",
@@ -50,6 +61,6 @@ with nats_server("secure", "--tls", "--tlscert", "nats.crt", "--tlskey", "nats.k
     def delivered() -> set[str]:
         return {target["name"] for target in admin("target", "list") if target["delivered"]}
 
-    until("the events are delivered", lambda: delivered() == {"by-name", "explicit", "plain"}, 60)
+    until("the events are delivered", lambda: delivered() == {"by-name", "explicit", "plain", "self-signed"}, 60)
     until("the other targets fail", lambda: set(admin("status")["outbox"]["failing"]) == {"by-address", "downgraded"})
 print("all checks passed")
