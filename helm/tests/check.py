@@ -12,6 +12,7 @@ from pathlib import Path
 import yaml
 from kubernetes_validate import SchemaNotFoundError, ValidationError, latest_version, validate
 
+import admin_port
 import cluster
 import existing_data
 import features
@@ -25,7 +26,7 @@ DEFAULTS = Path("/dev/null")
 OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
 # Secrets and service accounts that the values of each case expect to exist.
 PREEXISTING = {
-    "everything": {"backup-user", "reports-user", "backup-keys", "backup-encryption"},
+    "everything": {"backup-user", "reports-user", "backup-keys", "backup-encryption", "admin-tls", "metrics-token"},
     "daemonset": {"minio", "mine", "vault-kek", "s3-tls", "my-account"},
     "given-secrets": {f"{RELEASE}-ullage-{kind}" for kind in ("cluster", "kek", "join", "root")},
 }
@@ -173,6 +174,7 @@ def main() -> int:
             *check_next_release(charts[0], next_release),
             *check_openshift(charts[0]),
             *check_invalid_values(charts),
+            *admin_port.problems(charts[0], TESTS / "values" / "everything.yaml"),
             *features.problems(charts[0], TESTS / "values" / "everything.yaml", SOURCES / "README.md"),
             *[problem for chart in charts for problem in existing_data.problems(chart)],
             *[problem for chart in charts for problem in (*check_resizing(chart), *check_rejoining(chart))],

@@ -231,5 +231,6 @@ def pod_problems(pod: Object) -> Iterator[str]:
                 yield f"its {probe} uses a port that it does not have"
     items = volumes.get("secrets", {}).get("projected", {"sources": []})["sources"]
     files = {item["path"] for source in items for item in source["secret"]["items"]}
-    if files != SECRETS[component]:
+    has_token = any(entry["name"] == "ULLAGE_METRICS_TOKEN_FILE" for entry in spec["containers"][0].get("env", []))
+    if files != SECRETS[component] | ({"metrics-token"} if has_token else set()):
         yield f"it has the secrets {sorted(files)}"

@@ -356,6 +356,12 @@ tls:
   # -- Key of the CA certificate in that Secret, such as `ca.crt`. `helm test` needs it if the CA is not publicly trusted
   caKey: ""
 
+adminTls:
+  # -- Secret with `tls.crt` and `tls.key`. If set, the gateways' admin port serves HTTPS. The certificate must name FULLNAME-admin.NAMESPACE.svc.CLUSTER_DOMAIN
+  certSecret: ""
+  # -- Key in that Secret of the certificate that jobs and the ServiceMonitor trust: `tls.crt` if it is self-signed, or empty for the system's CAs
+  caKey: ca.crt
+
 networkPolicy:
   # -- Create NetworkPolicies that allow only the connections that the store needs
   enabled: false
@@ -438,6 +444,8 @@ jobs:
   extraEnv: []
 
 metrics:
+  # -- Existing Secret whose key `token` holds a bearer token that all services require for their metrics. Restart the Pods after you change the token
+  tokenSecret: ""
   # -- Add `prometheus.io/*` annotations to the Pods, for a Prometheus without the operator. They are omitted if the ServiceMonitor is enabled
   scrapeAnnotations: true
   # -- Export per-bucket usage at /metrics/buckets on the gateways. The ServiceMonitor then scrapes this path too

@@ -20,10 +20,7 @@ const CHART_SERVICES: [(&str, &str, &[&str]); 3] = [
     ("vendor-agent", "vendor", &["_vendors.tpl"]),
 ];
 /// Settings that no Pod needs, because the chart sets others with the same effect.
-const NOT_FOR_PODS: [&str; 8] = [
-    // The probes use plain HTTP, so an Ingress terminates TLS for the console.
-    "admin_tls_cert_file",
-    "admin_tls_key_file",
+const NOT_FOR_PODS: [&str; 6] = [
     "config",
     "join_token_file",
     "root_access_key",

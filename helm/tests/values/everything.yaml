@@ -65,7 +65,9 @@ policies: [{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"]
 users:
   - {accessKey: backup, existingSecret: backup-user, policy: readwrite}
   - {accessKey: reports, existingSecret: reports-user, existingSecretKey: password, policy: reader}
+adminTls: {certSecret: admin-tls}
 metrics:
+  tokenSecret: metrics-token
   serviceMonitor: {enabled: true, labels: {release: prometheus}}
   prometheusRule: {enabled: true, disabled: {QuotaFull: true}, additionalRuleLabels: {team: storage}}
   dashboards: {enabled: true}

@@ -12,6 +12,7 @@ spec:
 {{- define "ullage.admin.spec" -}}
 {{- $root := .root }}
 {{- $context := dict "root" $root "component" (.component | default "admin") "settings" $root.Values.jobs }}
+{{- $caKey := and ($root.Values.adminTls).certSecret ($root.Values.adminTls).caKey }}
 {{- include "ullage.pod.spec" (merge (pick . "account") $context) }}
 restartPolicy: {{ .restartPolicy | default "Never" }}
 containers:
@@ -19,15 +20,24 @@ containers:
     args: {{ concat (list "admin") .args | toJson }}
     env:
       - {name: ULLAGE_ADMIN_ENDPOINT, value: {{ include "ullage.admin.url" $root | quote }}}
+      {{- if $caKey }}
+      - {name: ULLAGE_ADMIN_CA, value: /etc/ullage/admin-ca/ca.crt}
+      {{- end }}
       - {name: ULLAGE_REGION, value: {{ $root.Values.gateway.region | quote }}}
       {{- include "ullage.root.keys" $root | nindent 6 }}
       {{- with .env }}{{ toYaml . | nindent 6 }}{{ end }}
       {{- with $root.Values.jobs.extraEnv }}{{ toYaml . | nindent 6 }}{{ end }}
     volumeMounts:
       - {{ include "ullage.secrets.mount" $root }}
+      {{- if $caKey }}
+      - {name: admin-ca, mountPath: /etc/ullage/admin-ca, readOnly: true}
+      {{- end }}
       {{- with .mounts }}{{ toYaml . | nindent 6 }}{{ end }}
 volumes:
   - {{ include "ullage.secrets.volume" (list $root "root") | indent 4 | trim }}
+  {{- if $caKey }}
+  - {name: admin-ca, secret: {secretName: {{ quote $root.Values.adminTls.certSecret }}, items: [{key: {{ quote $caKey }}, path: ca.crt}]}}
+  {{- end }}
   {{- with .volumes }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 

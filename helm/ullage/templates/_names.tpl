@@ -77,7 +77,11 @@ first three, so listing only those avoids a restart when the cluster grows from 
 {{- $account.name | default (empty $account.create | ternary "default" (include "ullage.fullname" .)) }}
 {{- end }}
 
+{{- define "ullage.admin.scheme" -}}
+{{- empty (.Values.adminTls).certSecret | ternary "http" "https" }}
+{{- end }}
+
 {{/* The gateways' admin API. */}}
 {{- define "ullage.admin.url" -}}
-{{- printf "http://%s:9001" (include "ullage.domain" (dict "root" . "component" "admin")) }}
+{{- printf "%s://%s:9001" (include "ullage.admin.scheme" .) (include "ullage.domain" (dict "root" . "component" "admin")) }}
 {{- end }}

@@ -17,6 +17,9 @@ annotations:
 prometheus.io/scrape: "true"
 prometheus.io/port: {{ .port | quote }}
 prometheus.io/path: /metrics
+{{- if .https }}
+prometheus.io/scheme: https
+{{- end }}
 {{- end }}
 {{- end }}
 
@@ -91,12 +94,12 @@ resources:
 {{- end }}
 {{- end }}
 
-{{/* The probes of a service, which use its "admin" port. */}}
+{{/* The probes of a service, which use its "admin" port. "https" is set if that port uses TLS. */}}
 {{- define "ullage.probes" -}}
 {{- range $probe, $path := dict "startupProbe" "live" "livenessProbe" "live" "readinessProbe" "ready" }}
 {{- $timing := get $.settings $probe }}
 {{ $probe }}:
-  httpGet: {path: /health/{{ $path }}, port: admin}
+  httpGet: {path: /health/{{ $path }}, port: admin{{ if $.https }}, scheme: HTTPS{{ end }}}
   {{- toYaml $timing | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -22,6 +22,11 @@ projected:
   defaultMode: 0440
   sources:
     {{- range $kind := rest . }}
+    {{- if eq $kind "metrics" }}
+    {{- with $root.Values.metrics.tokenSecret }}
+    - secret: {name: {{ quote . }}, items: [{key: token, path: metrics-token}]}
+    {{- end }}
+    {{- else }}
     - secret:
         name: {{ include "ullage.secret.name" (list $root $kind) }}
         items:
@@ -31,6 +36,7 @@ projected:
           {{- else }}
           - {key: {{ (get $root.Values.secrets $kind).key }}, path: {{ $kind }}}
           {{- end }}
+    {{- end }}
     {{- end }}
 {{- end }}
 

@@ -45,6 +45,9 @@ spec:
         # The vendor keeps serving while vendors in other zones are offline. The last 30 s are reserved for the shutdown.
         # This is the old name of `shutdown_timeout_s`, which older images also accept.
         - {name: ULLAGE_SHUTDOWN_PATIENCE_S, value: {{ sub $settings.terminationGracePeriodSeconds 30 | max 0 | quote }}}
+        {{- if $root.Values.metrics.tokenSecret }}
+        - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}
+        {{- end }}
         {{- with include "ullage.env" $settings }}{{ . | nindent 8 }}{{ end }}
       ports:
         - {name: vendor, containerPort: 9320}
@@ -62,7 +65,7 @@ spec:
         - {{ include "ullage.secrets.mount" . }}
         {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 8 }}{{ end }}
   volumes:
-    - {{ include "ullage.secrets.volume" (list $root "join") | indent 6 | trim }}
+    - {{ include "ullage.secrets.volume" (list $root "join" "metrics") | indent 6 | trim }}
     {{- if not $isStatefulSet }}
     {{- range $number, $disk := $settings.hostPaths }}
     # The directory must exist, so that a missing mount is not replaced by a new directory on the root disk.

@@ -1,5 +1,6 @@
 {{- $settings := .Values.gateway }}
-{{- $context := dict "root" . "component" "gateway" "settings" $settings }}
+{{- $adminCert := (.Values.adminTls).certSecret }}
+{{- $context := dict "root" . "component" "gateway" "settings" $settings "https" (not (empty $adminCert)) }}
 {{- /* A terminating Pod accepts new connections for this many seconds, so that all proxies have time to remove it. */}}
 {{- $delay := 10 }}
 {{- $config := deepCopy ($settings.config | default dict) }}
@@ -75,12 +76,19 @@ spec:
             - {name: ULLAGE_TLS_CERT_FILE, value: /etc/ullage/tls/tls.crt}
             - {name: ULLAGE_TLS_KEY_FILE, value: /etc/ullage/tls/tls.key}
             {{- end }}
-            # The admin port uses plain HTTP, and so does the S3 port unless it has a certificate.
+            {{- if $adminCert }}
+            - {name: ULLAGE_ADMIN_TLS_CERT_FILE, value: /etc/ullage/admin-tls/tls.crt}
+            - {name: ULLAGE_ADMIN_TLS_KEY_FILE, value: /etc/ullage/admin-tls/tls.key}
+            {{- end }}
+            # A port without a certificate uses plain HTTP.
             - {name: ULLAGE_INSECURE, value: "true"}
             - {name: ULLAGE_SHUTDOWN_DELAY_S, value: {{ $delay | quote }}}
             - {name: ULLAGE_SHUTDOWN_GRACE_S, value: {{ include "ullage.string" $settings.drainSeconds | quote }}}
             {{- if .Values.metrics.buckets }}
             - {name: ULLAGE_METRICS_BUCKETS, value: "true"}
+            {{- end }}
+            {{- if .Values.metrics.tokenSecret }}
+            - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}
             {{- end }}
             {{- with include "ullage.env" (dict "config" $config "extraEnv" $settings.extraEnv) }}{{ . | nindent 12 }}{{ end }}
           ports:
@@ -102,11 +110,14 @@ spec:
             {{- if $clientSecret }}
             - {name: console-oidc, mountPath: /etc/ullage/console, readOnly: true}
             {{- end }}
+            {{- if $adminCert }}
+            - {name: admin-tls, mountPath: /etc/ullage/admin-tls, readOnly: true}
+            {{- end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
         # Holds the gateway's identity, which must survive a container restart but not the Pod.
         - {name: data, emptyDir: {}}
-        - {{ include "ullage.secrets.volume" (list . "cluster" "kek" "root") | indent 10 | trim }}
+        - {{ include "ullage.secrets.volume" (list . "cluster" "kek" "root" "metrics") | indent 10 | trim }}
         {{- if .Values.tls.enabled }}
         - {name: tls, secret: {secretName: {{ .Values.tls.certSecret }}, defaultMode: 0440}}
         {{- end }}
@@ -120,5 +131,8 @@ spec:
         {{- end }}
         {{- if $clientSecret }}
         - {name: console-oidc, secret: {secretName: {{ $clientSecret | quote }}, defaultMode: 0440}}
+        {{- end }}
+        {{- if $adminCert }}
+        - {name: admin-tls, secret: {secretName: {{ quote $adminCert }}, defaultMode: 0440}}
         {{- end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -22,6 +22,6 @@ metadata:
   {{- include "ullage.metadata" (dict "root" . "component" "gateway" "suffix" "admin") | nindent 2 }}
 spec:
   ports:
-    - {name: admin, port: 9001, targetPort: admin}
+    - {name: admin, port: 9001, targetPort: admin{{ if (.Values.adminTls).certSecret }}, appProtocol: https{{ end }}}
   selector:
     {{- include "ullage.selector" (dict "root" . "component" "gateway") | nindent 4 }}

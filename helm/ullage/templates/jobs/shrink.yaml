@@ -18,6 +18,14 @@ removed are empty. The second removes metadata nodes from the cluster one at a t
 {{- $prefix := printf "%s-vendor-" (include "ullage.fullname" .) }}
 {{- $_ := list "vendor" "check-empty" $prefix "--from" (include "ullage.desiredReplicas" (list . "vendor")) | set $commands "vendor" }}
 {{- end }}
+{{- /* The hooks use the new values, but call the old gateways. */}}
+{{- range $kind := empty $commands | ternary list (list "Deployment" "StatefulSet") }}
+{{- with lookup "apps/v1" $kind $.Release.Namespace (printf "%s-gateway" (include "ullage.fullname" $)) }}
+{{- if eq (toJson .spec.template.spec | contains "ULLAGE_ADMIN_TLS_CERT_FILE") (empty ($.Values.adminTls).certSecret) }}
+{{- fail "adminTls.certSecret cannot be set or removed by an upgrade that also removes Pods: make the two changes in separate upgrades" }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- range $component, $args := $commands }}
 {{- $pod := dict "root" $ "args" $args }}
 {{- /* A service account that this upgrade creates does not exist yet when its hooks run. */}}

@@ -48,6 +48,9 @@ spec:
             {{- end }}
             {{- with $restore.env }}{{ toYaml . | nindent 12 }}{{ end }}
             {{- end }}
+            {{- if .Values.metrics.tokenSecret }}
+            - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}
+            {{- end }}
             {{- with include "ullage.env" $settings }}{{ . | nindent 12 }}{{ end }}
           ports:
             - {name: metad, containerPort: 9310}
@@ -59,7 +62,7 @@ spec:
             {{- with $restore.mounts }}{{ toYaml . | nindent 12 }}{{ end }}
             {{- with $settings.extraVolumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
-        - {{ include "ullage.secrets.volume" (list . "cluster" "join") | indent 10 | trim }}
+        - {{ include "ullage.secrets.volume" (list . "cluster" "join" "metrics") | indent 10 | trim }}
         {{- with $restore.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- include "ullage.claims" $context | nindent 2 }}
