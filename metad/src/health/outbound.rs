@@ -26,10 +26,8 @@ pub(super) fn not_connected(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> 
     } else {
         (
             format!("it has no connection to any gateway's vendor port ({ports})"),
-            format!(
-                "Allow TCP connections from the vendor to these addresses, or correct the gateways' `vendor_advertise` \
-                 settings. The vendor's log shows the error."
-            ),
+            "Allow TCP connections from the vendor to these addresses, or correct the gateways' `vendor_advertise` \
+                 settings. The vendor's log shows the error.".to_owned(),
         )
     };
     Finding::new(
