@@ -60,6 +60,12 @@ pub(super) enum Dialect {
     Google,
 }
 
+pub(super) fn is_amazon(response: &Response) -> bool {
+    response
+        .header("server")
+        .is_some_and(|it| it.starts_with("AmazonS3"))
+}
+
 /// What must be known about a bucket of the source to list it.
 #[derive(Clone)]
 pub(super) struct SourceBucket {
@@ -102,7 +108,7 @@ impl SourceBucket {
             name: name.to_owned(),
             is_versioned,
             dialect,
-            is_amazon: starts("server", "AmazonS3"),
+            is_amazon: is_amazon(&response),
             sample_key,
         })
     }

@@ -6,6 +6,7 @@
 
 use super::failure::{Failure, Result};
 use super::job::Job;
+use super::page::is_amazon;
 use super::{acl, copy, policy};
 use bytes::Bytes;
 use http::Method;
@@ -105,6 +106,9 @@ impl Settings<'_> {
         let mut document = match name {
             "versioning" => return self.versioning().await,
             "policy" => return self.policy().await,
+            "publicAccessBlock" if is_amazon(&job.source.check_bucket(bucket).await?) => {
+                return self.amazon_access_block((name, root)).await;
+            }
             _ => match job.source.document(bucket, name, root).await? {
                 Some(document) => document,
                 None => return self.apply(name, None).await,
@@ -193,6 +197,29 @@ impl Settings<'_> {
                 policy.notes.join(" ")
             ),
         )
+    }
+
+    /// Amazon also applies the public access block of the bucket's account, which the S3 API does not reveal. Public
+    /// grants may therefore be dormant at the source, and must not take effect here without the operator's decision.
+    async fn amazon_access_block(&self, (name, root): Setting) -> Result<()> {
+        let own = self.job.source.document(&self.bucket.name, name, root).await;
+        let flags = ["IgnorePublicAcls", "RestrictPublicBuckets"];
+        match own {
+            Ok(Some(own)) if flags.iter().all(|flag| text(&own, flag) == Some("true")) => {
+                self.apply(name, Some(own.to_document())).await
+            }
+            own => {
+                let flags = flags.map(|flag| format!("<{flag}>true</{flag}>")).concat();
+                self.apply(name, Some(format!("<{root}>{flags}</{root}>")))
+                    .await?;
+                own?;
+                Err(Failure::Problem(
+                    "public access is blocked, because the source's account may block it; if the bucket should be public, \
+                     run `aws s3api delete-public-access-block` after finishing"
+                        .to_owned(),
+                ))
+            }
+        }
     }
 
     async fn versioning(&self) -> Result<()> {

@@ -36,6 +36,10 @@ def imitate(request: Request) -> Response:
     if "policy" in request.query and request.bucket in POLICIES:
         document = {"Version": "2012-10-17", "Statement": [{"Principal": "*", **it} for it in POLICIES[request.bucket]]}
         return Response(body=json.dumps(document).replace("@", request.bucket).encode())
+    if request.bucket == "dormant":
+        response = request.forward()
+        response.headers["server"] = "AmazonS3"
+        return response
     if request.bucket != "backblaze":
         return request.forward()
     if "policy" in request.query:
@@ -50,12 +54,18 @@ def imitate(request: Request) -> Response:
     return response
 
 
-for bucket in ("backblaze", *POLICIES):
+for bucket in ("backblaze", "dormant", *POLICIES):
     create_versioned(bucket)
     put(bucket, "open")
     put(bucket, "secret")
 first_pass(url=Proxy(imitate).url)
-assert_problems(("network", "aws:SourceVpc"), ("partner", "principals"), ("extension", "s3:Unknown"), ("address", "proxy"))
+assert_problems(
+    ("network", "aws:SourceVpc"),
+    ("partner", "principals"),
+    ("extension", "s3:Unknown"),
+    ("address", "proxy"),
+    ("dormant", "delete-public-access-block"),
+)
 admin("import finish old --accept-problems")
 
 anonymous = client(config=Config(signature_version=UNSIGNED))
@@ -73,3 +83,8 @@ with rejected("AccessDenied"):
 store.delete_bucket_policy(Bucket="backblaze")
 with rejected("AccessDenied"):
     read(anonymous, "backblaze", "open")
+
+with rejected("AccessDenied"):
+    read(anonymous, "dormant", "open")
+store.delete_public_access_block(Bucket="dormant")
+read(anonymous, "dormant", "open")

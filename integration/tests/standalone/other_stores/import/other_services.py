@@ -12,6 +12,8 @@ from stores import ROOT_KEYS, create_versioned, keys_in, put, put_many, read, so
 
 ENTRY = re.compile(rb"<(Version|DeleteMarker|Contents)>.*?</\1>")
 LONG_PREFIX = "4_z" + "f" * 40
+ACCESS_BLOCK = b"""<PublicAccessBlockConfiguration><IgnorePublicAcls>true</IgnorePublicAcls>
+<RestrictPublicBuckets>true</RestrictPublicBuckets></PublicAccessBlockConfiguration>"""
 ENCRYPTION = b"""<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>aws:kms</SSEAlgorithm>
 <KMSMasterKeyID>arn:aws:kms:us-east-1:111122223333:key/1234abcd-12ab-34cd-56ef-1234567890ab</KMSMasterKeyID>
 </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"""
@@ -58,6 +60,8 @@ def decompressing(request: Request) -> Response:
 
 
 def amazon(request: Request) -> Response:
+    if "publicAccessBlock" in request.query:
+        return Response(body=ACCESS_BLOCK)
     response = Response(body=ENCRYPTION) if "encryption" in request.query else forward(request)
     response.headers["server"] = "AmazonS3"
     return response
