@@ -62,7 +62,7 @@ use ullage_integration::seed::ci_or_all;
 /// The number of seeds for the Raft-only simulation in CI. The environment can override it.
 const RAFT_SEEDS: u64 = 20;
 /// The number of seeds for the whole-cluster simulation in CI. The environment can override it.
-const CLUSTER_SEEDS: u64 = 10;
+const CLUSTER_SEEDS: u64 = 20;
 /// The number of seeds that cover every interruption of erasure coding. CI runs a third of them.
 const ERASURE_SEEDS: u64 = 9;
 /// The default number of seeds of each shape that run twice, to check that they are deterministic. The
