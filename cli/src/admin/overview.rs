@@ -115,6 +115,7 @@ async fn query_status(
 fn steps(state: State, status: &Status, options: &Options) -> Vec<Step> {
     let program = crate::program_name();
     let data = options.data.as_ref().map(|data| data.to_string_lossy());
+    let ca = options.admin_ca.as_ref().map(|ca| ca.to_string_lossy());
     let endpoint_from_env = std::env::var("ULLAGE_ADMIN_ENDPOINT").ok();
     let mut admin = format!("{program} admin");
     for (flag, value) in [
@@ -126,6 +127,7 @@ fn steps(state: State, status: &Status, options: &Options) -> Vec<Step> {
                 .filter(|_| options.endpoint != endpoint_from_env),
         ),
         ("--data", data.as_deref().filter(|_| state != State::NoKeys)),
+        ("--admin-ca", ca.as_deref()),
         ("--region", options.region.as_deref()),
     ] {
         admin.extend(value.map(|value| format!(" {flag} {}", escape::for_shell(value))));

@@ -242,7 +242,7 @@ async fn finish(client: &Client, request: &FinishImport, out: Printer) -> anyhow
     );
     ensure!(
         !import.typed.read_only,
-        "the import is not finished, because its final pass had {}. Remove the causes and run `ullage admin import finish {name}`, or add --accept-problems to finish without these versions and settings",
+        "the import is not finished, because its final pass had {}. Remove the causes and run `ullage admin import finish {name}`, or add --accept-problems to finish with the buckets as they are now. The listed versions then stay missing, and translated policies stay in effect",
         count(problems, "problem")
     );
     Ok(())
