@@ -1075,7 +1075,8 @@ fn routes_are_registered_only_through_route_tables() -> anyhow::Result<()> {
                 ".route_service(",
                 ".nest(",
                 ".nest_service(",
-                ".fallback",
+                ".fallback(",
+                ".fallback_service(",
             ];
             let count: usize = patterns.iter().map(|pattern| text.matches(pattern).count()).sum();
             let name = path
