@@ -142,9 +142,8 @@ impl Cluster {
         for index in 0..self.agents.len() {
             self.invite(index)?;
             self.agents[index].spawn()?;
-        }
-        for agent in &mut self.agents {
-            agent.wait_ready(limit).await?;
+            // Vendors register one at a time, so that the one named `vendor-2` always gets ID 2.
+            self.agents[index].wait_ready(limit).await?;
         }
         let copies = self.plan.copies.to_string();
         self.admin(0)
