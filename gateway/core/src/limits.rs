@@ -147,6 +147,8 @@ pub const KEY_USE_RESOLUTION: Duration = Duration::from_secs(15 * 60);
 pub const KEY_USE_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a gateway that shuts down waits for its last such report.
 pub const KEY_USE_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How often a gateway with unused leased space polls for recalls. The leader waits 2.5 s for recalled space.
+pub const RECALL_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often the session maintains its leases and cleans up leftovers.
 pub const SESSION_MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// The initial, maximum and minimum space that a lease of a class requests per vendor, in bytes.

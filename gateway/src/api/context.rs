@@ -18,18 +18,19 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::SetOnce;
+use ullage_gateway_core::data::reachability::VendorOutage;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::memory::Budget;
 use ullage_s3_protocol::{Endpoint, SigningKeys};
 use ullage_transport::supervisor::TaskFailure;
+use zeroize::Zeroizing;
 
 /// No bucket can have this name, so its lookup always reaches the metadata service.
 const HEALTH_LOOKUP_BUCKET: &str = "-";
 /// Longer than an election.
 const HEALTH_LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
-use zeroize::Zeroizing;
 
 /// The prefix of the name of the console's session cookie.
 pub(crate) const SESSION_COOKIE: &str = "ullage-session";
@@ -250,6 +251,9 @@ impl ApiContext {
 
     /// The check for load balancers. Readiness ignores the quorum, because Kubernetes would otherwise also cut off the admin API,
     /// which reports the outage.
+    ///
+    /// One usable vendor is enough. A lack of space or of a write quorum affects all gateways alike, so failing
+    /// for it would also stop the reads that still work.
     pub(crate) async fn cluster_health(&self) -> (StatusCode, &'static str) {
         let problem = match self.serving().filter(|_| self.is_ready()) {
             None => "not ready\n",
@@ -257,10 +261,22 @@ impl ApiContext {
                 "this gateway cannot reach a quorum of the metadata nodes\n"
             }
             Some(store) => {
-                // Sessions are renewed even while the metadata service refuses to serve objects, as after a rollback.
-                let lookup = Box::pin(store.settings_cache().bucket(HEALTH_LOOKUP_BUCKET));
-                match tokio::time::timeout(HEALTH_LOOKUP_TIMEOUT, lookup).await {
-                    Ok(Ok(_) | Err(Error::Rejected(_))) => return (StatusCode::OK, "ready\n"),
+                let check = Box::pin(async {
+                    // Sessions are renewed even while the metadata service refuses to serve objects, as after a rollback.
+                    match store.settings_cache().bucket(HEALTH_LOOKUP_BUCKET).await {
+                        Ok(_) | Err(Error::Rejected(_)) => store.vendor_outage().await,
+                        Err(error) => Err(error),
+                    }
+                });
+                match tokio::time::timeout(HEALTH_LOOKUP_TIMEOUT, check).await {
+                    Ok(Ok(None)) => return (StatusCode::OK, "ready\n"),
+                    Ok(Ok(Some(VendorOutage::NoVendors))) => "the cluster has no vendors; add one\n",
+                    Ok(Ok(Some(VendorOutage::Offline))) => {
+                        "all vendors are offline; run `ullage admin status`\n"
+                    }
+                    Ok(Ok(Some(VendorOutage::Unreachable))) => {
+                        "this gateway cannot connect to any vendor that is ready; run `ullage admin status`\n"
+                    }
                     Ok(Err(_)) | Err(_) => {
                         "the metadata service serves no objects; run `ullage admin status`\n"
                     }

@@ -40,21 +40,6 @@ async fn reserve(client: &Client, parameters: &str) -> String {
     response.element("Id").expect("missing reservation ID")
 }
 
-/// Runs `write` while the gateway renews its session often. The last space of a reservation is scattered over leases, which
-/// the leader recalls. The gateway learns of that when it renews, which it otherwise does every ten seconds.
-async fn with_quick_recalls(gateway: &Gateway, write: impl Future<Output = TestResponse>) -> TestResponse {
-    let renew = async {
-        loop {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            gateway.store.refresh().await.unwrap();
-        }
-    };
-    tokio::select! {
-        response = write => response,
-        response = renew => response,
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn users_can_view_and_change_only_their_own_reservations() {
     let gateway = start().await;
@@ -252,8 +237,7 @@ async fn writes_use_the_reservation_given_in_their_header() {
     let mut stored = 3;
     let last = loop {
         let key = format!("/cellar/more/{stored}");
-        let response =
-            with_quick_recalls(&gateway, anna.send("PUT", &key, &reservation_headers, &body)).await;
+        let response = anna.send("PUT", &key, &reservation_headers, &body).await;
         if response.status != 200 {
             break response;
         }
@@ -362,7 +346,7 @@ async fn multipart_upload_uses_unreserved_space_when_its_reservation_does_not_ap
     // The owner gets an error when the reservation is used up, and can continue the upload after the
     // reservation has ended.
     let last = loop {
-        let response = with_quick_recalls(&gateway, anna.send("PUT", &part(3), &[], &body)).await;
+        let response = anna.send("PUT", &part(3), &[], &body).await;
         if response.status != 200 {
             break response;
         }

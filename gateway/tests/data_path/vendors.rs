@@ -7,6 +7,7 @@ use crate::support::harness::{Harness, ROOT, Setup};
 use crate::support::metad::{Metad, MetadFaults};
 use std::sync::Arc;
 use std::time::Duration;
+use ullage_gateway_core::data::reachability::VendorOutage;
 use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::OUTDATED_CHOICE_RETRIES;
@@ -286,4 +287,42 @@ async fn allocation_retries_are_limited() {
         "{reserved:?}"
     );
     assert_eq!(stale_vendors(&harness), OUTDATED_CHOICE_RETRIES + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn write_succeeds_as_soon_as_dead_vendors_return() {
+    let harness = Harness::new(Setup::default()).await;
+    let set_states = async |state| {
+        for vendor in harness.agents.vendors() {
+            harness
+                .metad
+                .apply(&Command::SetVendorState { vendor, state })
+                .await;
+        }
+    };
+    for vendor in harness.agents.vendors() {
+        harness.metad.make_stale(vendor).await;
+    }
+    set_states(VendorState::Dead).await;
+    harness.store.refresh().await.unwrap();
+    assert_eq!(
+        harness.store.vendor_outage().await,
+        Ok(Some(VendorOutage::Offline))
+    );
+    set_states(VendorState::Healthy).await;
+    harness.put("key", &harness.body(CHUNK)).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_gateway_returns_recalled_space_while_the_leader_waits() {
+    let harness = Harness::new(Setup::default()).await;
+    harness.metad.finalize_upgrade().await;
+    harness.put("key", &harness.body(CHUNK)).await.unwrap();
+    // After this, the next renewal is a whole interval away.
+    harness.store.refresh().await.unwrap();
+    let with_unused_space = || harness.metad.read(|rows| query::recallable_leases(rows).unwrap());
+    let (lease, _) = with_unused_space()[0];
+    harness.metad.apply(&Command::RecallLease { lease }).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(with_unused_space().iter().all(|(other, _)| *other != lease));
 }

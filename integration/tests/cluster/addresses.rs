@@ -1,9 +1,10 @@
-//! Nodes whose addresses change, and the health checks of a cluster that has no quorum in the meantime.
+//! Nodes whose addresses change, and the health checks of a cluster that has no quorum or no vendors in the meantime.
 
 use super::node_faults::set_flag;
 use anyhow::ensure;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
 use ullage_integration::http1::{Body, http_get};
@@ -62,6 +63,74 @@ async fn nodes_keep_their_identity_and_data_when_addresses_change() -> anyhow::R
         }
     }
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_follows_vendors_that_join_move_and_fail() -> anyhow::Result<()> {
+    let mut cluster = Cluster::start(Plan {
+        metads: 1,
+        gateways: 1,
+        agents: Vec::new(),
+        // The leader does not notice the outage, as if only the gateway's network had failed.
+        metad_settings: "vendors.stale_ms = 120000\nvendors.dead_ms = 240000".to_owned(),
+        ..Plan::default()
+    })
+    .await?;
+    wait_for_gateway_health(&cluster, 503, "the cluster has no vendors; add one").await?;
+    for _ in 0..2 {
+        cluster.add_agent(&AgentPlan::default())?;
+    }
+    cluster.restart_all().await?;
+    wait_for_gateway_health(&cluster, 200, "ready").await?;
+    cluster.wait_for_vendors(2).await?;
+    let s3 = cluster.s3(0);
+    s3.create_bucket(BUCKET).await?;
+    let content = Content::new(1, "object", 200_000);
+    s3.put(BUCKET, "first", Body::Content(content)).await?;
+
+    // Nothing else is sent to the gateway before the PUT, because it could refresh the vendors' addresses.
+    for agent in &mut cluster.agents {
+        agent.kill()?;
+        let old = agent.address;
+        agent.address.set_port(old.port() + 100);
+        for setting in ["listen", "advertise"] {
+            let line = |address| format!("{setting} = \"{address}\"");
+            agent.edit_settings(&line(old), &line(agent.address))?;
+        }
+    }
+    cluster.restart_all().await?;
+    s3.put(BUCKET, "moved", Body::Content(content)).await?;
+    cluster.admin(0).wait_until_replicated(settle::deadline()).await?;
+
+    for agent in &mut cluster.agents {
+        agent.kill()?;
+    }
+    let cause = "this gateway cannot connect to any vendor that is ready; run `ullage admin status`";
+    wait_for_gateway_health(&cluster, 503, cause).await?;
+    let (status, _) = http_get(cluster.admin_address(0), "/health/ready").await?;
+    ensure!(status == 200, "Kubernetes would cut off the admin API");
+
+    cluster.agents[0].restart().await?;
+    wait_for_gateway_health(&cluster, 200, "ready").await?;
+    s3.check(BUCKET, "first", content).await
+}
+
+async fn wait_for_gateway_health(cluster: &Cluster, status: u16, text: &str) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        for (address, path) in [
+            (cluster.admin_address(0), "/health/cluster"),
+            (cluster.gateways[0].address, "/minio/health/cluster"),
+            (cluster.gateways[0].address, "/minio/health/cluster/read"),
+        ] {
+            let response = http_get(address, path).await?;
+            ensure!(
+                response == (status, format!("{text}\n")),
+                "{path} returned {response:?}"
+            );
+        }
+        Ok(())
+    })
+    .await
 }
 
 fn address(nodes: &Nodes, host: u8) -> String {

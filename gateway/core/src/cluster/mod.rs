@@ -13,6 +13,7 @@ pub mod metad_client;
 pub mod network;
 pub mod paths;
 pub mod readers;
+mod recalls;
 pub mod sequences;
 pub mod session;
 pub mod session_keeper;

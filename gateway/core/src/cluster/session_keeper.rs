@@ -1,10 +1,10 @@
 //! Keeps the gateway's session alive. The keeper opens the session, renews it, and opens a new one if it has
 //! ended.
 //!
-//! It runs two loops. The renewal loop renews the session periodically, or early when the sequence window
+//! It runs three loops. The renewal loop renews the session periodically, or early when the sequence window
 //! fills up. Each renewal acknowledges outcomes, reports the oldest read in progress, and fetches a new view
 //! of the cluster. The maintenance loop requests, renews and returns leases, and sends deferred work and
-//! usage reports.
+//! usage reports. The third loop polls for recalled leases (`recalls.rs`).
 //!
 //! Requests can also trigger a renewal, for example when they name an unknown class. Only one renewal runs at
 //! a time. A waiting request skips its own renewal if an earlier one has provided what it needs. It also
@@ -19,11 +19,12 @@
 use crate::cluster::agent_client::VendorLookup;
 use crate::cluster::kek_rotation;
 use crate::cluster::leases::{LeaseAction, LeasePool};
+use crate::cluster::recalls;
 use crate::cluster::session::{ClusterView, GatewayContext, Session};
 use crate::error::Error;
 use crate::limits::{
-    METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, SESSION_MAINTENANCE_INTERVAL, SESSION_MAY_EXPIRE_AFTER,
-    SESSION_RENEW_INTERVAL, SESSION_RENEW_OVERDUE_AFTER, VIEW_REFRESH_INTERVAL_MIN,
+    METAD_ALLOCATE_TIMEOUT, METAD_BACKOFF, RECALL_POLL_INTERVAL, SESSION_MAINTENANCE_INTERVAL,
+    SESSION_MAY_EXPIRE_AFTER, SESSION_RENEW_INTERVAL, SESSION_RENEW_OVERDUE_AFTER, VIEW_REFRESH_INTERVAL_MIN,
 };
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
@@ -127,9 +128,13 @@ impl SessionKeeper {
         self.view_age() < SESSION_RENEW_INTERVAL + SESSION_RENEW_OVERDUE_AFTER
     }
 
-    /// Runs the renewal and maintenance loops until dropped.
+    /// Runs the renewal, maintenance and recall loops until dropped.
     pub async fn run(self: Arc<Self>) {
-        tokio::join!(self.run_renewal(), self.run_maintenance());
+        tokio::join!(
+            self.run_renewal(),
+            self.run_maintenance(),
+            self.run_recall_polls()
+        );
     }
 
     /// Renews the session and applies the cluster state in the reply.
@@ -291,7 +296,7 @@ impl SessionKeeper {
             } else if !is_held {
                 unknown_leases.push(row.lease);
             } else if row.recalled {
-                self.shrink_recalled(session, row.lease);
+                recalls::shrink(session, row.lease);
             }
         }
         update_vendors(&self.context, &reply);
@@ -324,23 +329,6 @@ impl SessionKeeper {
         *first_listed = remaining;
         let orphaned: BTreeMap<LeaseId, MonotonicTime> = orphaned;
         orphaned.into_keys().collect()
-    }
-
-    fn shrink_recalled(&self, session: &Arc<Session>, lease: LeaseId) {
-        let all = session.lease_pools();
-        let rows: Vec<_> = all
-            .iter()
-            .flat_map(|lease_pool| lease_pool.recall(lease))
-            .collect();
-        if rows.is_empty() {
-            return;
-        }
-        let session = Arc::clone(session);
-        tokio::spawn(async move {
-            if let Err(error) = session.submit(SessionCommand::ShrinkLease { lease, rows }).await {
-                tracing::warn!(%lease, %error, "cannot shrink a recalled lease");
-            }
-        });
     }
 
     async fn run_renewal(&self) {
@@ -380,6 +368,16 @@ impl SessionKeeper {
             .clock
             .monotonic()
             .since(self.session().view().received_at)
+    }
+
+    async fn run_recall_polls(&self) {
+        loop {
+            tokio::time::sleep(RECALL_POLL_INTERVAL).await;
+            if let Err(error) = recalls::poll(&self.context, &self.session()).await {
+                // The renewal loop reports an outage, and replaces a session that has ended.
+                tracing::debug!(%error, "cannot poll for recalled leases");
+            }
+        }
     }
 
     async fn run_maintenance(&self) {

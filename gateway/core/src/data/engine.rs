@@ -5,6 +5,7 @@ use crate::cluster::session_keeper::SessionKeeper;
 use crate::data::get::hedge::HedgeBudget;
 use crate::data::get::window::WindowRegistry;
 use crate::data::put::validate::VerifiedBatches;
+use crate::data::reachability::Reachability;
 use crate::data::settings::SettingsCache;
 use crate::limits::SESSION_MAINTENANCE_INTERVAL;
 use crate::memory::{Budget, BufferPool};
@@ -36,6 +37,7 @@ pub struct Engine {
     pub pool: Arc<BufferPool>,
     /// Receipt batches whose signatures have already been verified.
     pub verified: VerifiedBatches,
+    pub(super) reachability: Reachability,
     /// This gateway's own size limit for inline blobs.
     pub inline_bytes: u64,
 }

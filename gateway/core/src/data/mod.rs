@@ -9,6 +9,6 @@ pub mod get;
 mod object_keys;
 pub(crate) mod path_probes;
 pub mod put;
-mod reachability;
+pub mod reachability;
 pub mod settings;
 pub mod store;

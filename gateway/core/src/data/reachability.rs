@@ -1,5 +1,6 @@
 //! Checks whether this gateway can connect to each vendor, and reports the results to the leader, which
-//! decides whether a vendor is unreachable. The same report announces the gateway's vendor port.
+//! decides whether a vendor is unreachable. The same report announces the gateway's vendor port. The results
+//! also serve the health check for load balancers, which therefore recovers without client traffic.
 //!
 //! Path probes cannot serve for this: they are datagrams, which may pass where TCP is filtered, and they skip
 //! dead vendors, which must be checked so that they can return.
@@ -11,6 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
+use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
@@ -24,25 +26,88 @@ const CHECKS_IN_FLIGHT: usize = 64;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Reported errors are truncated to this many characters.
 const ERROR_LENGTH_MAX: usize = 120;
+/// A partial view is a sample that favours unreachable vendors. It shows an outage only if the checks of this
+/// many healthy vendors fail, which is the size of the smallest lease in a large cluster.
+const PARTIAL_VIEW_FAILURES_MIN: usize = 8;
+
+/// The reason why a gateway can use no vendor at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VendorOutage {
+    /// No vendor has joined, or all are revoked.
+    NoVendors,
+    /// The metadata service also considers all vendors offline.
+    Offline,
+    /// The metadata service considers some vendors healthy, but this gateway cannot connect to them, or they are not ready.
+    Unreachable,
+}
+
+/// The latest results of the checks.
+#[derive(Debug, Default)]
+pub(super) struct Reachability(Mutex<Results>);
 
 /// Consecutive failures of one vendor's checks.
+#[derive(Debug)]
 struct Failures {
     first_started: Instant,
     last_ended: Instant,
     error: String,
 }
 
-/// For each vendor, the address that was checked and the failures since the last success.
-type Results = BTreeMap<VendorId, (String, Option<Failures>)>;
+/// For each vendor, the address that was checked and the outcome of the last check.
+type Results = BTreeMap<VendorId, (String, Outcome)>;
+
+#[derive(Debug)]
+enum Outcome {
+    Reached { is_ready: bool },
+    Failed(Failures),
+}
 
 /// Runs the checks and reports until the future is dropped.
-pub async fn run(engine: Arc<Engine>) {
-    let results = Mutex::default();
-    futures::future::join(
-        keep_checking(&engine, &results),
-        keep_reporting(&engine, &results),
-    )
-    .await;
+pub(super) async fn run(engine: Arc<Engine>) {
+    let results = &engine.reachability.0;
+    futures::future::join(keep_checking(&engine, results), keep_reporting(&engine, results)).await;
+}
+
+/// Returns why no vendor in the current view is usable, or `None` if one is.
+pub(super) fn outage(engine: &Engine) -> Option<VendorOutage> {
+    let view = engine.keeper.session().view();
+    let results = engine.reachability.0.lock();
+    let vendors = view.vendors.values().map(|info| {
+        let row = &info.row;
+        let is_usable = match results.get(&row.vendor) {
+            Some((_, Outcome::Reached { is_ready: false })) => false,
+            _ if engine.context.agents.is_local(row.vendor) => true,
+            Some((address, outcome)) if *address == row.characteristics.address => {
+                matches!(outcome, Outcome::Reached { .. })
+            }
+            // The address has not been checked, so only the heartbeats are known.
+            _ => row.state == VendorState::Healthy,
+        };
+        (row.state, is_usable)
+    });
+    outage_among(vendors, view.is_partial)
+}
+
+fn outage_among(
+    vendors: impl Iterator<Item = (VendorState, bool)>,
+    is_partial: bool,
+) -> Option<VendorOutage> {
+    let mut unreachable = 0;
+    let mut offline = 0;
+    for (state, is_usable) in vendors {
+        match state {
+            VendorState::Revoked => {}
+            _ if is_usable => return None,
+            VendorState::Healthy => unreachable += 1,
+            VendorState::Stale | VendorState::Dead => offline += 1,
+        }
+    }
+    match (unreachable, offline) {
+        _ if is_partial && unreachable < PARTIAL_VIEW_FAILURES_MIN => None,
+        (0, 0) => Some(VendorOutage::NoVendors),
+        (0, _) => Some(VendorOutage::Offline),
+        _ => Some(VendorOutage::Unreachable),
+    }
 }
 
 async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
@@ -79,22 +144,28 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
         transferred.is_some_and(|at| context.clock.monotonic().since(at) < CHECK_INTERVAL)
     };
     let started = Instant::now();
-    let result = if has_recent_transfer() { Ok(()) } else { ping.await };
+    let result = if has_recent_transfer() {
+        Ok(true)
+    } else {
+        ping.await
+    };
     let timeout = CHECK_TIMEOUT + context.agents.allowance(vendor);
     let mut results = results.lock();
-    let failures = match result {
+    let outcome = match result {
         Err(_) if started.elapsed() > timeout + STARVED_AFTER => return,
-        Err(error) if !has_recent_transfer() => {
-            let earlier = results.get(&vendor).and_then(|(_, failures)| failures.as_ref());
-            Some(Failures {
-                first_started: earlier.map_or(started, |earlier| earlier.first_started),
-                last_ended: Instant::now(),
-                error: error.chars().take(ERROR_LENGTH_MAX).collect(),
-            })
-        }
-        _ => None,
+        Err(error) if !has_recent_transfer() => Outcome::Failed(Failures {
+            first_started: match results.get(&vendor) {
+                Some((_, Outcome::Failed(earlier))) => earlier.first_started,
+                _ => started,
+            },
+            last_ended: Instant::now(),
+            error: error.chars().take(ERROR_LENGTH_MAX).collect(),
+        }),
+        result => Outcome::Reached {
+            is_ready: result != Ok(false),
+        },
     };
-    results.insert(vendor, (address, failures));
+    results.insert(vendor, (address, outcome));
 }
 
 async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
@@ -115,10 +186,10 @@ async fn keep_reporting(engine: &Engine, results: &Mutex<Results>) {
 fn report(results: &Results) -> ReachabilityReport {
     let ms_since = |time: Instant| u64::try_from(time.elapsed().as_millis()).unwrap_or(u64::MAX);
     let mut report = ReachabilityReport::default();
-    for (&vendor, (address, failures)) in results {
-        match failures {
-            None => report.reached.push(vendor),
-            Some(failures) => report.failed.push(FailedChecks {
+    for (&vendor, (address, outcome)) in results {
+        match outcome {
+            Outcome::Reached { .. } => report.reached.push(vendor),
+            Outcome::Failed(failures) => report.failed.push(FailedChecks {
                 vendor,
                 address: address.clone(),
                 first_ago_ms: ms_since(failures.first_started),
@@ -128,4 +199,26 @@ fn report(results: &Results) -> ReachabilityReport {
         }
     }
     report
+}
+
+#[cfg(test)]
+mod tests {
+    use super::VendorOutage::{NoVendors, Offline, Unreachable};
+    use super::VendorState::{Dead, Healthy, Revoked, Stale};
+    use super::outage_among;
+
+    #[test]
+    fn outage_needs_all_vendors_or_a_large_sample_to_fail() {
+        for (vendors, in_full_view, in_partial_view) in [
+            (vec![], Some(NoVendors), None),
+            (vec![(Revoked, true)], Some(NoVendors), None),
+            (vec![(Dead, false); 32], Some(Offline), None),
+            (vec![(Healthy, false), (Stale, true)], None, None),
+            (vec![(Healthy, false), (Stale, false)], Some(Unreachable), None),
+            (vec![(Healthy, false); 8], Some(Unreachable), Some(Unreachable)),
+        ] {
+            let outages = [false, true].map(|is_partial| outage_among(vendors.iter().copied(), is_partial));
+            assert_eq!(outages, [in_full_view, in_partial_view], "{vendors:?}");
+        }
+    }
 }

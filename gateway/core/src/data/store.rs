@@ -49,12 +49,13 @@ pub use versions::DeleteRequest;
 use super::engine::Engine;
 use super::get::hedge::HedgeBudget;
 use super::get::{self, FoundVersion, Lookup, Object, ObjectName};
+use super::path_probes;
 use super::put::finalize::Finish;
 use super::put::plan::PutRequest;
 use super::put::validate::VerifiedBatches;
 use super::put::{PutError, Upload, put};
+use super::reachability::{self, Reachability, VendorOutage};
 use super::settings::{SettingsCache, User};
-use super::{path_probes, reachability};
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::flow::Flows;
 use crate::cluster::kek_rotation;
@@ -139,6 +140,7 @@ impl Store {
                 windows: Arc::default(),
                 pool: Arc::new(BufferPool::default()),
                 verified: VerifiedBatches::default(),
+                reachability: Reachability::default(),
                 inline_bytes: parts.inline_bytes,
                 keeper: Arc::clone(&keeper),
                 context,
@@ -191,6 +193,18 @@ impl Store {
     #[must_use]
     pub fn reaches_quorum(&self) -> bool {
         self.engine.keeper.reaches_quorum()
+    }
+
+    /// Returns why this gateway can use no vendor, or `None` if it can use one. It sends nothing to vendors.
+    pub fn vendor_outage(&self) -> BoxFuture<'_, Result<Option<VendorOutage>, Error>> {
+        Box::pin(async move {
+            if reachability::outage(&self.engine).is_none() {
+                return Ok(None);
+            }
+            // A vendor may have joined or moved since the last renewal. Refreshes are shared and rate-limited.
+            self.engine.keeper.refresh().await?;
+            Ok(reachability::outage(&self.engine))
+        })
     }
 
     /// Returns the latest known state of the cluster: vendors, classes and inlining.

@@ -187,6 +187,14 @@ pub async fn place(
             )));
         }
     }
+    // The leader leases no space at dead vendors, so such a vendor has returned since the last renewal.
+    let is_dead = |vendor: &VendorId| plan.session.view().state(*vendor) == VendorState::Dead;
+    if lease_pool
+        .newest(&class.name)
+        .is_some_and(|(_, vendors)| vendors.iter().any(is_dead))
+    {
+        engine.keeper.refresh().await?;
+    }
     match try_place(engine, plan, space, needed) {
         Some(placements) => Ok(placements),
         None => Err(lease_pool

@@ -109,6 +109,10 @@ async fn send_as_planned(engine: &Engine, plan: &Plan, chunk: &SealedChunk) -> R
         tracing::debug!(blob = %plan.blob, index = chunk.index, %error, "resending chunk under a new ID");
         drop(encoded);
         tokio::time::sleep(CHUNK_RESTART_DELAY).await;
+        // The vendors may have restarted at other addresses. If not, the retry can succeed without a new view.
+        if let Err(error) = engine.keeper.refresh().await {
+            tracing::debug!(%error, "cannot refresh the vendors' addresses before resending a chunk");
+        }
     }
 }
 
