@@ -135,6 +135,16 @@ pub(crate) fn join_paths(directories: &[PathBuf]) -> String {
 }
 
 impl AgentError {
+    /// Whether the cause is in this vendor's own directories, so that other vendors in the process can continue.
+    #[must_use]
+    pub fn is_storage_failure(&self) -> bool {
+        self.is_device_error()
+            || matches!(
+                self,
+                Self::File { .. } | Self::Unresponsive(_) | Self::Foreign { .. } | Self::Index(_)
+            )
+    }
+
     /// Whether only devices prevented the operation. The in-memory state is then still valid, and nothing was
     /// reported as durable.
     pub(crate) fn is_device_error(&self) -> bool {

@@ -145,8 +145,8 @@ pub(super) fn open(config: &NodeConfig) -> anyhow::Result<File> {
     Ok(lock)
 }
 
-/// Returns the vendors of a former standalone store whose directories still exist. They share the node's zone, because they fail
-/// together with it.
+/// Returns the vendors of a former standalone store whose directories have files; an empty one may be an unmounted mount point. They
+/// share the node's zone, because they fail together with it.
 pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<AgentConfig>> {
     let file = config.data.join(CONVERTED_STORE_FILE);
     if !file.exists() {
@@ -176,5 +176,5 @@ pub(super) fn standalone_vendors(config: &NodeConfig) -> anyhow::Result<Vec<Agen
         }
     };
     let vendors = (1..=u8::try_from(topology.vendors).with_context(unreadable)?).map(vendor);
-    Ok(vendors.filter(|vendor| vendor.data.exists()).collect())
+    Ok(vendors.filter(|vendor| has_files(&vendor.data)).collect())
 }

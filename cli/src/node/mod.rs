@@ -27,6 +27,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_settings::Flags;
 use ullage_transport::certificate_authority::TrustError;
 use ullage_transport::cluster_cas::ClusterCas;
@@ -221,6 +222,11 @@ async fn serve_vendor(
             }
             Err(error @ AgentError::Cloned { .. }) => {
                 tracing::error!(%error, "the node continues without its vendor");
+                break;
+            }
+            Err(error) if config.rack == FORMER_STANDALONE_RACK && error.is_storage_failure() => {
+                let directory = config.data.display();
+                tracing::error!(%error, "the node continues without the vendor in {directory}; run `ullage admin status` for the next step");
                 break;
             }
             Err(error @ AgentError::Enrol(_)) => {

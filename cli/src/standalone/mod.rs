@@ -7,6 +7,7 @@ mod layout;
 mod services;
 pub mod settings;
 mod vendor_metrics;
+mod vendors;
 
 use crate::admin::{Credentials, local_gateway_url};
 use crate::escape;

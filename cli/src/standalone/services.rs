@@ -4,6 +4,7 @@ use super::in_process::{DirectMetad, VendorLink};
 use super::layout::Layout;
 use super::settings::Settings;
 use super::vendor_metrics::VendorMetrics;
+use super::vendors;
 use crate::admin::StandaloneEndpoint;
 use crate::direct_agents::DirectAgents;
 use crate::{BadConfiguration, process_metrics};
@@ -11,6 +12,7 @@ use anyhow::{Context, bail};
 use prometheus::Registry;
 use rand::TryRngCore;
 use rand::rngs::OsRng;
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
@@ -91,7 +93,7 @@ impl Services {
         let mut tasks = JoinSet::new();
         let stop_agents = watch::Sender::new(false);
         let agents = DirectAgents::default();
-        let opened = open_agents(settings, layout, &metad, &agents, &memory, &registry).await?;
+        let opened = open_agents(settings, layout, &metad, &agents, &memory, &registry).map_err(explain)?;
         agents.set(opened.iter().map(|(agent, _)| Arc::clone(agent)).collect());
         for (agent, link) in &opened {
             tasks.spawn(run_agent(
@@ -113,6 +115,9 @@ impl Services {
                     .all(|(agent, link)| agent.is_ready() || link.is_removed()))
         };
         wait_until(&metad, &mut tasks, all_ready).await.map_err(explain)?;
+        vendors::mark_others_offline(&metad, &agents.all())
+            .await
+            .map_err(explain)?;
 
         let store = start_store(settings, kek, &metad, &agents, &registry)
             .await
@@ -273,7 +278,7 @@ async fn start_metad(
         .context("cannot start the metadata service")
 }
 
-async fn open_agents(
+fn open_agents(
     settings: &Settings,
     layout: &Layout,
     metad: &Arc<Metad>,
@@ -281,33 +286,37 @@ async fn open_agents(
     memory: &IndexMemory,
     registry: &Registry,
 ) -> anyhow::Result<Vec<(Arc<Agent>, Arc<VendorLink>)>> {
-    let mut agents = Vec::new();
-    for number in 1..=layout.topology.vendors {
-        let name = format!("v{number}");
-        let vendor_registry = VendorMetrics::register(registry, &name)?;
-        let link = Arc::new(VendorLink {
+    let link = |number| {
+        Arc::new(VendorLink {
             metad: Arc::clone(metad),
             directory: layout.vendor(number),
             removed: OnceLock::new(),
-        });
+        })
+    };
+    let links: BTreeMap<_, _> = (1..=layout.topology.vendors)
+        .map(|number| (number, link(number)))
+        .collect();
+    let open = |number: u32| {
+        let name = format!("v{number}");
         let environment = Environment {
             clock: Arc::new(ullage_vendor_agent::SystemClock::default()),
             wall: Arc::new(std::time::SystemTime::now),
             key_seed: Box::new(random_seed),
-            metad: Arc::<VendorLink>::clone(&link),
+            metad: Arc::<VendorLink>::clone(&links[&number]),
             peers: Arc::new(peers.clone()),
             index: IndexBackend::SharedMemory(memory.clone()),
-            registry: vendor_registry,
+            registry: VendorMetrics::register(registry, &name)?,
             devices: None,
             workers: Workers::Threads,
         };
         let config = agent_config(settings, layout, metad.cluster(), number, name);
-        let opened = tokio::task::spawn_blocking(move || Agent::open(config, environment)).await;
-        let opened = opened.context("a vendor agent panicked while opening its data directory")?;
-        let agent = opened.with_context(|| format!("cannot start vendor v{number}"))?;
-        agents.push((agent, link));
-    }
-    Ok(agents)
+        Agent::open(config, environment)
+    };
+    let opened = tokio::task::block_in_place(|| vendors::open_usable(layout, metad, &open))?;
+    Ok(opened
+        .into_iter()
+        .map(|(number, agent)| (agent, Arc::clone(&links[&number])))
+        .collect())
 }
 
 /// Runs an agent. The task of a removed vendor waits for `stop`, because the store shuts down as soon as any

@@ -1,0 +1,138 @@
+//! Decides which vendors of a standalone store start, and in which directories new ones are created.
+//!
+//! An emptied directory looks the same as the mount point of a disk that is not mounted. If the metadata lists a vendor for it, the
+//! store leaves the directory alone and treats the vendor as offline, so its copies are valid again when the contents return. At least
+//! one vendor must start, because the vendors reveal metadata that was rolled back.
+
+use super::layout::Layout;
+use crate::data_directory::has_files;
+use anyhow::{Context as _, bail, ensure};
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use ullage_metad::node::Metad;
+use ullage_model::command::Command;
+use ullage_model::fat::query;
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::reply::Reply;
+use ullage_vendor_agent::{Agent, AgentError};
+
+/// Calls `open` for the vendors that may start, and returns those that did by their numbers. Blocks.
+pub(super) fn open_usable(
+    layout: &Layout,
+    metad: &Metad,
+    open: &dyn Fn(u32) -> Result<Arc<Agent>, AgentError>,
+) -> anyhow::Result<BTreeMap<u32, Arc<Agent>>> {
+    let rows = registered(metad)?;
+    let row_of = |agent: &Agent| rows.iter().find(|row| row.public_key == agent.public_key());
+    let is_removed = |row: &VendorRow| row.state == VendorState::Revoked;
+    let mut opened = BTreeMap::new();
+    let mut new = Vec::new();
+    let mut failures = Vec::new();
+    for number in 1..=layout.topology.vendors {
+        let name = format!("v{number}");
+        let directory = layout.vendor(number);
+        // A removed vendor keeps its name, so the last row is the current one.
+        let row = rows.iter().rfind(|row| row.name == name);
+        let cause = if has_files(&directory) {
+            match open(number) {
+                // Earlier releases created a new key in an empty directory before they failed.
+                Ok(agent) if row.is_some() && agent.vendor().is_none() && row_of(&agent).is_none() => {
+                    "it contains only a new vendor that never joined the store".to_owned()
+                }
+                Ok(agent) => {
+                    opened.insert(number, agent);
+                    continue;
+                }
+                Err(error) if row.is_some() && error.is_storage_failure() => error.to_string(),
+                Err(error) => return Err(error).with_context(|| format!("cannot start vendor {name}")),
+            }
+        } else if row.is_none_or(|row| is_removed(row) && is_prepared_for_reuse(layout, number)) {
+            new.push((number, row.is_some()));
+            continue;
+        } else {
+            "it is empty or missing".to_owned()
+        };
+        let failure = format!("vendor {name} cannot use {}: {cause}", directory.display());
+        if row.is_some_and(is_removed) {
+            tracing::warn!(
+                "{failure}. The vendor was removed. To create a new one there, mount an empty disk, or delete the directory, or leave \
+                 only an empty directory d1 in it; then restart the store"
+            );
+        } else {
+            failures.push(failure);
+        }
+    }
+    if !failures.is_empty() && opened.values().all(|agent| row_of(agent).is_none_or(is_removed)) {
+        bail!(
+            "no vendor can start: {}\nWhat to do: mount the vendors' disks or put their contents back, and start the store again",
+            failures.join("; ")
+        );
+    }
+    for failure in failures {
+        tracing::error!(
+            "{failure}. The store starts without this vendor; run `ullage admin status` for the next step"
+        );
+    }
+    // This comes last, so that nothing is created if the disk with all vendors is not mounted.
+    for (number, is_replacement) in new {
+        // An agent initializes only an empty directory.
+        let created = remove_empty_directory(&layout.device(number, 1)).and_then(|()| Ok(open(number)?));
+        match created.with_context(|| format!("cannot start vendor v{number}")) {
+            Ok(agent) => {
+                opened.insert(number, agent);
+            }
+            Err(error) if is_replacement && !opened.is_empty() => tracing::error!(
+                "{}. The removed vendor is not replaced; check that its directory is empty and writable",
+                crate::format_error_chain(&error)
+            ),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(opened)
+}
+
+/// Marks the vendors that are not `running` as offline. Until their heartbeats time out, the store would otherwise report that it is
+/// healthy, and place new chunks on them.
+pub(super) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -> anyhow::Result<()> {
+    for row in registered(metad)? {
+        if row.state == VendorState::Healthy && running.iter().all(|agent| agent.vendor() != Some(row.vendor))
+        {
+            let command = Command::SetVendorState {
+                vendor: row.vendor,
+                state: VendorState::Stale,
+            };
+            let failed = || format!("cannot mark vendor {} as offline", row.name);
+            let reply = metad.propose(&command).await.with_context(failed)?;
+            ensure!(reply == Reply::Done, "{}: {reply:?}", failed());
+        }
+    }
+    Ok(())
+}
+
+fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {
+    query::vendor_rows(&**metad.rows()).context("cannot read the list of vendors from the metadata")
+}
+
+/// Whether a directory without files is known not to be an unmounted mount point: it was deleted, has a disk mounted on it, or
+/// contains a device's directory.
+fn is_prepared_for_reuse(layout: &Layout, number: u32) -> bool {
+    let directory = layout.vendor(number);
+    let is_deleted = directory
+        .symlink_metadata()
+        .is_err_and(|error| error.kind() == ErrorKind::NotFound);
+    let is_mounted = match (directory.metadata(), directory.join("..").metadata()) {
+        (Ok(own), Ok(parent)) => own.dev() != parent.dev(),
+        _ => false,
+    };
+    is_deleted || is_mounted || layout.device(number, 1).is_dir()
+}
+
+fn remove_empty_directory(path: &Path) -> anyhow::Result<()> {
+    if path.is_dir() {
+        std::fs::remove_dir(path).with_context(|| format!("cannot remove {}", path.display()))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,180 @@
+//! A standalone store, and a node that grew from one, start without a vendor whose directory is empty, missing or unusable.
+
+use super::nodes::BUCKET;
+use anyhow::{Context as _, ensure};
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use ullage_integration::admin_json::Admin;
+use ullage_integration::content::Content;
+use ullage_integration::daemon::ready_deadline;
+use ullage_integration::http1::Body;
+use ullage_integration::nodes::Nodes;
+use ullage_integration::retry::Fault;
+use ullage_integration::s3::S3;
+use ullage_integration::standalone::{Options, Standalone};
+use ullage_integration::{layout, settle};
+
+async fn write(s3: &S3, keys: Range<u64>) -> anyhow::Result<()> {
+    for key in keys {
+        s3.put(
+            BUCKET,
+            &key.to_string(),
+            Body::Content(Content::new(key, "object", 70_000)),
+        )
+        .await?;
+    }
+    Ok(())
+}
+
+async fn read(s3: &S3, keys: Range<u64>) -> anyhow::Result<()> {
+    for key in keys {
+        s3.check(BUCKET, &key.to_string(), Content::new(key, "object", 70_000))
+            .await?;
+    }
+    Ok(())
+}
+
+/// Returns a killed store with the objects `0..4`, and the name of a vendor that has copies of them.
+async fn killed_store(vendors: u32) -> anyhow::Result<(Standalone, String)> {
+    let mut store = Standalone::start(Options {
+        vendors,
+        devices_per_vendor: 1,
+        ..Options::default()
+    })
+    .await?;
+    store.s3()?.create_bucket(BUCKET).await?;
+    write(&store.s3()?, 0..4).await?;
+    let name = Admin::for_standalone(&store)?.fullest_vendor()?.name;
+    store.kill()?;
+    Ok((store, name))
+}
+
+/// Leaves `directory` empty, and returns the new path of its contents.
+fn unmount(directory: &Path) -> anyhow::Result<PathBuf> {
+    let disk = directory.with_extension("disk");
+    fs::rename(directory, &disk)?;
+    fs::create_dir(directory)?;
+    Ok(disk)
+}
+
+fn ensure_empty(directory: &Path) -> anyhow::Result<()> {
+    ensure!(fs::read_dir(directory)?.count() == 0, "{directory:?} was filled");
+    Ok(())
+}
+
+fn ensure_reported(admin: &Admin, name: &str) -> anyhow::Result<()> {
+    let status = admin.status()?;
+    let finding = status
+        .finding("vendor_offline")
+        .with_context(|| format!("{status:?}"))?;
+    let steps = [format!("vendors/{name}"), format!("vendor remove {name}")];
+    ensure!(
+        !status.healthy && steps.iter().all(|step| finding.next_step.contains(step)),
+        "{status:?}"
+    );
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_serves_without_a_vendor_and_one_command_restores_redundancy() -> anyhow::Result<()> {
+    let (mut store, name) = killed_store(3).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let directory = layout::vendors(store.data()).join(&name);
+    unmount(&directory)?;
+    store.restart().await?;
+    ensure_reported(&admin, &name)?;
+    write(&store.s3()?, 4..8).await?;
+    read(&store.s3()?, 0..8).await?;
+
+    admin.run(&["vendor", "remove", &name])?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    ensure!(admin.wait_until_replicated(settle::deadline()).await?.full == 8);
+    store.kill()?;
+    store.restart().await?;
+    read(&store.s3()?, 0..8).await?;
+    ensure_empty(&directory)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn returned_contents_count_again_and_rebuild_a_replaced_vendor() -> anyhow::Result<()> {
+    let (mut store, _) = killed_store(2).await?;
+    let admin = Admin::for_standalone(&store)?;
+    let [first, second] = ["v1", "v2"].map(|name| layout::vendors(store.data()).join(name));
+    let serves_without = async |store: &mut Standalone, name: &str| {
+        store.kill()?;
+        store.restart().await?;
+        ensure_reported(&admin, name)?;
+        read(&store.s3()?, 0..4).await
+    };
+    let disk = unmount(&first)?;
+    fs::remove_dir(&first)?;
+    store.restart().await?;
+    ensure_reported(&admin, "v1")?;
+    ensure!(!first.exists());
+
+    // A damaged key, and then the valid key that a failed start of an earlier release leaves behind.
+    fs::create_dir(&first)?;
+    for key in ["damaged".to_owned(), "ab".repeat(32)] {
+        fs::write(first.join("key"), key)?;
+        serves_without(&mut store, "v1").await?;
+    }
+
+    store.kill()?;
+    unmount(&second)?;
+    store.spawn()?;
+    ensure!(!store.wait_exit(ready_deadline()).await?.success());
+    ensure!(
+        store.log()?.contains("no vendor can start"),
+        "{}",
+        store.log_tail()
+    );
+
+    fs::remove_dir_all(&first)?;
+    fs::rename(disk, &first)?;
+    store.restart().await?;
+    ensure_reported(&admin, "v2")?;
+    read(&store.s3()?, 0..4).await?;
+    ensure_empty(&second)?;
+
+    admin.run(&["vendor", "remove", "v2"])?;
+    store.kill()?;
+    fs::create_dir(second.join("d1"))?;
+    store.restart().await?;
+    ensure!(admin.wait_until_replicated(settle::deadline()).await?.full == 4);
+    admin.wait_until_healthy(settle::deadline()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_serves_without_a_vendor_of_its_former_store() -> anyhow::Result<()> {
+    let (store, name) = killed_store(2).await?;
+    let directory = layout::vendors(store.data()).join(&name);
+    let disk = unmount(&directory)?;
+    let mut nodes = Nodes::plan(1, Some(store.data()))?;
+    let serves = async |nodes: &mut Nodes| {
+        nodes.start_until_joined(2).await?;
+        settle::until(settle::deadline(), async || {
+            ensure_reported(&nodes.admin(0), &name)
+        })
+        .await?;
+        read(&nodes.s3(0).retrying(Fault::Restart), 0..4).await?;
+        nodes.machines[0].daemon.kill()
+    };
+    serves(&mut nodes).await?;
+    ensure_empty(&directory)?;
+    fs::write(directory.join("key"), "damaged")?;
+    serves(&mut nodes).await?;
+
+    fs::remove_dir_all(&directory)?;
+    fs::rename(disk, &directory)?;
+    nodes.start_until_joined(3).await?;
+    ensure!(
+        nodes
+            .admin(0)
+            .wait_until_replicated(settle::deadline())
+            .await?
+            .full
+            == 4
+    );
+    Ok(())
+}
