@@ -2,13 +2,21 @@
 //!
 //! Few clients use ListObjectVersions, and some stores skip keys in it. A key whose current version is missing there
 //! is listed again on its own. If that does not help either, HEAD supplies the ID of the current version.
+//! Conversely, a key that only the version listing shows as an object may lack its delete marker. If HEAD confirms
+//! that, a substitute marker hides the object and keeps its data. Both omissions are problems of the pass.
 
-use super::failure::Result;
+use super::failure::{Failure, Result};
 use super::job::Job;
 use super::listing::{History, Listing, NULL, Side, Version};
 use super::page::{Dialect, Query, SourceBucket, parse_etag};
 use http::Method;
 use ullage_s3_client::{Request, Response};
+
+const OMITTED_VERSION: &str = "the source omits its current version from ListObjectVersions. That version is imported if HEAD confirms its ETag, but older ones may be missing; repair the source's index, or finish with --accept-problems";
+const OMITTED_MARKER: &str = "the source reports it as deleted, but omits its delete marker from ListObjectVersions. The import keeps its versions behind a substitute marker; repair the source's index, or finish with --accept-problems";
+/// A key's own listing may show a newer object than the bucket's, which is checked too. If that changes again, the key
+/// is being written: the next pass catches up, and the final pass reports the writer.
+const DELETION_CHECKS_MAX: usize = 2;
 
 pub(super) struct CheckedListing<'a> {
     job: &'a Job,
@@ -52,6 +60,9 @@ impl<'a> CheckedListing<'a> {
         let (mut history, mut current) =
             futures::future::try_join(self.all.take(key), current.take(key)).await?;
         let current = current.versions.pop();
+        if current.is_none() {
+            history = Box::pin(self.find_marker(history)).await?;
+        }
         if self.bucket.dialect == Dialect::SeaweedFs {
             Box::pin(self.correct_null_etag(&mut history, current.as_ref())).await?;
         }
@@ -72,7 +83,36 @@ impl<'a> CheckedListing<'a> {
                 let id = version_id(&response).to_owned();
                 history.versions.push(Version { id, ..current });
             }
-            history.is_unreliable = true;
+            history.problem = Some(OMITTED_VERSION.to_owned());
+        }
+        Ok(history)
+    }
+
+    /// Returns the versions of a key that ListObjectsV2 lacks. A concurrent write also makes the listings disagree, so a
+    /// marker counts as omitted only if the same object is listed as the newest before and after HEAD finds nothing.
+    async fn find_marker(&self, mut history: History) -> Result<History> {
+        for _ in 0..DELETION_CHECKS_MAX {
+            let Some(before) = history.current_object().map(Version::identity) else {
+                break;
+            };
+            match head(self.job, self.bucket, &history.key, None).await {
+                Ok(None) => {}
+                Ok(Some(_)) => break,
+                // One unreadable key must not end the listing of its bucket.
+                Err(Failure::Problem(cause)) => {
+                    history.problem = Some(format!(
+                        "it may be deleted, because ListObjectsV2 omits it; check it at the source. HEAD cannot confirm that: {cause}"
+                    ));
+                    break;
+                }
+                Err(failure) => return Err(failure),
+            }
+            history = Listing::one_key(self.job, self.bucket, &history.key).await?;
+            if let Some(object) = history.current_object().filter(|it| it.identity() == before) {
+                history.versions.push(object.substitute_marker());
+                history.problem = Some(OMITTED_MARKER.to_owned());
+                break;
+            }
         }
         Ok(history)
     }

@@ -36,7 +36,7 @@ pub(super) struct KeyOutcome {
 pub(super) fn is_in_sync(source: &History, local: &History) -> bool {
     let mut pairs = source.versions.iter().zip(&local.versions);
     source.omitted == 0
-        && !source.is_unreliable
+        && source.problem.is_none()
         && source.versions.len() == local.versions.len()
         && pairs.all(|(source, local)| source.identity() == local.identity() && source.has_copy(local))
 }
@@ -55,8 +55,7 @@ pub(super) async fn reconcile(
         );
         problems.push(ReportEntry::new(&bucket.name, key, "", &reason));
     }
-    if source.is_unreliable {
-        let reason = "the source omits its current version from ListObjectVersions. That version is imported if HEAD confirms its ETag, but older ones may be missing; repair the source's index, or finish with --accept-problems";
+    if let Some(reason) = &source.problem {
         problems.push(ReportEntry::new(&bucket.name, key, "", reason));
     }
     let mut record = |version: &Version, result: Result<()>| match result {
@@ -76,15 +75,18 @@ pub(super) async fn reconcile(
     let listed: BTreeSet<VersionName> = source.versions.iter().map(Version::name).collect();
     let relisted = OnceCell::new();
     let mut copies = BTreeMap::new();
+    let mut has_kept_version = false;
     for (position, version) in local.versions.iter().enumerate() {
         let name = version.name();
         if listed.contains(&name) {
             copies.insert(name, (position, version));
+        } else if version.is_delete_marker && has_kept_version && source.versions.is_empty() {
+            // The source omits the whole key. Without the marker, the version that was kept would become visible.
+            record(version, Err(Failure::Changed))?;
         } else {
-            record(
-                version,
-                Box::pin(remove_unlisted(SourceObject { bucket, key, version }, &relisted)).await,
-            )?;
+            let result = Box::pin(remove_unlisted(SourceObject { bucket, key, version }, &relisted)).await;
+            has_kept_version |= result.is_err() && !bucket.job.is_verification();
+            record(version, result)?;
         }
     }
     // A copy is in order if it is at this position or later.
@@ -222,7 +224,9 @@ async fn existing_versions(
     let current = head(&bucket.job, &bucket.source, key, None).await?;
     // SeaweedFS reports a `null` version for the name of a directory.
     let id = current.as_ref().map(version_id).filter(|id| *id != NULL);
-    if id.is_some_and(|id| history.versions.iter().all(|it| it.id != id)) {
+    let omits_version = id.is_some_and(|id| history.versions.iter().all(|it| it.id != id));
+    let omits_marker = current.is_none() && history.current_object().is_some();
+    if omits_version || omits_marker {
         return Err(Failure::Changed);
     }
     Ok(history.versions.iter().map(Version::name).collect())

@@ -59,6 +59,20 @@ impl Version {
             == (local.modified, local.is_delete_marker, local.bytes)
             && self.etag.is_none_or(|etag| local.etag == Some(etag))
     }
+
+    /// Returns a delete marker that hides this version, for a source that lists none. It is the same in every pass,
+    /// and its ID is never `null`, so it replaces no version.
+    pub(super) fn substitute_marker(&self) -> Self {
+        Self {
+            id: format!("{REPLACED_ID_PREFIX}deleted-{}", self.id),
+            modified: self.modified,
+            is_delete_marker: true,
+            bytes: 0,
+            etag: None,
+            tags_and_lock: None,
+            is_latest: true,
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -68,11 +82,16 @@ pub(super) struct History {
     pub(super) versions: Vec<Version>,
     /// The number of older versions beyond [`VERSIONS_PER_KEY_MAX`].
     pub(super) omitted: u64,
-    /// Whether the source's version listing lacks the current version, and therefore perhaps others.
-    pub(super) is_unreliable: bool,
+    /// Why the source's version listing of this key cannot be trusted.
+    pub(super) problem: Option<String>,
 }
 
 impl History {
+    /// Returns the newest version, unless that is a delete marker.
+    pub(super) fn current_object(&self) -> Option<&Version> {
+        self.versions.last().filter(|it| !it.is_delete_marker)
+    }
+
     pub(super) fn amount(&self) -> Amount {
         let bytes = self.versions.iter().map(|version| version.bytes);
         Amount {
@@ -277,15 +296,6 @@ fn order_generations(versions: &mut Vec<Version>) {
     versions.reverse();
     versions.sort_by_key(|it| Reverse((it.is_latest, it.modified)));
     if let Some(newest) = versions.first().filter(|it| !it.is_latest) {
-        let marker = Version {
-            id: format!("{REPLACED_ID_PREFIX}deleted-{}", newest.id),
-            modified: newest.modified,
-            is_delete_marker: true,
-            bytes: 0,
-            etag: None,
-            tags_and_lock: None,
-            is_latest: true,
-        };
-        versions.insert(0, marker);
+        versions.insert(0, newest.substitute_marker());
     }
 }

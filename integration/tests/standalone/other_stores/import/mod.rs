@@ -45,6 +45,11 @@ async fn handles_the_listings_and_errors_of_other_services() -> anyhow::Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn objects_stay_deleted_if_the_source_omits_their_delete_markers() -> anyhow::Result<()> {
+    from_minio("omitted_markers.py", Options::single()).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn keeps_acls_and_settings_of_ullage_and_reports_the_rest() -> anyhow::Result<()> {
     let source = Standalone::start(Options::single()).await?;
     run(
@@ -137,13 +142,22 @@ async fn rejects_bad_input_and_buckets_that_are_in_use() -> anyhow::Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requires_format_level_7() -> anyhow::Result<()> {
+    into_released_store("format_level.py", "18f8af2").await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn newer_options_require_format_level_8() -> anyhow::Result<()> {
+    into_released_store("format_level_8.py", "816675d").await
+}
+
+async fn into_released_store(script: &str, release: &str) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
-    let archive = repository().join("integration/tests/released/18f8af2/data.tar.gz");
+    let archive = repository().join(format!("integration/tests/released/{release}/data.tar.gz"));
     let mut tar = Command::new("tar");
     tar.args(["--no-same-owner", "-xzf"]).arg(archive);
     ensure!(tar.current_dir(&directory).status()?.success(), "{tar:?} failed");
     let options = Options::default().at(&directory.path().join("data"));
-    from_minio("format_level.py", options).await
+    from_minio(script, options).await
 }
 
 /// A source that the script controls by other means than S3.
