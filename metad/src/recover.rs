@@ -10,7 +10,7 @@ use crate::backup::{self, Header};
 use crate::clock::wall_time;
 use crate::config::Surroundings;
 use crate::error::Error;
-use crate::raft::{Survivor, SurvivorSummary, applied_position, is_repairable};
+use crate::raft::{Survivor, SurvivorSummary, applied_position, is_recoverable};
 use crate::store::{RECOVERED, Salvage, ca_record, quarantine, sync_directory};
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -71,7 +71,7 @@ fn open(data: &Path) -> Result<Salvage, Error> {
     {
         return Err(rejected(data, "it contains no metadata node's data"));
     }
-    if let Some(reason) = quarantine::reason(data)?.filter(|reason| !is_repairable(reason)) {
+    if let Some(reason) = quarantine::reason(data)?.filter(|reason| !is_recoverable(reason)) {
         return Err(rejected(data, &reason));
     }
     Salvage::open(data)

@@ -195,6 +195,8 @@ codes! {
     LeftoversHeld = "leftovers_held", Info, unhealthy: false;
     /// The metadata has lost committed log entries that a vendor or a metadata node has seen.
     MetadataRolledBack = "metadata_rolled_back", Critical, unhealthy: true;
+    /// The leader of a Raft group has the node ID of another running metadata node.
+    MetadataCloned = "metadata_cloned", Critical, unhealthy: true;
     /// A vendor claims to have seen another history of the metadata, but cannot prove it.
     MetadataHistoryDisputed = "metadata_history_disputed", Warning, unhealthy: true;
     /// A vendor cannot save what it has seen of the metadata, so it may miss a rollback after a restart.

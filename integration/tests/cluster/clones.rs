@@ -1,6 +1,7 @@
 //! Nodes, gateways and vendors that are started from a copy of another's data directory.
 
-use super::nodes::{BUCKET, ensure_rejected};
+use super::node_faults::set_flag;
+use super::nodes::{BUCKET, ensure_rejected, wait_for_log};
 use anyhow::{Context as _, ensure};
 use std::path::Path;
 use std::process::Command;
@@ -167,13 +168,7 @@ async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -
     }
     nodes.machines[3].daemon.pause()?;
     nodes.machines[clone].spawn()?;
-    nodes.machines[clone].daemon.wait_ready(ready_deadline()).await?;
-    let vendor_health = (nodes.machines[clone].ip, NODE_PORT + 11).into();
-    settle::until(ready_deadline(), async || {
-        ensure!(http_status(vendor_health, "/health/ready").await? == 200);
-        Ok(())
-    })
-    .await?;
+    wait_for_nodes(&mut nodes, [clone]).await?;
     nodes
         .s3(clone)
         .retrying(Fault::Pause)
@@ -192,6 +187,92 @@ async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -
     })
     .await?;
     writer.check(&nodes.s3(0)).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> anyhow::Result<()> {
+    let mut nodes = Nodes::plan(3, None)?;
+    nodes.machines[2]
+        .arguments
+        .push("--vendor-region=cloned".to_owned());
+    nodes.start(3).await?;
+    store_only_in_cloned_region(&nodes).await?;
+    nodes
+        .s3(0)
+        .put(BUCKET, "kept", Body::Content(content("kept")))
+        .await?;
+    // The third node stops first, so that it has seen nothing which the clones lack.
+    nodes.machines[2].daemon.kill()?;
+    let clones = [clone_machine(&mut nodes, 0)?, clone_machine(&mut nodes, 1)?];
+    for original in &mut nodes.machines[..2] {
+        original.daemon.kill()?;
+    }
+    let peers = [4, 5, 3].map(|host| format!("{}:{NODE_PORT}", nodes.ip(host)));
+    for clone in clones {
+        set_flag(&mut nodes.machines[clone], "--peers", peers.join(","));
+        nodes.machines[clone].spawn()?;
+    }
+    wait_for_nodes(&mut nodes, clones).await?;
+    nodes
+        .s3(clones[0])
+        .retrying(Fault::Kill)
+        .delete(BUCKET, "kept")
+        .await?;
+
+    // The third node returns with the original of the clone's leader. Neither starts an election, so the clone calls first.
+    let members = nodes.admin(clones[0]).members()?.members;
+    let leader = members.iter().find(|it| it.leads).context("no leader")?;
+    let first = usize::from(leader.address == peers[1]);
+    for index in [first, 2] {
+        set_flag(&mut nodes.machines[index], "--raft-election-min-ms", 600_000);
+        set_flag(&mut nodes.machines[index], "--raft-election-max-ms", 700_000);
+        nodes.machines[index].spawn()?;
+        let health = (nodes.machines[index].ip, NODE_PORT + 1).into();
+        settle::until(ready_deadline(), async || {
+            ensure!(http_status(health, "/health/live").await? == 200);
+            Ok(())
+        })
+        .await?;
+    }
+    wait_for_log(&nodes.machines[2].daemon, "have the same ID").await?;
+    for clone in clones {
+        nodes.machines[clone].daemon.pause()?;
+    }
+    nodes.machines[first].daemon.kill()?;
+    for original in &mut nodes.machines[..2] {
+        original.arguments.retain(|it| !it.starts_with("--raft-election"));
+        original.spawn()?;
+    }
+    wait_for_nodes(&mut nodes, [0, 1, 2]).await?;
+    for clone in clones {
+        nodes.machines[clone].daemon.resume()?;
+    }
+    settle::until(settle::deadline(), async || {
+        ensure_finding(&nodes, "metadata_cloned", &peers[2])
+    })
+    .await?;
+
+    // A vendor of the clone presents the clone's history to the original.
+    nodes.machines[clones[0]].daemon.kill()?;
+    wait_for_log(&nodes.machines[clones[1]].daemon, REJECTED).await?;
+    nodes.machines[clones[1]].daemon.kill()?;
+    let s3 = nodes.s3(2).retrying(Fault::Kill);
+    s3.put(BUCKET, "later", Body::Content(content("later"))).await?;
+    s3.check(BUCKET, "kept", content("kept")).await
+}
+
+/// Waits until the gateways and the vendors of these machines are ready.
+async fn wait_for_nodes(nodes: &mut Nodes, indexes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
+    for index in indexes {
+        nodes.machines[index].daemon.wait_ready(ready_deadline()).await?;
+        let vendor_health = (nodes.machines[index].ip, NODE_PORT + 11).into();
+        settle::until(ready_deadline(), async || {
+            ensure!(http_status(vendor_health, "/health/ready").await? == 200);
+            Ok(())
+        })
+        .await?;
+    }
+    Ok(())
 }
 
 /// Writes objects without retries, so that any 5xx response fails the test.

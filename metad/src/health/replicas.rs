@@ -1,4 +1,4 @@
-//! Findings about damaged and rebuilt metadata replicas.
+//! Findings about damaged, rebuilt and cloned metadata replicas.
 
 use super::Inputs;
 use ullage_model::health::{Code, Finding, Subject};
@@ -11,6 +11,15 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         } else {
             &condition.address
         };
+        if let Some(clones) = &condition.clones {
+            findings.push(Finding::new(
+                Code::MetadataCloned,
+                Subject::MetadataNode(address.to_owned()),
+                format!("metadata node {address} is in contact with two nodes that have the same ID, at {clones}, so no copy is deleted"),
+                "Cloned data directories have probably formed a second cluster. Stop all machines of the one that clients do not use, \
+                 and keep their data. If the finding remains, restart this metadata node. See docs/operating/scaling.md.",
+            ));
+        }
         if let Some(damage) = &condition.damage {
             findings.push(Finding::new(
                 Code::MetadataNodeDamaged,

@@ -93,7 +93,7 @@ impl Metad {
 
     /// Returns the evidence of a rollback. A metadata node's comes first, because that node has the lost history.
     pub(crate) fn rollback(&self) -> Result<Option<RollbackRow>, StoreError> {
-        let stored = lineage::rollback(&**self.stale())?;
+        let stored = self.stale().rollback()?;
         let reported = || self.active_leadership()?.witnesses.lock().rollback.clone();
         Ok(self.group.rollback().or(stored).or_else(reported))
     }

@@ -17,11 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 use ullage_model::codec::versioned;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a cloned leader is reported after its last attempt to replicate. It retries several times per second.
+const CLONE_TTL: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) struct ConditionRequest;
@@ -36,6 +39,8 @@ pub(crate) struct Condition {
     pub(crate) scrub_error: Option<String>,
     /// The directories that hold its earlier replicas.
     pub(crate) replaced: Vec<String>,
+    /// The addresses of two processes with one node ID, as a phrase; see [`super::divergence`].
+    pub(crate) clones: Option<String>,
     /// The replica has stopped or is about to.
     is_leaving: bool,
 }
@@ -53,11 +58,41 @@ struct Known {
     is_leaving: bool,
     scrub_error: Option<String>,
     replaced: Vec<PathBuf>,
+    clones: Option<(Instant, String)>,
+    /// The address of each member's last detected clone, which stays rejected while its original is offline.
+    clone_addresses: BTreeMap<u64, String>,
     /// The other members' last reports, while this node is the leader.
     others: BTreeMap<u64, Condition>,
 }
 
+impl Known {
+    fn recent_clones(&self) -> Option<&String> {
+        let (seen, addresses) = self.clones.as_ref()?;
+        (seen.elapsed() < CLONE_TTL).then_some(addresses)
+    }
+}
+
 impl Conditions {
+    pub(super) fn is_known_clone(&self, node: u64, address: &str) -> bool {
+        self.lock()
+            .clone_addresses
+            .get(&node)
+            .is_some_and(|known| known == address)
+    }
+
+    pub(super) fn record_clone(&self, node: u64, address: &str, original: &str) {
+        let addresses = format!("{address} and {original}");
+        let mut known = self.lock();
+        known.clone_addresses.insert(node, address.to_owned());
+        if known.recent_clones().is_none() {
+            tracing::error!(
+                addresses,
+                "two running metadata nodes have the same ID; stop the clone, and see docs/operating/scaling.md"
+            );
+        }
+        known.clones = Some((Instant::now(), addresses));
+    }
+
     pub(super) fn set_scrub_error(&self, error: Option<String>) {
         self.lock().scrub_error = error;
     }
@@ -107,6 +142,13 @@ impl super::Group {
         health.reason().or(health.damage()).or(self.core().failed_read())
     }
 
+    /// Whether any of the [`Self::conditions`] reports clones.
+    pub(crate) fn is_cloned(&self) -> bool {
+        let core = self.core();
+        let known = core.conditions.lock();
+        known.recent_clones().is_some() || known.others.values().any(|it| it.clones.is_some())
+    }
+
     /// Returns this node's condition and, on the leader, those of the members that respond.
     pub(crate) fn conditions(&self) -> Vec<Condition> {
         let core = self.core();
@@ -139,6 +181,7 @@ impl Core {
                 .iter()
                 .map(|path| path.display().to_string())
                 .collect(),
+            clones: known.recent_clones().cloned(),
             is_leaving: known.is_leaving || has_stopped,
         }
     }

@@ -7,7 +7,8 @@
 //!
 //! The hazard is a cloned data directory, which could give one member two votes. A new address is therefore used only if the
 //! operator has put it in `peers`, no other peer claims the same ID, and the member does not respond at its recorded address.
-//! A node whose own original is still running looks for no one.
+//! A node whose own original is still running looks for no one. A cloned majority that cannot reach its originals does form a
+//! second group; [`super::divergence`] keeps it away from the remaining members.
 
 use super::core::Core;
 use super::formation::has_moved;
@@ -21,14 +22,23 @@ use ullage_model::address;
 /// The probe interval while the membership has another address for this node.
 const FAST_PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const SLOW_PROBE_INTERVAL: Duration = Duration::from_secs(5);
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Runs until it is dropped.
 pub(super) async fn run(core: Arc<Core>, mut peers: Vec<String>) {
     let Some(link) = core.link.clone() else { return };
     peers.retain(|peer| !address::is_same(peer, &core.config.address));
     tokio::time::sleep(FAST_PROBE_INTERVAL).await;
+    let mut applied = core.raft_metrics().last_applied;
     loop {
-        probe(&core, &link, &peers).await;
+        let before = std::mem::replace(&mut applied, core.raft_metrics().last_applied);
+        // A probe opens a new connection to every peer. With a quorum, members that move report to the leader instead.
+        if has_moved(&core)
+            || link.book.has_redirects()
+            || (applied == before && core.rounds.confirm(QUORUM_TIMEOUT).await.is_err())
+        {
+            probe(&core, &link, &peers).await;
+        }
         let interval = if has_moved(&core) {
             FAST_PROBE_INTERVAL
         } else {

@@ -10,10 +10,16 @@ use super::wire::PeerInfo;
 
 const CLONE: &str = "its data directory is a clone";
 
-/// Whether a replica that was quarantined for `reason` may be rebuilt or recovered. A clone may not, and neither may a replica of a
+/// Whether a replica that was quarantined for `reason` may be rebuilt. A clone may not, and neither may a replica of a
 /// superseded incarnation: the operator must decide what becomes of them.
 pub(crate) fn is_repairable(reason: &str) -> bool {
-    !reason.starts_with(CLONE) && !reason.starts_with("its data is stale")
+    !reason.starts_with(CLONE) && is_recoverable(reason)
+}
+
+/// Whether the operator may recover from such a replica. The supposed clone may be the original of a cloned majority, and have the
+/// only copy of acknowledged writes.
+pub(crate) fn is_recoverable(reason: &str) -> bool {
+    !reason.starts_with("its data is stale")
 }
 
 /// Stops this replica if `peer` is the leader, and lists another process in its place.
@@ -40,7 +46,7 @@ async fn diagnose(core: &Core, leader: &PeerInfo) -> Option<String> {
         Some((node, listed)) => core
             .is_running_elsewhere(*node, listed, own)
             .await
-            .then(|| format!("{CLONE} of that of the metadata node that is running at {listed}; a new node needs an empty data directory")),
+            .then(|| format!("{CLONE} of that of the metadata node that is running at {listed}; a new node needs an empty data directory. If this is the original, keep its data, and see docs/operating/scaling.md")),
         None => leader.members.iter().any(|(_, address)| address == own).then(|| {
             format!("another replica has replaced it at {own}, probably because the node once started without this directory")
         }),

@@ -9,6 +9,10 @@
 //! A member that has diverged gets no further messages from this node, and keeps its data for a recovery. If it
 //! wins an election itself, it finds the same about the others and stops contacting them, so they elect a leader
 //! again, which reports the rollback. Nothing is stored, because every new leader repeats the check.
+//!
+//! A member that is merely behind has no entry with which to expose the leader of a cloned majority. It would adopt that history,
+//! and forward the original's vendors to the clone, which would order deletions. The member therefore also checks whether the
+//! leader's ID still responds at the recorded address, and if so gets no entries from that leader until the member restarts.
 
 use super::core::{Core, stopped};
 use super::link::Link;
@@ -75,25 +79,34 @@ impl Link {
             address: target.address.clone(),
             reason,
         };
-        let request = self.send(self.head(node), target, COMMITTED, CommittedRequest, self.idle);
+        let core = self.divergence.core()?;
+        let body = CommittedRequest {
+            address: core.config.address.clone(),
+        };
+        let request = self.send(self.head(node), target, COMMITTED, body, self.idle);
         let theirs: Committed = match request.await {
             Ok(theirs) => theirs,
             // An older release lacks the route.
             Err(CallError::Status { status: 404, .. }) => return Ok(PeerHistory::Compatible),
             Err(error) => return Err(failed(error.to_string())),
         };
-        let Some(entry) = theirs.entry else {
-            return Ok(PeerHistory::Compatible);
+        let unless_cloned = |history| match theirs.is_leader_cloned {
+            true => Err(failed(
+                "it reaches another running node with this leader's ID; run `ullage admin status`".to_owned(),
+            )),
+            false => Ok(history),
         };
-        let core = self.divergence.core()?;
+        let Some(entry) = theirs.entry else {
+            return unless_cloned(PeerHistory::Compatible);
+        };
         let ours = core.inspect(move |state| LeaderLog::of(state, entry)).await?;
         let ours = ours.ok_or_else(|| core.not_leader())?;
         if ours.vote.leader_id < theirs.vote.leader_id {
-            return Ok(PeerHistory::LaterLeader);
+            return unless_cloned(PeerHistory::LaterLeader);
         }
         if !ours.lacks_entry && !core.has_other_content(entry, &theirs).await? {
             self.divergence.members().remove(&node);
-            return Ok(PeerHistory::Compatible);
+            return unless_cloned(PeerHistory::Compatible);
         }
         let evidence = RollbackRow {
             witness: format!("metadata node {}", target.address),
@@ -133,8 +146,9 @@ impl LeaderLog {
 }
 
 impl Core {
-    /// Describes what this node knows to be committed.
-    pub(super) async fn committed(&self) -> Result<Committed, Error> {
+    /// Describes what this node knows to be committed, for the `leader` that advertises `address`.
+    pub(super) async fn committed(&self, leader: u64, address: &str) -> Result<Committed, Error> {
+        let is_leader_cloned = self.detect_cloned_leader(leader, address).await;
         // The vote is read last, so that no later leader can have committed any of this.
         let position = self
             .applied_lineage()?
@@ -155,7 +169,23 @@ impl Core {
             entry,
             content,
             position,
+            is_leader_cloned,
         })
+    }
+
+    async fn detect_cloned_leader(&self, leader: u64, address: &str) -> bool {
+        let membership = self.membership();
+        let Some(recorded) = membership.get_node(&leader) else {
+            return false;
+        };
+        // After a real move, the recorded address may drop packets. The leader's request must not time out because of that.
+        let probe = self.is_running_elsewhere(leader, &recorded.addr, address);
+        let is_cloned = (address != recorded.addr && self.conditions.is_known_clone(leader, address))
+            || tokio::time::timeout(self.idle / 2, probe).await == Ok(true);
+        if is_cloned {
+            self.conditions.record_clone(leader, address, &recorded.addr);
+        }
+        is_cloned
     }
 
     async fn has_other_content(&self, entry: LogId, theirs: &Committed) -> Result<bool, Error> {

@@ -119,6 +119,10 @@ impl AddressBook {
         Some(entry.redirect.as_ref().unwrap_or(&entry.address).clone())
     }
 
+    pub(super) fn has_redirects(&self) -> bool {
+        self.entries().values().any(|entry| entry.redirect.is_some())
+    }
+
     /// Sets or clears the redirect of `node`, unless its address is no longer `recorded`.
     pub(super) fn redirect(&self, node: u64, recorded: &str, to: Option<&str>) {
         if let Some(entry) = self

@@ -57,7 +57,7 @@ mod tests;
 pub use backup_log::{Replayed, verify_chain};
 pub use config::{GroupConfig, GroupParts, Peers};
 pub use digest::{DIGEST_EVERY_ENTRIES, Digest, DigestPoints};
-pub(crate) use displacement::is_repairable;
+pub(crate) use displacement::{is_recoverable, is_repairable};
 pub use group::{Group, ReadIndex};
 pub(crate) use group::{ProposalReplies, proposal_error};
 pub(crate) use link::cluster_led_at;

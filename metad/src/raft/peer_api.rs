@@ -83,7 +83,9 @@ where
         api,
         COMMITTED,
         group.clone(),
-        |core, _from, _body: CommittedRequest| Box::pin(async move { Ok(core.committed().await?) }),
+        |core, from, body: CommittedRequest| {
+            Box::pin(async move { Ok(core.committed(from, &body.address).await?) })
+        },
     );
     let api = addressed(
         api,

@@ -182,8 +182,11 @@ pub(super) struct ReadIndexRequest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DigestsRequest;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct CommittedRequest;
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct CommittedRequest {
+    /// The address that the leader advertises, which distinguishes it from its clones.
+    pub(super) address: String,
+}
 
 /// What a member knows to be committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +198,8 @@ pub(super) struct Committed {
     pub(super) content: Option<[u8; 32]>,
     /// Its last applied entry, from format level 8.
     pub(super) position: Option<HistoryPosition>,
+    /// Whether another process with the leader's ID runs at the address that the member has on record.
+    pub(super) is_leader_cloned: bool,
 }
 
 /// The majority has `digest` at `index`.

@@ -10,6 +10,7 @@ use ullage_model::fat::query;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
 use ullage_model::signature::PublicKey;
+use ullage_protocol::agent::Heartbeat;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::registration::AgentInstance;
 
@@ -80,6 +81,23 @@ impl Metad {
             && instance.address == row.characteristics.address
             && agents.heartbeat(row.vendor, instance.lock_id, now);
         if is_active { Ok(()) } else { Err(in_use(row)) }
+    }
+
+    /// Rejects an agent that reports another history of this incarnation from an address that its vendor has not registered. It may
+    /// belong to a cloned cluster, and must neither stop this one nor reclaim the vendor. An agent that has only moved registers
+    /// again, and its report counts then.
+    pub(super) fn reject_agent_of_cloned_cluster(&self, heartbeat: &Heartbeat) -> Result<(), MetadError> {
+        let state = self.stale();
+        if let (Some(instance), Some(seen)) = (&heartbeat.instance, &heartbeat.witness.seen)
+            && let Some(row) = query::vendor(&**state, heartbeat.vendor).map_err(unavailable)?
+            && row.characteristics.address != instance.address
+            && seen.cluster == self.cluster()
+            && seen.founded == query::incarnation(&**state).map_err(unavailable)?.founded
+            && self.lacks(seen)?
+        {
+            return Err(in_use(&row));
+        }
+        Ok(())
     }
 
     /// Returns the vendor with `key`, if it is admitted and has a running agent.

@@ -132,6 +132,7 @@ impl Metad {
     pub async fn heartbeat(&self, heartbeat: Heartbeat) -> Result<HeartbeatReply, MetadError> {
         let leadership = self.leading().await?;
         let vendor = heartbeat.vendor;
+        self.reject_agent_of_cloned_cluster(&heartbeat)?;
         let dispute = self
             .check_witness(&leadership, vendor, &heartbeat.witness)
             .await?;

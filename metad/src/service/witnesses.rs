@@ -117,6 +117,11 @@ impl Metad {
                 reply.witness.released = leadership.witnesses.lock().released.clone();
             }
         }
+        // Either side may be the clone. The vendor still gets its position, with which it exposes the other side.
+        if self.group.is_cloned() {
+            reply.deletions.clear();
+            reply.witness.suspends_deletion = true;
+        }
         Ok(())
     }
 
@@ -202,7 +207,7 @@ impl Metad {
         self.lacks(seen)
     }
 
-    fn lacks(&self, seen: &SignedPosition) -> Result<bool, Error> {
+    pub(super) fn lacks(&self, seen: &SignedPosition) -> Result<bool, Error> {
         let state = self.stale();
         let rows = state.snapshot();
         let founded = query::incarnation(&rows)?.founded;

@@ -14,8 +14,10 @@ use rocksdb::{
 };
 use std::ops::Bound;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use ullage_model::fat::lineage::{self, RollbackRow};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Read, StoreError, Visit};
 
 /// The readahead size for backward scans. Forward scans use RocksDB's automatic readahead.
@@ -36,6 +38,9 @@ pub struct StateDatabase {
     failed: OnceLock<String>,
     /// The first corruption that a read encountered.
     corrupt: OnceLock<String>,
+    /// False only while the state has no [`RollbackRow`]. It is set before that row is written, and installing a snapshot opens
+    /// another database.
+    may_have_rollback: AtomicBool,
 }
 
 /// RocksDB, or the in-memory equivalent that simulations use.
@@ -91,21 +96,35 @@ impl StateDatabase {
         let db = options::for_path(options::state(budget), path)
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
             .map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
-        Ok(Self {
-            backend: Backend::Rocks(db),
-            steps,
-            failed: OnceLock::new(),
-            corrupt: OnceLock::new(),
-        })
+        Ok(Self::new(Backend::Rocks(db), steps))
     }
 
     /// Wraps the state on a simulated disk.
     pub(super) fn in_memory(state: MemoryState, steps: Steps) -> Self {
-        Self {
-            backend: Backend::Memory(state),
+        Self::new(Backend::Memory(state), steps)
+    }
+
+    fn new(backend: Backend, steps: Steps) -> Self {
+        let mut state = Self {
+            backend,
             steps,
             failed: OnceLock::new(),
             corrupt: OnceLock::new(),
+            may_have_rollback: AtomicBool::new(true),
+        };
+        // After an error, each caller reads the row and gets the error itself.
+        if matches!(state.rollback(), Ok(None)) {
+            *state.may_have_rollback.get_mut() = false;
+        }
+        state
+    }
+
+    /// Returns the recorded rollback. Every request checks for one, so its absence is cached.
+    pub fn rollback(&self) -> Result<Option<RollbackRow>, StoreError> {
+        if self.may_have_rollback.load(Ordering::Acquire) {
+            lineage::rollback(self)
+        } else {
+            Ok(None)
         }
     }
 
@@ -159,6 +178,10 @@ impl StateDatabase {
                 database: "state",
                 reason: reason.clone(),
             });
+        }
+        let is_rollback = |it: &Change| it.column == Column::System && it.key == lineage::ROLLBACK;
+        if write.changes.iter().any(is_rollback) {
+            self.may_have_rollback.store(true, Ordering::Release);
         }
         let done = self.try_write(write);
         if let Err(error) = &done {

@@ -8,6 +8,8 @@ use proptest::test_runner::{Config, TestRunner};
 use std::ops::{Bound, ControlFlow};
 use std::time::{Duration, Instant};
 use ullage_metad::store::{Budget, OpenState, StateWrite, States, Steps};
+use ullage_model::codec::encode;
+use ullage_model::fat::lineage::{ROLLBACK, RollbackRow};
 use ullage_model::store::{Change, Column, Direction, KeyRange, Memory, Read};
 
 const COLUMNS: [Column; 3] = [Column::Live, Column::Inline, Column::System];
@@ -92,6 +94,33 @@ fn write(state: &OpenState, changes: Vec<Change>) {
             raft: Vec::new(),
         })
         .unwrap();
+}
+
+#[test]
+fn rollback_is_visible_after_a_write_a_restart_and_a_snapshot() {
+    let budget = Budget::new(8 << 20, 16 << 20);
+    let data_dir = tempfile::tempdir().unwrap();
+    let open = || States::open(data_dir.path(), &budget, Steps::default(), &[]).unwrap();
+    let row = Some(RollbackRow {
+        witness: "vendor v1".to_owned(),
+        index: 7,
+        replaced_cluster: None,
+    });
+    let states = open();
+    let without_row = states.checkpoint(&states.current()).unwrap();
+    assert_eq!(states.current().rollback().unwrap(), None);
+    let change = Change {
+        column: Column::System,
+        key: Bytes::from_static(ROLLBACK),
+        value: row.as_ref().map(encode),
+    };
+    write(&states.current(), vec![change]);
+    assert_eq!(states.current().rollback().unwrap(), row);
+    let with_row = states.checkpoint(&states.current()).unwrap();
+    assert_eq!(states.install(&without_row).unwrap().rollback().unwrap(), None);
+    assert_eq!(states.install(&with_row).unwrap().rollback().unwrap(), row);
+    drop(states);
+    assert_eq!(open().current().rollback().unwrap(), row);
 }
 
 #[test]

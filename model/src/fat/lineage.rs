@@ -20,7 +20,8 @@ const LEADERSHIPS_MAX: usize = 256;
 /// The prefix of both rows in `Column::System`.
 pub(crate) const PREFIX: &[u8] = b"lineage/";
 const LINEAGE: &[u8] = b"lineage/leaders";
-const ROLLBACK: &[u8] = b"lineage/rollback";
+/// The key of the [`RollbackRow`].
+pub const ROLLBACK: &[u8] = b"lineage/rollback";
 
 /// A committed log entry of one history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
