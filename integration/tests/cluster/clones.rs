@@ -235,10 +235,12 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
         .await?;
     }
     wait_for_log(&nodes.machines[2].daemon, "have the same ID").await?;
+    // The clone stays rejected through an outage of its original, during which it retries several times.
+    nodes.machines[first].daemon.kill()?;
+    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
     for clone in clones {
         nodes.machines[clone].daemon.pause()?;
     }
-    nodes.machines[first].daemon.kill()?;
     for original in &mut nodes.machines[..2] {
         original.arguments.retain(|it| !it.starts_with("--raft-election"));
         original.spawn()?;

@@ -1,15 +1,17 @@
 //! Findings about the state of vendors. They come from the FAT, so a leader change does not
-//! affect them. The exception is a stale or dead vendor that sends heartbeats, which only the current leader
-//! knows.
+//! affect them. The exception is a vendor that sends heartbeats but is not in service, which only the current
+//! leader knows.
 
 use super::Inputs;
 use super::text::duration;
+use std::time::Duration;
 use ullage_model::cluster_time::ClusterTime;
 use ullage_model::fat::lost_after::{self, LostAfter, Timeouts};
 use ullage_model::fat::names;
 use ullage_model::fat::rows::{StandingRow, VendorPlan, VendorRow, VendorState};
 use ullage_model::fat::{departure, query};
 use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::limits::FORMER_STANDALONE_RACK;
 use ullage_model::store::{Read, StoreError};
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
@@ -37,6 +39,7 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
                 next_step,
             ));
         } else if row.state == VendorState::Healthy {
+            findings.extend(unready(inputs, row));
             super::devices::check(row, &inputs.leadership.soft.faults(row.vendor), findings);
         } else if plan.declared_lost || super::reachability::verdict(inputs, row).is_none() {
             let timeouts = inputs.metad.config().vendor_timeouts();
@@ -51,6 +54,21 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
         }
     }
     Ok(())
+}
+
+/// Every vendor is unready for a moment after it starts, so it gets as much time as one that sends no heartbeats.
+fn unready(inputs: &Inputs<'_, impl Read>, row: &VendorRow) -> Option<Finding> {
+    let report = inputs.leadership.soft.last_heartbeat(row.vendor)?;
+    let elapsed = report.at.since(report.unready_since?);
+    (elapsed >= Duration::from_millis(inputs.metad.config().stale_ms)).then(|| {
+        vendor_finding(
+            row,
+            Code::VendorOffline,
+            "is not ready: it sends heartbeats, but rejects reads and writes",
+            "It must reconcile its copies after a start. If this lasts, find the cause in its log."
+                .to_owned(),
+        )
+    })
 }
 
 /// Under a new leader, a stale or dead vendor that sends heartbeats keeps its state until a gateway has
@@ -82,8 +100,9 @@ fn offline(
 ) -> Finding {
     let argument = names::argument(row.vendor, &row.name);
     let restart = format!(
-        "Start its agent or its server. If it is gone for good, run `ullage admin vendor remove {argument}`, unless \
-         `ullage admin fat lost` lists objects."
+        "{} If it is gone for good, run `ullage admin vendor remove {argument}`, unless \
+         `ullage admin fat lost` lists objects.",
+        how_to_start(row)
     );
     let own_remaining_ms = own.and_then(|own| own.remaining_ms);
     if plan.declared_lost && own_remaining_ms.is_none() {
@@ -120,6 +139,18 @@ fn offline(
         "is offline: it sends no heartbeats",
         next_step,
     )
+}
+
+/// The vendors of a standalone store have no address, and no agent that the operator could start.
+fn how_to_start(row: &VendorRow) -> String {
+    if row.characteristics.address.is_empty() || row.characteristics.rack == FORMER_STANDALONE_RACK {
+        format!(
+            "Check that vendors/{} in the data directory is mounted and intact, and restart the store or node.",
+            row.name
+        )
+    } else {
+        "Start its agent or its server.".to_owned()
+    }
 }
 
 fn audits(row: &VendorRow, standing: &StandingRow, findings: &mut Vec<Finding>) {

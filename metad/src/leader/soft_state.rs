@@ -44,8 +44,8 @@ pub struct LastVendorReport {
     pub quarantined: QuarantineUsage,
     /// The epoch for which the vendor has reported all of its missing copies, if its release reports that.
     pub compared: Option<Epoch>,
-    /// The vendor rejects reads and writes.
-    pub is_unready: bool,
+    /// The first of the consecutive heartbeats in which the vendor reported that it rejects reads and writes.
+    pub unready_since: Option<MonotonicTime>,
     /// The file systems that hold the vendor's devices.
     pub disks: DiskReport,
     pub faults: DeviceFaultReport,
@@ -175,7 +175,10 @@ impl SoftState {
             } else {
                 Some(Epoch::default())
             },
-            is_unready: heartbeat.is_unready,
+            unready_since: heartbeat.is_unready.then(|| {
+                let before = self.last_heartbeat(heartbeat.vendor);
+                before.and_then(|before| before.unready_since).unwrap_or(at)
+            }),
             disks: heartbeat.disks.clone(),
             faults: heartbeat.faults.sanitized(),
             scrubs: heartbeat.scrubs.clone(),

@@ -58,7 +58,8 @@ impl Metad {
                 vendor: row.vendor,
                 name: row.name.clone(),
                 zone: zone.map(|(region, zone)| (region.to_owned(), zone.to_owned())),
-                is_unresponsive: last_seen.is_none_or(|seen| seen.is_unready || now.since(seen.at) > timeout)
+                is_unresponsive: last_seen
+                    .is_none_or(|seen| seen.unready_since.is_some() || now.since(seen.at) > timeout)
                     || leadership.soft.reachability.verdict(row).is_some(),
             }
         };

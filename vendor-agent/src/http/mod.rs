@@ -79,8 +79,9 @@ pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
         .call(
             route_of(routes::PROBE_COOKIE),
             |service: Service, _: Peer, _: EmptyMessage| {
-                let cookie = service.cookies.cookie();
-                async move { Ok::<ProbeCookie, ChunkRejection>(cookie) }.boxed()
+                // Gateways also use this route to check whether the vendor can serve them.
+                let cookie: Option<ProbeCookie> = service.agent.is_ready().then(|| service.cookies.cookie());
+                async move { cookie.ok_or(ChunkRejection::NotReady) }.boxed()
             },
         )
 }

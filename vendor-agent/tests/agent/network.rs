@@ -25,7 +25,7 @@ use ullage_protocol::metad::EmptyMessage;
 use ullage_protocol::probe::{PROBE_BYTES, Probe, ProbeCookie};
 use ullage_protocol::routes;
 use ullage_transport::api::{Api, Route, StreamRequest, error_response};
-use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::client::{CallError, Client, ClientLimits};
 use ullage_transport::credentials::{CERTIFICATE_LIFETIME, Credentials};
 use ullage_transport::frame::{FrameReader, framed};
 use ullage_transport::identity::{Callers, Identity, Peer};
@@ -673,5 +673,18 @@ async fn health_and_metrics_endpoints_work_before_and_after_the_agent_is_ready()
     );
     running.service.agent().stop_accepting();
     assert!(get(address, "/health/ready").await.starts_with("HTTP/1.1 503"));
+    let check = cluster
+        .client
+        .call::<_, ProbeCookie, ChunkRejection>(
+            &running.target(),
+            routes::PROBE_COOKIE,
+            &EmptyMessage,
+            DEADLINE,
+        )
+        .await;
+    assert!(
+        matches!(check, Err(CallError::Application(ChunkRejection::NotReady))),
+        "{check:?}"
+    );
     running.shutdown().await;
 }

@@ -79,9 +79,9 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         Duration::ZERO
     }
 
-    /// Checks that `to` responds within `timeout` plus its allowance, and returns the reason if it does not.
+    /// Returns whether `to` is ready, or the reason why it did not respond within `timeout` plus its allowance.
     /// `None` if the vendor is not reached over a network.
-    fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
+    fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<bool, String>>> {
         None
     }
 

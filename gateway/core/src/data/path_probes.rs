@@ -13,6 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use ullage_model::fat::rows::VendorState;
 use ullage_model::ids::VendorId;
+use ullage_protocol::chunk::ChunkRejection;
 
 /// Runs until it is dropped.
 pub async fn run(engine: Arc<Engine>) {
@@ -50,8 +51,11 @@ pub async fn run(engine: Arc<Engine>) {
             biased;
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
                 in_flight.remove(&vendor);
-                if due.contains_key(&vendor) {
-                    record_result(&engine, vendor, probed);
+                match (due.get_mut(&vendor), probed) {
+                    // A vendor that is still starting says nothing about its path.
+                    (Some(at), Err(ChunkRejection::NotReady)) => *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL,
+                    (Some(_), probed) => record_result(&engine, vendor, probed),
+                    (None, _) => {}
                 }
             }
             () = tokio::time::sleep_until(wake_at) => {}
@@ -85,7 +89,7 @@ fn update_schedule(engine: &Engine, view: &ClusterView, due: &mut BTreeMap<Vendo
 fn record_result(
     engine: &Engine,
     vendor: VendorId,
-    probed: Result<crate::cluster::agent_client::PathMeasurement, ullage_protocol::chunk::ChunkRejection>,
+    probed: Result<crate::cluster::agent_client::PathMeasurement, ChunkRejection>,
 ) {
     let metrics = &engine.context.metrics;
     match probed {

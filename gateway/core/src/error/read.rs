@@ -35,6 +35,21 @@ pub enum ReadError {
     SessionEnded,
 }
 
+impl ReadError {
+    /// Whether the last vendor that was tried is starting or stopping, which the cluster view does not show.
+    pub(crate) fn is_vendor_unready(&self) -> bool {
+        match self {
+            Self::CopyFailed { fault, .. } => *fault == ReadFault::Refused(ChunkRejection::NotReady),
+            Self::TooFewSources {
+                last_failure: Some(cause),
+                ..
+            }
+            | Self::Undecodable { cause, .. } => cause.is_vendor_unready(),
+            _ => false,
+        }
+    }
+}
+
 fn describe_shortage(needed: usize, last_failure: Option<&ReadError>) -> String {
     let cause = last_failure
         .map(|failure| format!(" ({failure})"))
@@ -113,7 +128,28 @@ pub enum AbortReason {
 
 #[cfg(test)]
 mod tests {
-    use super::{ReadError, ReadFault, VendorId};
+    use super::{ChunkRejection, ReadError, ReadFault, VendorId};
+
+    #[test]
+    fn unready_vendor_is_recognised_as_the_cause_of_a_failed_decoding() {
+        for (fault, expected) in [
+            (ChunkRejection::NotReady.into(), true),
+            (ReadFault::UnknownVendor, false),
+        ] {
+            let last_failure = Some(Box::new(ReadError::CopyFailed {
+                vendor: VendorId(3),
+                fault,
+            }));
+            let cause = Box::new(ReadError::TooFewSources {
+                needed: 2,
+                last_failure,
+            });
+            assert_eq!(
+                ReadError::Undecodable { shard: 0, cause }.is_vendor_unready(),
+                expected
+            );
+        }
+    }
 
     #[test]
     fn shortage_names_the_last_vendor_that_failed() {

@@ -22,7 +22,7 @@ use ullage_model::query::{Query, QueryResponse};
 use ullage_model::rejection::Rejection;
 use ullage_model::reply::Reply;
 use ullage_model::store::{Column, Direction, KeyRange, Read};
-use ullage_protocol::agent::CommandOutcome;
+use ullage_protocol::agent::{CommandOutcome, Heartbeat};
 use ullage_protocol::metad::MetadError;
 
 /// Starts a node with two vendors and a gateway session.
@@ -608,6 +608,26 @@ async fn operate_accepts_only_operator_commands() {
     assert!(node.metad.status().unwrap().cluster_time < later);
     let revoke = Command::RevokeVendor { vendor: vendor.id };
     assert_eq!(node.metad.operate(revoke).await, Ok(Reply::Done));
+    node.stop(data_dir.path()).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reports_a_vendor_that_sends_heartbeats_but_stays_unready() {
+    let data_dir = tempfile::tempdir().unwrap();
+    let node = Node::start(data_dir.path()).await;
+    let vendor = Vendor::register(&node, "a", GIB).await;
+    for _ in 0..4 {
+        node.clock.advance(node.metad.config().stale_ms / 3 + 1);
+        let heartbeat = Heartbeat {
+            is_unready: true,
+            ..Heartbeat::new(vendor.id, vec![fakes::device(GIB)])
+        };
+        node.metad.heartbeat(heartbeat).await.unwrap();
+    }
+    let findings = || node.metric("ullage_health_finding", &["vendor_offline"]);
+    eventually("the finding appears", async || findings() == Some(1.0)).await;
+    vendor.heartbeat(&node).await;
+    eventually("the finding disappears", async || findings() == Some(0.0)).await;
     node.stop(data_dir.path()).await;
 }
 

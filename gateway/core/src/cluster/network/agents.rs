@@ -226,7 +226,7 @@ impl AgentClient for NetworkAgents {
         target.map_or(Duration::ZERO, |target| self.client.allowance(&target))
     }
 
-    fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<(), String>>> {
+    fn ping(&self, to: VendorId, timeout: Duration) -> Option<BoxFuture<'static, Result<bool, String>>> {
         let (target, client) = (self.target(to, CHANNEL_CALLS)?, self.client.clone());
         let ping = async move {
             // Every release serves this route, and does so without disk I/O.
@@ -235,7 +235,8 @@ impl AgentClient for NetworkAgents {
                 .await;
             match response {
                 Err(CallError::NotSent { reason, .. } | CallError::Unknown { reason, .. }) => Err(reason),
-                Ok(_) | Err(CallError::Status { .. } | CallError::Application(_)) => Ok(()),
+                Err(CallError::Application(ChunkRejection::NotReady)) => Ok(false),
+                Ok(_) | Err(CallError::Status { .. } | CallError::Application(_)) => Ok(true),
             }
         };
         Some(ping.boxed())

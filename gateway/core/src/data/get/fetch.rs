@@ -175,7 +175,7 @@ pub fn fetch(
                 tracing::error!(%blob, chunk = %block.row.chunk, reason = %failure, "no copy of a chunk can be read");
                 return Err(Error::Unreadable {
                     blob,
-                    is_offline: awaits_offline_vendor(&session, &block.row),
+                    is_offline: failure.is_vendor_unready() || awaits_offline_vendor(&session, &block.row),
                     reason: Box::new(failure),
                 });
             }
