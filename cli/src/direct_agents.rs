@@ -122,6 +122,10 @@ impl AgentClient for DirectAgents {
             .any(|agent| agent.vendor() == Some(vendor) && agent.is_active())
     }
 
+    fn can_serve_locally(&self, vendor: VendorId) -> Option<bool> {
+        Some(self.agent(vendor).ok()?.can_serve())
+    }
+
     fn put_chunk(
         &self,
         to: VendorId,

@@ -284,6 +284,12 @@ impl Agent {
         self.membership.is_ready()
     }
 
+    /// Whether the agent is ready and has a device that is online. This does no disk I/O.
+    #[must_use]
+    pub fn can_serve(&self) -> bool {
+        self.is_ready() && self.storage.devices.is_any_online()
+    }
+
     /// Whether this agent acts as its vendor. Otherwise another agent with the same key may do so.
     #[must_use]
     pub fn is_active(&self) -> bool {

@@ -275,7 +275,7 @@ impl ApiContext {
                         "all vendors are offline; run `ullage admin status`\n"
                     }
                     Ok(Ok(Some(VendorOutage::Unreachable))) => {
-                        "this gateway cannot connect to any vendor that is ready; run `ullage admin status`\n"
+                        "every vendor is unreachable, not ready or without an online device; run `ullage admin status`\n"
                     }
                     Ok(Err(_)) | Err(_) => {
                         "the metadata service serves no objects; run `ullage admin status`\n"

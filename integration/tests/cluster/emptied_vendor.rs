@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::ready_deadline;
-use ullage_integration::http1::Body;
+use ullage_integration::http1::{Body, http_status};
 use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
@@ -177,4 +177,38 @@ async fn node_serves_without_a_vendor_of_its_former_store() -> anyhow::Result<()
             == 4
     );
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn store_without_devices_is_unhealthy_and_its_vendors_recover_from_the_devices_alone()
+-> anyhow::Result<()> {
+    let (mut store, _) = killed_store(2).await?;
+    store.restart().await?;
+    let admin = Admin::for_standalone(&store)?;
+    let directories = ["v1", "v2"].map(|name| layout::vendors(store.data()).join(name));
+    for directory in &directories {
+        fs::rename(directory.join("d1"), directory.with_extension("disk"))?;
+    }
+    settle::until(settle::deadline(), async || {
+        ensure!(http_status(store.s3_address(), "/minio/health/cluster").await? == 503);
+        let status = admin.status()?;
+        let finding = status.finding("device_failed").context("no finding")?;
+        ensure!(
+            !finding.next_step.contains("SIGHUP"),
+            "that signal stops a standalone store"
+        );
+        Ok(())
+    })
+    .await?;
+
+    store.kill()?;
+    for directory in &directories {
+        fs::remove_dir_all(directory)?;
+        fs::create_dir(directory)?;
+        fs::rename(directory.with_extension("disk"), directory.join("d1"))?;
+    }
+    store.restart().await?;
+    ensure!(http_status(store.s3_address(), "/minio/health/cluster").await? == 200);
+    read(&store.s3()?, 0..4).await?;
+    admin.wait_until_healthy(settle::deadline()).await
 }

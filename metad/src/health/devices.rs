@@ -1,7 +1,7 @@
 //! Findings about the storage of an online vendor. The FAT has the state of each device, and the vendor's last
 //! heartbeat adds the path and the cause.
 
-use super::vendors::vendor_finding;
+use super::vendors::{is_of_standalone_store, vendor_finding};
 use crate::leader::leadership::Leadership;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{DeviceReport, DeviceState, VendorRow, VendorState};
@@ -83,6 +83,13 @@ fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) ->
     let detail = fault.map_or_else(String::new, |fault| {
         format!(" ({}{machine}): {}", fault.path, fault.cause)
     });
+    let next_step = if is_of_standalone_store(row) {
+        "Check the disk, its mount and the store's log. If the disk is lost, its copies are re-replicated to other \
+         devices; to replace it, see docs/operating/failures.md."
+    } else {
+        "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
+         another path and send the agent SIGHUP."
+    };
     Some(Finding::new(
         Code::DeviceFailed,
         Subject::Device(row.vendor, row.name.clone(), device.device),
@@ -90,7 +97,6 @@ fn failed(row: &VendorRow, device: &DeviceReport, faults: &DeviceFaultReport) ->
             "device {} of vendor {} {state}{detail}",
             device.device.0, row.name
         ),
-        "Check the disk, its mount and the agent's log. To replace the device, configure an empty directory at \
-         another path and send the agent SIGHUP.",
+        next_step,
     ))
 }

@@ -141,9 +141,13 @@ fn offline(
     )
 }
 
-/// The vendors of a standalone store have no address, and no agent that the operator could start.
+/// The vendors of a standalone store have no address, and no agent that the operator could start or reconfigure.
+pub(super) fn is_of_standalone_store(row: &VendorRow) -> bool {
+    row.characteristics.address.is_empty() || row.characteristics.rack == FORMER_STANDALONE_RACK
+}
+
 fn how_to_start(row: &VendorRow) -> String {
-    if row.characteristics.address.is_empty() || row.characteristics.rack == FORMER_STANDALONE_RACK {
+    if is_of_standalone_store(row) {
         format!(
             "Check that vendors/{} in the data directory is mounted and intact, and restart the store or node.",
             row.name

@@ -80,7 +80,7 @@ pub(crate) fn api(agent: Arc<Agent>, cookies: Arc<Cookies>) -> Api<Service> {
             route_of(routes::PROBE_COOKIE),
             |service: Service, _: Peer, _: EmptyMessage| {
                 // Gateways also use this route to check whether the vendor can serve them.
-                let cookie: Option<ProbeCookie> = service.agent.is_ready().then(|| service.cookies.cookie());
+                let cookie: Option<ProbeCookie> = service.agent.can_serve().then(|| service.cookies.cookie());
                 async move { cookie.ok_or(ChunkRejection::NotReady) }.boxed()
             },
         )

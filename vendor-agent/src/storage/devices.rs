@@ -402,6 +402,10 @@ impl Devices {
         slots.iter().map(|slot| slot.id).filter(is_offline).collect()
     }
 
+    pub(crate) fn is_any_online(&self) -> bool {
+        self.offline().len() < self.slots().len()
+    }
+
     /// Returns the devices that have pieces but were offline at the last poll.
     #[must_use]
     pub fn gone(&self) -> BTreeSet<DeviceId> {

@@ -64,6 +64,11 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Whether `vendor` is ready and has an online device. `None` unless it runs in this process.
+    fn can_serve_locally(&self, _vendor: VendorId) -> Option<bool> {
+        None
+    }
+
     /// Updates the client's list of vendors, including their addresses, after a session renewal.
     fn update_vendors(&self, _vendors: &[VendorInfo]) {}
 
@@ -79,7 +84,7 @@ pub trait AgentClient: Send + Sync + fmt::Debug {
         Duration::ZERO
     }
 
-    /// Returns whether `to` is ready, or the reason why it did not respond within `timeout` plus its allowance.
+    /// Returns whether `to` can serve, or the reason why it did not respond within `timeout` plus its allowance.
     /// `None` if the vendor is not reached over a network.
     fn ping(&self, _to: VendorId, _timeout: Duration) -> Option<BoxFuture<'static, Result<bool, String>>> {
         None

@@ -52,7 +52,7 @@ pub async fn run(engine: Arc<Engine>) {
             Some((vendor, probed)) = probes.next(), if !probes.is_empty() => {
                 in_flight.remove(&vendor);
                 match (due.get_mut(&vendor), probed) {
-                    // A vendor that is still starting says nothing about its path.
+                    // The vendor is starting or has no online device, which is not a fault of its path.
                     (Some(at), Err(ChunkRejection::NotReady)) => *at = Instant::now() + SESSION_MAINTENANCE_INTERVAL,
                     (Some(_), probed) => record_result(&engine, vendor, probed),
                     (None, _) => {}

@@ -37,7 +37,7 @@ pub enum VendorOutage {
     NoVendors,
     /// The metadata service also considers all vendors offline.
     Offline,
-    /// The metadata service considers some vendors healthy, but this gateway cannot connect to them, or they are not ready.
+    /// The metadata service considers some vendors healthy, but this gateway cannot connect to them, or they cannot serve.
     Unreachable,
 }
 
@@ -58,7 +58,7 @@ type Results = BTreeMap<VendorId, (String, Outcome)>;
 
 #[derive(Debug)]
 enum Outcome {
-    Reached { is_ready: bool },
+    Reached { can_serve: bool },
     Failed(Failures),
 }
 
@@ -75,15 +75,14 @@ pub(super) fn outage(engine: &Engine) -> Option<VendorOutage> {
     let vendors = view.vendors.values().map(|info| {
         let row = &info.row;
         let is_usable = match results.get(&row.vendor) {
-            Some((_, Outcome::Reached { is_ready: false })) => false,
-            _ if engine.context.agents.is_local(row.vendor) => true,
             Some((address, outcome)) if *address == row.characteristics.address => {
-                matches!(outcome, Outcome::Reached { .. })
+                matches!(outcome, Outcome::Reached { can_serve: true })
             }
             // The address has not been checked, so only the heartbeats are known.
             _ => row.state == VendorState::Healthy,
         };
-        (row.state, is_usable)
+        let locally = engine.context.agents.can_serve_locally(row.vendor);
+        (row.state, locally.unwrap_or(is_usable))
     });
     outage_among(vendors, view.is_partial)
 }
@@ -162,7 +161,7 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
             error: error.chars().take(ERROR_LENGTH_MAX).collect(),
         }),
         result => Outcome::Reached {
-            is_ready: result != Ok(false),
+            can_serve: result != Ok(false),
         },
     };
     results.insert(vendor, (address, outcome));

@@ -200,6 +200,10 @@ impl AgentClient for NetworkAgents {
         self.local(vendor).is_some()
     }
 
+    fn can_serve_locally(&self, vendor: VendorId) -> Option<bool> {
+        self.local(vendor)?.can_serve_locally(vendor)
+    }
+
     fn update_vendors(&self, vendors: &[VendorInfo]) {
         let addresses_by_vendor: BTreeMap<VendorId, String> = addresses(vendors).collect();
         self.prober

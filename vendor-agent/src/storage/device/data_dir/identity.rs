@@ -7,6 +7,7 @@ use crate::error::AgentError;
 use crate::storage::device::credentials::CredentialsFile;
 use crate::storage::device::files::{damaged, hex_of, read_json, replace, write_json};
 use crate::storage::device::key_copy::Identity;
+use crate::storage::device::marker::DEVICE_MARKER;
 use crate::storage::device::record::crc32c;
 use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
@@ -210,12 +211,13 @@ fn ignore_not_found(deleted: io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Returns whether the directory is empty except for the leftovers of an interrupted first startup.
+/// Returns whether the directory is empty except for devices and the leftovers of an interrupted first startup.
 pub(super) fn is_fresh(path: &Path) -> Result<bool, AgentError> {
     for entry in std::fs::read_dir(path).map_err(AgentError::file("list", path))? {
         let name = entry.map_err(AgentError::file("list", path))?.file_name();
         let ours = ["lock", KEY, CREDENTIALS];
         if !is_system_entry(&name)
+            && !path.join(&name).join(DEVICE_MARKER).exists()
             && !ours.iter().any(|known| name == *known)
             && !name.to_string_lossy().ends_with(".tmp")
         {

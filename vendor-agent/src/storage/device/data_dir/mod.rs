@@ -55,7 +55,7 @@ const WITNESS: &str = "witness";
 const INDEX: &str = "index";
 /// The next step when a file with the vendor's identity is damaged.
 const RECOVER_IDENTITY: &str = "Move the directory with this file aside and start again: the vendor then recovers \
-    its identity and its copies from its devices";
+    its identity and its copies from its devices, which must stay at their paths";
 /// The open data directory. It holds the lock until it is dropped.
 pub struct DataDir {
     path: PathBuf,
@@ -88,7 +88,8 @@ impl DataDir {
                 path: path.to_owned(),
                 reason: format!(
                     "it is not empty and has no {AGENT_MARKER} marker file. If it is this vendor's data \
-                     directory, move it aside and start again: the vendor then recovers from its devices"
+                     directory, move it aside and start again: the vendor then recovers from its devices, which must \
+                     stay at their paths"
                 ),
             });
         }
