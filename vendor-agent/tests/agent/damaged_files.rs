@@ -202,6 +202,18 @@ async fn damaged_identity_stops_the_agent_and_is_recovered_from_the_devices() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn device_in_place_of_the_index_is_not_deleted() {
+    let vendor = Vendor::new().await;
+    fs::remove_dir_all(vendor.path("agent")).unwrap();
+    fs::create_dir(vendor.path("agent")).unwrap();
+    fs::rename(vendor.path("device-0"), vendor.path("agent/index")).unwrap();
+    let error = vendor.startup_error();
+    assert!(error.contains("it is not empty"), "{error}");
+    fs::rename(vendor.path("agent/index"), vendor.path("device-0")).unwrap();
+    vendor.check_all_but(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn device_is_never_opened_under_a_damaged_id() {
     let vendor = Vendor::new().await;
     let marker = vendor.path("device-0/ullage-device");

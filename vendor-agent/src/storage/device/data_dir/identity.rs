@@ -216,8 +216,10 @@ pub(super) fn is_fresh(path: &Path) -> Result<bool, AgentError> {
     for entry in std::fs::read_dir(path).map_err(AgentError::file("list", path))? {
         let name = entry.map_err(AgentError::file("list", path))?.file_name();
         let ours = ["lock", KEY, CREDENTIALS];
+        // Initialization deletes the index's directory, so a device with that name must prevent it.
+        let is_device = name != INDEX && path.join(&name).join(DEVICE_MARKER).exists();
         if !is_system_entry(&name)
-            && !path.join(&name).join(DEVICE_MARKER).exists()
+            && !is_device
             && !ours.iter().any(|known| name == *known)
             && !name.to_string_lossy().ends_with(".tmp")
         {
