@@ -150,7 +150,7 @@ fn how_to_start(row: &VendorRow) -> String {
     if is_of_standalone_store(row) {
         format!(
             "Check that vendors/{} in the data directory is mounted and intact, and restart the store or node.",
-            row.name
+            names::argument(row.vendor, &row.name)
         )
     } else {
         "Start its agent or its server.".to_owned()
