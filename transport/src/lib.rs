@@ -29,6 +29,7 @@ pub mod public_tls;
 pub mod rate_limiter;
 mod read_ahead;
 pub mod reverse;
+pub mod rocksdb_records;
 pub mod secret_file;
 pub mod server;
 pub mod supervisor;

@@ -40,6 +40,7 @@ impl InspectedLog {
         if !path.exists() {
             return Ok(Self::default());
         }
+        super::verify::record_types(path)?;
         let mut wal_files = list(path)?;
         let has_tables = wal_files.iter().any(|file| is_immutable(file));
         wal_files.retain(|file| file.extension().is_some_and(|kind| kind == "log"));

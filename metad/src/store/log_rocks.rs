@@ -34,6 +34,7 @@ fn index(key: &[u8]) -> Result<u64, Error> {
 
 impl RocksLog {
     pub(super) fn open(path: &Path, budget: &Budget) -> Result<Self, Error> {
+        super::verify::record_types(path)?;
         let columns = options::log_columns(budget);
         let db = options::for_path(options::log(budget), path)
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))

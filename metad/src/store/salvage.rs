@@ -15,6 +15,7 @@ use crate::config::Surroundings;
 use crate::error::Error;
 use bytes::Bytes;
 use std::path::{Path, PathBuf};
+use ullage_transport::rocksdb_records;
 
 const MEMORY_BYTES: usize = 64 << 20;
 
@@ -113,6 +114,9 @@ impl Salvage {
         }
         let copy = self.scratch.join(name);
         link_database(&original, &copy, || Ok(()))?;
+        for record in rocksdb_records::find_invalid(&copy).map_err(Error::io("read", &copy))? {
+            record.overwrite_type().map_err(Error::io("write", &copy))?;
+        }
         unless_damaged(prepare(&copy).and_then(|()| LogDatabase::open(&copy, &self.budget, Steps::default())))
     }
 

@@ -92,6 +92,7 @@ pub(super) fn state_error(action: &'static str, reason: impl ToString) -> Error 
 impl StateDatabase {
     /// Opens or creates the database in `path`.
     pub(super) fn open(path: &Path, budget: &Budget, steps: Steps) -> Result<Self, Error> {
+        super::verify::record_types(path)?;
         let columns = options::state_columns(budget);
         let db = options::for_path(options::state(budget), path)
             .and_then(|options| DB::open_cf_descriptors(&options, path, columns))
@@ -142,6 +143,7 @@ impl StateDatabase {
         budget: &Budget,
         names: &[&'static str],
     ) -> Result<Vec<Option<Bytes>>, Error> {
+        super::verify::record_types(path)?;
         let columns = options::raft_columns(budget);
         let db = DB::open_cf_descriptors_read_only(&options::state(budget), path, columns, false).map_err(
             |error| state_error("read a checkpoint of", format!("{error} (in {})", path.display())),

@@ -3,13 +3,14 @@
 
 use super::options::{self, Budget, RAFT_COLUMN};
 use super::state::state_error;
-use crate::error::Error;
+use crate::error::{Error, is_damage_on_read};
 use rocksdb::{DB, ReadOptions};
 use rustix::fs::{Mode, OFlags};
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use ullage_model::store::Column;
+use ullage_transport::rocksdb_records;
 
 const MEMORY_BYTES: usize = 4 * 1024 * 1024;
 const READAHEAD_BYTES: usize = 256 * 1024;
@@ -63,8 +64,19 @@ impl Pace {
     }
 }
 
+/// Fails if RocksDB would hang on the database in `path`. This must precede every open.
+pub(super) fn record_types(path: &Path) -> Result<(), Error> {
+    match rocksdb_records::find_invalid(path).map(|found| found.into_iter().next()) {
+        Ok(None) => Ok(()),
+        Ok(Some(record)) => Err(Error::damaged(path, record.to_string())),
+        Err(error) if is_damage_on_read(&error.to_string()) => Err(Error::damaged(path, error.to_string())),
+        Err(error) => Err(Error::io("read", path)(error)),
+    }
+}
+
 /// Reads all of the closed state database in `path`.
 pub(super) fn state(path: &Path, pace: &mut Pace) -> Result<(), Error> {
+    record_types(path)?;
     let budget = budget();
     let mut options = options::state(&budget);
     options.create_if_missing(false);
@@ -98,6 +110,7 @@ pub(super) fn state(path: &Path, pace: &mut Pace) -> Result<(), Error> {
 
 /// Fails unless `path` holds a database with all columns. A normal open would create empty ones, and delete their files.
 pub(super) fn columns(path: &Path, budget: &Budget) -> Result<(), Error> {
+    record_types(path)?;
     let found = DB::list_cf(&options::state(budget), path);
     let found = found.map_err(|error| state_error("open", format!("{error} (in {})", path.display())))?;
     match column_names().find(|name| !found.iter().any(|found| found == name)) {

@@ -140,6 +140,16 @@ async fn damaged_index_markers_and_lists_are_rebuilt() {
             damage(&vendor.path(&name));
             vendor.check_all_but(&[]).await;
         }
+        if name.contains("MANIFEST") {
+            // RocksDB would hang on the type that this gives the second record.
+            let vendor = original.duplicate();
+            edit(&vendor.path(&name), |bytes| {
+                let second = 7 + usize::from(u16::from_le_bytes([bytes[4], bytes[5]]));
+                bytes[second + 6] ^= 4;
+            });
+            vendor.check_all_but(&[]).await;
+            assert!(vendor.path("agent/index.damaged").exists());
+        }
     }
     original.remove_index();
     fs::rename(original.path("older-index"), original.path("agent/index")).unwrap();
@@ -155,13 +165,16 @@ async fn index_that_is_damaged_in_service_is_reported_and_then_rebuilt() {
         put_ok(&running.agent, copy(3, counter), 10, 1).await;
     }
     running.stop().await;
+    // A rebuilt index has too few tables for a compaction, which could replace the damaged one.
+    vendor.remove_index();
+    vendor.start().await.stop().await;
     let running = vendor.start().await;
     let files = fs::read_dir(vendor.path("agent/index"))
         .unwrap()
         .map(|entry| entry.unwrap().path());
     let table = files
         .filter(|path| path.extension().is_some_and(|it| it == "sst"))
-        .max()
+        .max_by_key(|path| path.metadata().unwrap().len())
         .unwrap();
     edit(&table, |bytes| bytes[100] ^= 1);
     running.agent.list_copies(None, 1000).await.unwrap_err();

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 use ullage_integration::admin_json::Admin;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
+use ullage_integration::process::visit_files;
 use ullage_integration::retry::Fault;
 use ullage_integration::standalone::{Options, Standalone};
 use ullage_integration::{layout, settle};
@@ -173,6 +174,37 @@ async fn damage_to_small_files_is_recovered_without_loss() -> anyhow::Result<()>
         accept_loss(&mut store, "log is complete").await?;
         read(&store.s3()?, 0..number + 1).await?;
         fs::remove_dir_all(metad.join("before-recovery"))?;
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_record_type_stops_the_store_instead_of_hanging_it() -> anyhow::Result<()> {
+    /// The header of an empty record with a type of recycled files.
+    const HEADER: [u8; 7] = [1, 2, 3, 4, 0, 0, 5];
+    let mut store = store_with(0).await?;
+    let metad = layout::metad(store.data());
+    for (number, (database, kind)) in (0..).zip([
+        ("state/db-1", "MANIFEST-"),
+        ("raft-log", ".log"),
+        ("raft-log", "MANIFEST-"),
+    ]) {
+        write(&store.s3()?.retrying(Fault::Restore), number..number + 1).await?;
+        store.kill()?;
+        let mut found = Vec::new();
+        visit_files(&metad.join(database), &mut |path| found.push(path.to_owned()));
+        found.retain(|path| path.to_string_lossy().contains(kind));
+        let file = found.into_iter().max().context(kind)?;
+        let mut damaged = fs::read(&file)?;
+        damaged.resize(damaged.len().next_multiple_of(32 * 1024), 0);
+        damaged.extend(HEADER);
+        fs::write(&file, &damaged)?;
+        ensure_stops(&mut store, &file).await?;
+        accept_loss(&mut store, "log is complete").await?;
+        read(&store.s3()?, 0..number + 1).await?;
+        let kept = metad.join("before-recovery");
+        ensure!(fs::read(kept.join(file.strip_prefix(&metad)?))? == damaged);
+        fs::remove_dir_all(kept)?;
     }
     Ok(())
 }

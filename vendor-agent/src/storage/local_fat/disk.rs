@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+use ullage_transport::rocksdb_records;
 
 /// Rows by key; `None` deletes a row.
 pub(super) type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -34,6 +35,9 @@ const REOPEN_BYTES: u64 = 4 * 1024 * 1024;
 
 /// The delay after a recovery that failed even though there was space.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
+
+/// The text of `EIO`.
+const UNREADABLE: &str = "Input/output error";
 
 /// A RocksDB with an overlay.
 pub(super) struct Disk {
@@ -227,7 +231,12 @@ impl Disk {
         if is_full || failed_at.is_some_and(|at| at.elapsed() < RETRY_PAUSE) {
             return Ok(());
         }
-        let reopened = self.close_failed().and_then(|()| self.reopen());
+        let reopened = invalid_record(&self.path).and_then(|invalid| match invalid {
+            Some(error) => Err(AgentError::Index(format!(
+                "{error}; restart the vendor to rebuild its index"
+            ))),
+            None => self.close_failed().and_then(|()| self.reopen()),
+        });
         self.exclusive().failed_at = reopened.is_err().then(Instant::now);
         reopened
     }
@@ -317,17 +326,28 @@ fn open(path: &Path, options: &Options, writable: bool) -> Result<Option<DB>, Ag
         false if path.join("CURRENT").exists() => DB::open_for_read_only(options, path, false).map(Some),
         false => Ok(None),
     };
-    match attempt().and_then(|db| db.map(verify).transpose()) {
-        Err(error) if is_damage(&error) => {
-            let evidence = path.with_extension("damaged");
-            tracing::warn!(path = %path.display(), moved_to = %evidence.display(), %error, "the local FAT index is corrupt; rebuilding it");
-            if evidence.exists() {
-                std::fs::remove_dir_all(&evidence).map_err(AgentError::file("remove", &evidence))?;
-            }
-            std::fs::rename(path, &evidence).map_err(AgentError::file("rename", path))?;
-            Ok(attempt()?)
-        }
-        opened => Ok(opened?),
+    let error = match invalid_record(path)? {
+        Some(error) => error,
+        None => match attempt().and_then(|db| db.map(verify).transpose()) {
+            Err(error) if is_damage(&error) => error.to_string(),
+            opened => return Ok(opened?),
+        },
+    };
+    let evidence = path.with_extension("damaged");
+    tracing::warn!(path = %path.display(), moved_to = %evidence.display(), %error, "the local FAT index is corrupt; rebuilding it");
+    if evidence.exists() {
+        std::fs::remove_dir_all(&evidence).map_err(AgentError::file("remove", &evidence))?;
+    }
+    std::fs::rename(path, &evidence).map_err(AgentError::file("rename", path))?;
+    Ok(attempt()?)
+}
+
+/// Describes damage on which RocksDB would hang. This must precede every open.
+fn invalid_record(path: &Path) -> Result<Option<String>, AgentError> {
+    match rocksdb_records::find_invalid(path) {
+        Ok(found) => Ok(found.first().map(ToString::to_string)),
+        Err(error) if error.to_string().contains(UNREADABLE) => Ok(Some(error.to_string())),
+        Err(error) => Err(AgentError::file("read", path)(error)),
     }
 }
 
@@ -358,7 +378,7 @@ fn is_damage(error: &rocksdb::Error) -> bool {
         | ErrorKind::NotFound
         | ErrorKind::InvalidArgument
         | ErrorKind::NotSupported => true,
-        _ => ["No such file", "Input/output error"]
+        _ => ["No such file", UNREADABLE]
             .iter()
             .any(|cause| error.to_string().contains(cause)),
     }
