@@ -44,7 +44,7 @@ impl Builder {
         }
     }
 
-    /// Creates a durable checkpoint, and makes it the current snapshot unless a newer one exists.
+    /// Creates a durable checkpoint, and makes it the current snapshot unless that is as recent.
     pub(super) async fn build(&self) -> Result<(SnapshotMeta, Arc<SnapshotDirectory>), Error> {
         let (states, state, started) = (Arc::clone(&self.states), Arc::clone(&self.state), Instant::now());
         let created = run_blocking(states.blocks(), move || states.checkpoint(&state)).await??;
@@ -53,7 +53,7 @@ impl Builder {
             (Arc::clone(&self.states), Arc::clone(&created), meta.last_log_id);
         let publish = move || {
             states.publish(&snapshot, |current, _| {
-                meta_of(current).is_ok_and(|current| current.last_log_id > own_log_id)
+                meta_of(current).is_ok_and(|current| current.last_log_id >= own_log_id)
             })
         };
         if run_blocking(self.states.blocks(), publish).await?? {
@@ -62,7 +62,7 @@ impl Builder {
                 .observe(started.elapsed().as_secs_f64());
             self.metrics.snapshots.inc();
         } else {
-            tracing::info!("a snapshot was superseded by a newer one while it was being built");
+            tracing::info!("discarding a new snapshot, because the current one is at least as recent");
         }
         Ok((meta, created))
     }
