@@ -187,6 +187,24 @@ impl Daemon {
         self.signal(Signal::STOP)
     }
 
+    /// As [`Daemon::pause`], but waits until every thread has finished its system call, so that no file changes afterwards.
+    pub fn freeze(&self) -> anyhow::Result<()> {
+        self.pause()?;
+        let started = Instant::now();
+        for thread in std::fs::read_dir(format!("/proc/{}/task", self.pid()?))? {
+            let stat = thread?.path().join("stat");
+            // The file is missing if the thread has exited.
+            while std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") T ")) {
+                ensure!(
+                    started.elapsed() < ready_deadline(),
+                    "{stat:?}: the thread has not stopped"
+                );
+                std::thread::sleep(POLL_INTERVAL);
+            }
+        }
+        Ok(())
+    }
+
     /// Sends SIGCONT, which resumes the process after [`Daemon::pause`].
     pub fn resume(&self) -> anyhow::Result<()> {
         self.signal(Signal::CONT)

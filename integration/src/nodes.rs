@@ -3,6 +3,7 @@
 use crate::admin_json::Admin;
 use crate::credentials::Credentials;
 use crate::daemon::{Daemon, output_within, ready_deadline, ullage};
+use crate::http1::http_get;
 use crate::s3::S3;
 use crate::settle;
 use anyhow::{Context as _, ensure};
@@ -17,6 +18,8 @@ const PEERS: u8 = 3;
 pub const NODE_PORT: u16 = 19310;
 pub const S3_PORT: u16 = 19000;
 pub const ADMIN_PORT: u16 = 19001;
+/// The distance from the port in `--address` to the health port of the node's vendor.
+const VENDOR_HEALTH_OFFSET: u16 = 11;
 const RESERVATION_PORT: u16 = 19002;
 const RESERVATION_ATTEMPTS: usize = 20;
 
@@ -137,7 +140,39 @@ impl Nodes {
     /// Starts the machines that are not running, and waits until the cluster is healthy with this many `vendors`.
     pub async fn start(&mut self, vendors: usize) -> anyhow::Result<()> {
         self.start_until_joined(vendors).await?;
+        self.wait_until_serving(0..self.machines.len()).await?;
         self.admin(0).wait_until_healthy(settle::deadline()).await
+    }
+
+    /// Waits until these machines and their vendors are ready. A vendor counts as online before it has reconciled its copies.
+    pub async fn wait_until_serving(
+        &mut self,
+        indexes: impl IntoIterator<Item = usize>,
+    ) -> anyhow::Result<()> {
+        for index in indexes {
+            let machine = &mut self.machines[index];
+            machine.daemon.wait_ready(ready_deadline()).await?;
+            let Some(address) = machine
+                .arguments
+                .iter()
+                .find_map(|it| it.strip_prefix("--address="))
+            else {
+                continue;
+            };
+            let mut address: SocketAddr = address.parse()?;
+            address.set_port(address.port() + VENDOR_HEALTH_OFFSET);
+            settle::until(ready_deadline(), async || {
+                let (status, _) = http_get(address, "/health/ready").await?;
+                ensure!(
+                    status == 200,
+                    "the vendor of {} is not ready",
+                    machine.daemon.name()
+                );
+                Ok(())
+            })
+            .await?;
+        }
+        Ok(())
     }
 
     /// As [`Nodes::start`], but the cluster may be unhealthy.

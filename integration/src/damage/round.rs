@@ -128,8 +128,7 @@ impl Round {
             self.store.start().await?;
         }
         self.store
-            .frozen(self.damaged, || files::copy_directory(self.data(), &self.older()))
-            .await?;
+            .frozen(self.damaged, || files::copy_directory(self.data(), &self.older()))?;
         self.ledger
             .write_batch(&self.store.nodes.s3(self.damaged))
             .await?;
@@ -161,7 +160,6 @@ impl Round {
         self.damage = self
             .store
             .frozen(self.damaged, || self.inject())
-            .await
             .context("inject the fault")?;
         if self.plan.while_running {
             let s3 = self.store.nodes.s3(self.damaged);

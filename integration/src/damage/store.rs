@@ -117,7 +117,7 @@ impl Store {
     }
 
     /// Freezes a running machine during `action`, so that its files do not change meanwhile.
-    pub(super) async fn frozen<T>(
+    pub(super) fn frozen<T>(
         &self,
         index: usize,
         action: impl FnOnce() -> anyhow::Result<T>,
@@ -126,16 +126,7 @@ impl Store {
         if !daemon.is_started() {
             return action();
         }
-        daemon.pause()?;
-        // A thread stops only after its current system call.
-        settle::until(ready_deadline(), async || {
-            for thread in std::fs::read_dir(format!("/proc/{}/task", daemon.pid()?))? {
-                let stat = std::fs::read_to_string(thread?.path().join("stat"))?;
-                ensure!(stat.contains(") T "), "a thread has not stopped: {stat}");
-            }
-            Ok(())
-        })
-        .await?;
+        daemon.freeze()?;
         let result = action();
         daemon.resume()?;
         result

@@ -55,11 +55,8 @@ async fn nodes_keep_their_identity_and_data_when_addresses_change() -> anyhow::R
             .put(BUCKET, case, Body::Content(content))
             .await?;
         for key in ["first", case] {
-            nodes
-                .s3(2)
-                .retrying(Fault::Kill)
-                .check(BUCKET, key, content)
-                .await?;
+            let read = async || nodes.s3(2).check(BUCKET, key, content).await;
+            settle::during(Fault::Kill, ready_deadline(), read).await?;
         }
     }
     Ok(())

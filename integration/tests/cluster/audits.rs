@@ -24,7 +24,7 @@ const BYTES: u64 = (4 << 20) + 17;
 const WRITE_INTERVAL: Duration = Duration::from_millis(30);
 
 /// Starts a cluster in which scrubs are disabled and vendors are audited `per_second` times per second.
-async fn start_audited_cluster(agents: usize, per_second: u32) -> anyhow::Result<Cluster> {
+async fn start_audited_cluster(agents: usize, per_second: u32, stale_ms: u32) -> anyhow::Result<Cluster> {
     let agent = AgentPlan {
         settings: "scrub_rate = 0\nurgent_scrub_rate = 0\n".to_owned(),
         ..AgentPlan::default()
@@ -34,7 +34,7 @@ async fn start_audited_cluster(agents: usize, per_second: u32) -> anyhow::Result
         gateways: 1,
         agents: vec![agent; agents],
         metad_settings: format!(
-            "vendors.heartbeat_ms = 300\nvendors.stale_ms = 1000\nvendors.dead_ms = 10000\n\
+            "vendors.heartbeat_ms = 300\nvendors.stale_ms = {stale_ms}\nvendors.dead_ms = 10000\n\
              vendors.audits_per_day = {}",
             per_second * 86_400
         ),
@@ -57,7 +57,7 @@ fn audit_record(admin: &Admin, name: &str) -> anyhow::Result<Value> {
 #[tokio::test(flavor = "multi_thread")]
 async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
     let seed = seed::announce("audits_detect_unread_damage_and_drain_vendor");
-    let cluster = start_audited_cluster(4, 2).await?;
+    let cluster = start_audited_cluster(4, 2, 9000).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let mut stored = Vec::new();
     for number in 0..10 {
@@ -115,7 +115,7 @@ async fn audits_detect_unread_damage_and_drain_vendor() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn vendor_with_intact_copies_never_fails_audit() -> anyhow::Result<()> {
     let seed = seed::announce("vendor_with_intact_copies_never_fails_audit");
-    let mut cluster = start_audited_cluster(4, 20).await?;
+    let mut cluster = start_audited_cluster(4, 20, 1000).await?;
     let (s3, admin) = (cluster.s3(0).retrying(Fault::Restart), cluster.admin(0));
     let end = Instant::now() + Duration::from_secs(seed::ci_or_all(20, 40));
     let writer = tokio::spawn(async move {
@@ -195,7 +195,7 @@ fn verify(arguments: &[&Path]) -> anyhow::Result<Result<String, String>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_proof_verifies_without_cluster() -> anyhow::Result<()> {
     let seed = seed::announce("storage_proof_verifies_without_cluster");
-    let cluster = start_audited_cluster(3, 1).await?;
+    let cluster = start_audited_cluster(3, 1, 9000).await?;
     let (s3, admin) = (cluster.s3(0), cluster.admin(0));
     let directory = TempDir::new()?;
     let path_of = |name: &str| directory.path().join(name);

@@ -81,7 +81,7 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
     let clients = [cluster.s3(0), cluster.s3(1)];
     clients[0].create_bucket(BUCKET).await?;
     clients[0].create_bucket(CONDITIONAL_BUCKET).await?;
-    let plan = Plan {
+    let mut plan = Plan {
         writers: 4,
         ..Plan::varied(BUCKET, seed)
     };
@@ -135,6 +135,8 @@ async fn writes_resume_and_nothing_is_lost_when_the_leader_is_killed() -> anyhow
         }
         history = traffic.finish().await?;
         cluster.metads[leader].restart().await?;
+        // The next round begins during the recovery from this one.
+        plan.fault = Some(Fault::Restart);
         validate::check(&clients[1], BUCKET, &mut history)
             .await
             .with_context(|| format!("round {round}"))?;

@@ -46,24 +46,6 @@ pub(super) async fn agent_metric(
     Ok(metrics::sum(&page, name, labels).unwrap_or_default())
 }
 
-/// Starts the stopped nodes, and waits until every vendor serves reads. A restarted vendor counts as online before it has
-/// reconciled its copies.
-pub(super) async fn restart_until_readable(nodes: &mut Nodes) -> anyhow::Result<()> {
-    nodes.start(nodes.machines.len()).await?;
-    settle::until(ready_deadline(), async || {
-        for machine in &nodes.machines {
-            let (status, _) = http_get((machine.ip, NODE_PORT + 11).into(), "/health/ready").await?;
-            ensure!(
-                status == 200,
-                "the vendor of {} is not ready",
-                machine.daemon.name()
-            );
-        }
-        Ok(())
-    })
-    .await
-}
-
 pub(super) fn ensure_rejected(command: &mut Command, expected: &str) -> anyhow::Result<()> {
     let output = output_within(command, ready_deadline())?;
     let message = String::from_utf8_lossy(&output.stderr);

@@ -1,6 +1,5 @@
 //! A few rounds of `make test-damage`, and a power cut of a whole cluster.
 
-use crate::nodes::restart_until_readable;
 use anyhow::{Context as _, ensure};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::clients::skip;
@@ -145,7 +144,7 @@ async fn cluster_recovers_from_power_cut_of_all_nodes() -> anyhow::Result<()> {
         // The next round begins during the recovery from this one.
         plan.fault = Some(retry::Fault::Restart);
         disk.remount()?;
-        restart_until_readable(&mut nodes).await?;
+        nodes.start(3).await?;
         validate::check(&nodes.s3(1), &plan.bucket, &mut history).await?;
         assert_eq!(
             voters(&nodes).await?,

@@ -1,7 +1,7 @@
 //! Three nodes heal a damaged replica from the intact ones, and never continue with less than was acknowledged.
 
 use super::{BUCKET, damage_inline_object, damage_record, put_back, read, write};
-use crate::nodes::{restart_until_readable, wait_for_log};
+use crate::nodes::wait_for_log;
 use anyhow::{Context as _, ensure};
 use std::fs;
 use ullage_integration::admin_json::Member;
@@ -68,7 +68,7 @@ async fn node_with_a_damaged_log_does_not_elect_a_lagging_one() -> anyhow::Resul
     wait_for_log(&nodes.machines[damaged].daemon, &file.to_string_lossy()).await?;
     ensure!(fs::read(&file)? == evidence);
 
-    restart_until_readable(&mut nodes).await?;
+    nodes.start(3).await?;
     wait_until_replaced(&nodes, damaged, &old).await?;
     read(&nodes.s3(damaged), 0..40).await?;
     let kept = metad.join("replaced-1");
@@ -130,7 +130,7 @@ async fn nodes_without_metadata_found_no_cluster_and_recover_from_a_damaged_repl
         ready_deadline(),
     )?;
     ensure!(output.status.success(), "{output:?}");
-    restart_until_readable(&mut nodes).await?;
+    nodes.start(3).await?;
     read(&nodes.s3(2), 0..8).await
 }
 
