@@ -64,11 +64,14 @@ pub async fn recover_alone(
     Ok(summary)
 }
 
+/// Whether `data` contains a replica. It does not between a recovery and the next start.
+#[must_use]
+pub fn has_replica(data: &Path) -> bool {
+    ["raft-log", "state"].iter().any(|name| data.join(name).exists())
+}
+
 fn open(data: &Path) -> Result<Salvage, Error> {
-    if !["raft-log", "state", RECOVERED]
-        .iter()
-        .any(|name| data.join(name).exists())
-    {
+    if !has_replica(data) && !data.join(RECOVERED).exists() {
         return Err(rejected(data, "it contains no metadata node's data"));
     }
     if let Some(reason) = quarantine::reason(data)?.filter(|reason| !is_recoverable(reason)) {

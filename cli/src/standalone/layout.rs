@@ -44,6 +44,8 @@ pub struct Layout {
     pub root: PathBuf,
     /// Whether this start created the store.
     pub is_new: bool,
+    /// Whether this start continues from existing metadata, instead of creating, restoring or recovering it.
+    pub resumes_metadata: bool,
     pub topology: StoreTopology,
     pub credentials: Credentials,
     _lock: File,
@@ -100,6 +102,7 @@ impl Layout {
         let text = toml::to_string(&topology).context("cannot serialize the store's settings as TOML")?;
         replace(&file, &text)?;
         Ok(Self {
+            resumes_metadata: ullage_metad::recover::has_replica(&root.join("metad")),
             root,
             is_new,
             topology,

@@ -2,10 +2,12 @@
 //!
 //! An emptied directory looks the same as the mount point of a disk that is not mounted. If the metadata lists a vendor for it, the
 //! store leaves the directory alone and treats the vendor as offline, so its copies are valid again when the contents return. At least
-//! one vendor must start, because the vendors reveal metadata that was rolled back.
+//! one vendor must start, because the vendors reveal metadata that was rolled back. A vendor of which only the devices
+//! remain cannot do that, so it recovers only beside an intact one, or after the operator has restored or accepted the metadata.
 
 use super::layout::Layout;
 use crate::data_directory::has_files;
+use crate::escape;
 use anyhow::{Context as _, bail, ensure};
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -17,7 +19,7 @@ use ullage_model::command::Command;
 use ullage_model::fat::query;
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::reply::Reply;
-use ullage_vendor_agent::{Agent, AgentError};
+use ullage_vendor_agent::{Agent, AgentError, DataDir};
 
 /// Calls `open` for the vendors that may start, and returns those that did by their numbers. Blocks.
 pub(super) fn open_usable(
@@ -31,11 +33,30 @@ pub(super) fn open_usable(
     let mut opened = BTreeMap::new();
     let mut new = Vec::new();
     let mut failures = Vec::new();
-    for number in 1..=layout.topology.vendors {
+    let has_member = |opened: &BTreeMap<u32, Arc<Agent>>| {
+        opened
+            .values()
+            .any(|agent| row_of(agent).is_some_and(|row| !is_removed(row)))
+    };
+    let (recovering, others): (Vec<u32>, Vec<u32>) =
+        (1..=layout.topology.vendors).partition(|number| has_only_devices(layout, *number));
+    for &number in others.iter().chain(&recovering) {
         let name = format!("v{number}");
         let directory = layout.vendor(number);
         // A removed vendor keeps its name, so the last row is the current one.
         let row = rows.iter().rfind(|row| row.name == name);
+        // This is checked before the vendor is opened, because it would look intact at the next start.
+        if recovering.contains(&number)
+            && !row.is_some_and(is_removed)
+            && layout.resumes_metadata
+            && !has_member(&opened)
+        {
+            failures.push(format!(
+                "only the devices of vendor {name} remain in {}",
+                directory.display()
+            ));
+            return Err(unconfirmed_metadata(layout, &failures));
+        }
         let cause = if has_files(&directory) {
             match open(number) {
                 // Earlier releases created a new key in an empty directory before they failed.
@@ -65,7 +86,7 @@ pub(super) fn open_usable(
             failures.push(failure);
         }
     }
-    if !failures.is_empty() && opened.values().all(|agent| row_of(agent).is_none_or(is_removed)) {
+    if !failures.is_empty() && !has_member(&opened) {
         bail!(
             "no vendor can start: {}\nWhat to do: mount the vendors' disks or put their contents back, and start the store again",
             failures.join("; ")
@@ -114,6 +135,22 @@ pub(super) async fn mark_others_offline(metad: &Metad, running: &[Arc<Agent>]) -
 
 fn registered(metad: &Metad) -> anyhow::Result<Vec<VendorRow>> {
     query::vendor_rows(&**metad.rows()).context("cannot read the list of vendors from the metadata")
+}
+
+fn has_only_devices(layout: &Layout, number: u32) -> bool {
+    DataDir::is_uninitialized(&layout.vendor(number))
+        && (1..=layout.topology.devices_per_vendor).any(|device| has_files(&layout.device(number, device)))
+}
+
+fn unconfirmed_metadata(layout: &Layout, failures: &[String]) -> anyhow::Error {
+    anyhow::anyhow!(
+        "no vendor can confirm that the metadata is current: {}\nWhat to do: mount the disk of an intact vendor, and start the store \
+         again. If there is none, run `{} standalone --data {} --accept-loss` first; this loses nothing unless {} is an older copy",
+        failures.join("; "),
+        crate::program_name(),
+        escape::for_shell(&layout.root.to_string_lossy()),
+        layout.metad().display(),
+    )
 }
 
 /// Whether a directory without files is known not to be an unmounted mount point: it was deleted, has a disk mounted on it, or

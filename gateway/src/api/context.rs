@@ -18,7 +18,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::SetOnce;
-use ullage_gateway_core::data::reachability::VendorOutage;
+use ullage_gateway_core::data::outage::VendorOutage;
 use ullage_gateway_core::data::store::Store;
 use ullage_gateway_core::environment::{Clock, Randomness};
 use ullage_gateway_core::error::Error;

@@ -7,7 +7,7 @@ use crate::support::harness::{Harness, ROOT, Setup};
 use crate::support::metad::{Metad, MetadFaults};
 use std::sync::Arc;
 use std::time::Duration;
-use ullage_gateway_core::data::reachability::VendorOutage;
+use ullage_gateway_core::data::outage::VendorOutage;
 use ullage_gateway_core::data::store::ReserveSpaceRequest;
 use ullage_gateway_core::error::Error;
 use ullage_gateway_core::limits::OUTDATED_CHOICE_RETRIES;

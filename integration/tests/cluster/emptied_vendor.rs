@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use ullage_integration::admin_json::Admin;
 use ullage_integration::content::Content;
-use ullage_integration::daemon::ready_deadline;
+use ullage_integration::daemon::{output_within, ready_deadline, ullage};
 use ullage_integration::http1::{Body, http_status};
 use ullage_integration::nodes::Nodes;
 use ullage_integration::retry::Fault;
@@ -157,7 +157,10 @@ async fn node_serves_without_a_vendor_of_its_former_store() -> anyhow::Result<()
             ensure_reported(&nodes.admin(0), &name)
         })
         .await?;
-        read(&nodes.s3(0).retrying(Fault::Restart), 0..4).await?;
+        settle::during(Fault::Restart, settle::deadline(), async || {
+            read(&nodes.s3(0), 0..4).await
+        })
+        .await?;
         nodes.machines[0].daemon.kill()
     };
     serves(&mut nodes).await?;
@@ -200,6 +203,10 @@ async fn store_without_devices_is_unhealthy_and_its_vendors_recover_from_the_dev
         Ok(())
     })
     .await?;
+    // Files that are still open would remain readable.
+    store.kill()?;
+    store.restart().await?;
+    assert_eq!(store.s3()?.get(BUCKET, "0").await?.head.status, 503);
 
     store.kill()?;
     for directory in &directories {
@@ -207,8 +214,32 @@ async fn store_without_devices_is_unhealthy_and_its_vendors_recover_from_the_dev
         fs::create_dir(directory)?;
         fs::rename(directory.with_extension("disk"), directory.join("d1"))?;
     }
+    // A rejected start must not make the vendors look intact to the next one.
+    for _ in 0..2 {
+        store.spawn()?;
+        ensure!(!store.wait_exit(ready_deadline()).await?.success());
+    }
+    let log = store.log()?;
+    ensure!(
+        log.contains("no vendor can confirm") && log.contains("--accept-loss"),
+        "{log}"
+    );
+    let mut accept = ullage(&[])?;
+    accept
+        .args(["standalone", "--accept-loss", "--data"])
+        .arg(store.data());
+    let output = output_within(&mut accept, ready_deadline())?;
+    ensure!(output.status.success(), "{output:?}");
     store.restart().await?;
     ensure!(http_status(store.s3_address(), "/minio/health/cluster").await? == 200);
+    read(&store.s3()?, 0..4).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    // Beside an intact vendor, no approval is needed.
+    store.kill()?;
+    let disk = unmount(&directories[0])?;
+    fs::rename(disk.join("d1"), directories[0].join("d1"))?;
+    store.restart().await?;
     read(&store.s3()?, 0..4).await?;
     admin.wait_until_healthy(settle::deadline()).await
 }

@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use ullage_gateway_core::kek::Kek;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
-use ullage_integration::http1::Body;
+use ullage_integration::http1::{Body, http_status};
 use ullage_integration::retry::Fault;
 use ullage_integration::{metrics, seed, settle};
 use ullage_model::codec::Versioned;
@@ -228,6 +228,31 @@ async fn lost_copy_is_repaired_through_a_gateway_that_knew_neither_vendor() -> a
     })
     .await?;
     cluster.s3(0).check(BUCKET, "object", content).await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn health_check_covers_vendors_that_the_gateway_does_not_know() -> anyhow::Result<()> {
+    // The leader considers all vendors healthy throughout, so only the gateway's own checks show the outage.
+    let settings = "vendors.stale_ms = 500000\nvendors.dead_ms = 550000";
+    let mut cluster = Cluster::start(plan(vec![AgentPlan::default(); 2], settings)).await?;
+    make_large(&mut cluster, "").await?;
+    let address = cluster.admin_address(0);
+    let passes = async || {
+        ensure!(http_status(address, "/health/cluster").await? == 200);
+        Ok(())
+    };
+    settle::until(settle::deadline(), passes).await?;
+
+    forget_vendors(&mut cluster).await?;
+    for agent in &mut cluster.agents {
+        agent.kill()?;
+    }
+    // The first request searches, and the second has the sample in its view.
+    for _ in 0..2 {
+        assert_eq!(http_status(address, "/health/cluster").await?, 503);
+    }
+    cluster.agents[0].restart().await?;
+    settle::until(settle::deadline(), passes).await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -173,6 +173,10 @@ async fn reports_each_fault_with_its_remedy() -> anyhow::Result<()> {
         "{found:#?}"
     );
     ensure!(
+        found[0].contains("--vendors") && !found[0].contains("invite"),
+        "{found:#?}"
+    );
+    ensure!(
         found[1].contains("store an object") && found[1].contains("cannot find 5 eligible vendors"),
         "{found:#?}"
     );

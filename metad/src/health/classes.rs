@@ -2,7 +2,7 @@
 
 use super::Inputs;
 use crate::leader::leadership::Leadership;
-use crate::node::DEFAULT_CLASS;
+use crate::node::{DEFAULT_CLASS, Metad};
 use ullage_model::fat::capacity::{chunk_space, full_chunk_rule};
 use ullage_model::fat::choice;
 use ullage_model::fat::choice::Outlook;
@@ -18,7 +18,7 @@ use ullage_model::units::{count, format_bytes};
 const FREE_PERCENT_LOW: u128 = 15;
 
 pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
-    for (class, finding) in impaired(inputs.leadership, inputs.rows)? {
+    for (class, finding) in impaired(inputs.metad, inputs.leadership, inputs.rows)? {
         if class == DEFAULT_CLASS || inputs.leadership.health.is_class_in_use(inputs.rows, &class)? {
             findings.push(finding);
         }
@@ -30,9 +30,11 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
 /// Returns the classes that cannot be written as configured, whether or not they are in use. Built-in classes
 /// without a definition follow the default class.
 pub(super) fn impaired(
+    metad: &Metad,
     leadership: &Leadership,
     rows: &impl Read,
 ) -> Result<Vec<(String, Finding)>, StoreError> {
+    let is_standalone = metad.client().is_none();
     let mut impaired = Vec::new();
     for class in query::classes(rows)? {
         let load = |vendor| leadership.load_of(vendor);
@@ -52,12 +54,12 @@ pub(super) fn impaired(
             }
         }
         let outlook = choice::outlook(rows, &class, &load)?;
-        impaired.extend(evaluate(&class, &outlook).map(|finding| (class.name, finding)));
+        impaired.extend(evaluate(&class, &outlook, is_standalone).map(|finding| (class.name, finding)));
     }
     Ok(impaired)
 }
 
-fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
+fn evaluate(class: &ClassRow, outlook: &Outlook, is_standalone: bool) -> Option<Finding> {
     let (name, rule) = (&class.name, full_chunk_rule(class));
     let zones = placement::required_zones(&rule);
     let (code, effect) = if !outlook.is_writable {
@@ -95,7 +97,14 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
         cause = format!("{cause}; its write quorum is {}", class.write_quorum);
     }
     let argument = shell::word(name);
+    let add_vendors = match is_standalone {
+        true => "restart the store with a higher `--vendors`",
+        false => "`ullage admin invite vendor`",
+    };
     let next_step = match outlook.limit {
+        Some(Limit::Owner(_)) if is_standalone => format!(
+            "Bring vendors back, or raise the limit with `ullage admin class update {argument} --max-copies-per-owner N`."
+        ),
         Some(Limit::Owner(_)) => format!(
             "Bring vendors of other owners back, invite some (`ullage admin invite vendor --owner NAME`), or assign owners \
              with `ullage admin vendor set-owner`. Otherwise raise the limit with `ullage admin class update {argument} \
@@ -114,7 +123,7 @@ fn evaluate(class: &ClassRow, outlook: &Outlook) -> Option<Finding> {
                 .to_owned()
         }
         None => format!(
-            "Bring vendors back, free space, or add vendors that suit the class (`ullage admin invite vendor`). Otherwise \
+            "Bring vendors back, free space, or add vendors that suit the class ({add_vendors}). Otherwise \
              relax the class with `ullage admin class update {argument}`."
         ),
     };
@@ -205,13 +214,13 @@ mod tests {
                 ..ExcludedVendors::default()
             },
         };
-        assert_eq!(evaluate(&class, &outlook(true, 3, 3)), None);
+        assert_eq!(evaluate(&class, &outlook(true, 3, 3), false), None);
         assert!(
-            evaluate(&class, &outlook(true, 4, 2))
+            evaluate(&class, &outlook(true, 4, 2), false)
                 .unwrap()
                 .is(Code::ClassDegraded)
         );
-        let unwritable = evaluate(&class, &outlook(false, 1, 1)).unwrap();
+        let unwritable = evaluate(&class, &outlook(false, 1, 1), false).unwrap();
         assert!(unwritable.is(Code::ClassUnwritable));
         assert_eq!(
             unwritable.cause,

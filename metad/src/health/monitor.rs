@@ -59,6 +59,7 @@ async fn round(metad: &Arc<Metad>, leadership: &Arc<Leadership>, log: &mut Findi
     let impaired = run_blocking(metad, leadership, |metad, leadership| {
         let state = metad.stale();
         classes::impaired(
+            metad,
             leadership,
             &Throttled::new(state.snapshot(), metad.scan_pause_budget()),
         )

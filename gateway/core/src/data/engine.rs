@@ -4,6 +4,7 @@ use crate::cluster::session::GatewayContext;
 use crate::cluster::session_keeper::SessionKeeper;
 use crate::data::get::hedge::HedgeBudget;
 use crate::data::get::window::WindowRegistry;
+use crate::data::outage::LastSearch;
 use crate::data::put::validate::VerifiedBatches;
 use crate::data::reachability::Reachability;
 use crate::data::settings::SettingsCache;
@@ -38,6 +39,7 @@ pub struct Engine {
     /// Receipt batches whose signatures have already been verified.
     pub verified: VerifiedBatches,
     pub(super) reachability: Reachability,
+    pub(super) last_search: LastSearch,
     /// This gateway's own size limit for inline blobs.
     pub inline_bytes: u64,
 }

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
-use ullage_model::fat::rows::VendorState;
+use ullage_model::fat::rows::VendorRow;
 use ullage_model::ids::VendorId;
 use ullage_model::levels::REACHABILITY_LEVEL;
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport, expects_connections};
@@ -26,24 +26,20 @@ const CHECKS_IN_FLIGHT: usize = 64;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 /// Reported errors are truncated to this many characters.
 const ERROR_LENGTH_MAX: usize = 120;
-/// A partial view is a sample that favours unreachable vendors. It shows an outage only if the checks of this
-/// many healthy vendors fail, which is the size of the smallest lease in a large cluster.
-const PARTIAL_VIEW_FAILURES_MIN: usize = 8;
-
-/// The reason why a gateway can use no vendor at all.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum VendorOutage {
-    /// No vendor has joined, or all are revoked.
-    NoVendors,
-    /// The metadata service also considers all vendors offline.
-    Offline,
-    /// The metadata service considers some vendors healthy, but this gateway cannot connect to them, or they cannot serve.
-    Unreachable,
-}
 
 /// The latest results of the checks.
 #[derive(Debug, Default)]
 pub(super) struct Reachability(Mutex<Results>);
+
+impl Reachability {
+    /// Returns `None` if the vendor has not been checked at its current address.
+    pub(super) fn can_serve(&self, row: &VendorRow) -> Option<bool> {
+        let results = self.0.lock();
+        let (address, outcome) = results.get(&row.vendor)?;
+        (*address == row.characteristics.address)
+            .then_some(matches!(outcome, Outcome::Reached { can_serve: true }))
+    }
+}
 
 /// Consecutive failures of one vendor's checks.
 #[derive(Debug)]
@@ -68,47 +64,6 @@ pub(super) async fn run(engine: Arc<Engine>) {
     futures::future::join(keep_checking(&engine, results), keep_reporting(&engine, results)).await;
 }
 
-/// Returns why no vendor in the current view is usable, or `None` if one is.
-pub(super) fn outage(engine: &Engine) -> Option<VendorOutage> {
-    let view = engine.keeper.session().view();
-    let results = engine.reachability.0.lock();
-    let vendors = view.vendors.values().map(|info| {
-        let row = &info.row;
-        let is_usable = match results.get(&row.vendor) {
-            Some((address, outcome)) if *address == row.characteristics.address => {
-                matches!(outcome, Outcome::Reached { can_serve: true })
-            }
-            // The address has not been checked, so only the heartbeats are known.
-            _ => row.state == VendorState::Healthy,
-        };
-        let locally = engine.context.agents.can_serve_locally(row.vendor);
-        (row.state, locally.unwrap_or(is_usable))
-    });
-    outage_among(vendors, view.is_partial)
-}
-
-fn outage_among(
-    vendors: impl Iterator<Item = (VendorState, bool)>,
-    is_partial: bool,
-) -> Option<VendorOutage> {
-    let mut unreachable = 0;
-    let mut offline = 0;
-    for (state, is_usable) in vendors {
-        match state {
-            VendorState::Revoked => {}
-            _ if is_usable => return None,
-            VendorState::Healthy => unreachable += 1,
-            VendorState::Stale | VendorState::Dead => offline += 1,
-        }
-    }
-    match (unreachable, offline) {
-        _ if is_partial && unreachable < PARTIAL_VIEW_FAILURES_MIN => None,
-        (0, 0) => Some(VendorOutage::NoVendors),
-        (0, _) => Some(VendorOutage::Offline),
-        _ => Some(VendorOutage::Unreachable),
-    }
-}
-
 async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
     loop {
         let next_round = Instant::now() + CHECK_INTERVAL;
@@ -118,7 +73,7 @@ async fn keep_checking(engine: &Engine, results: &Mutex<Results>) {
             .retain(|vendor, (address, _)| vendors.get(vendor) == Some(&*address));
         futures::stream::iter(vendors)
             .for_each_concurrent(CHECKS_IN_FLIGHT, |(vendor, address)| {
-                check(engine, results, vendor, address)
+                check(engine, vendor, address)
             })
             .await;
         sleep_until(next_round).await;
@@ -133,7 +88,7 @@ fn vendors_to_check(engine: &Engine) -> BTreeMap<VendorId, String> {
         .collect()
 }
 
-async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, address: String) {
+pub(super) async fn check(engine: &Engine, vendor: VendorId, address: String) {
     let context = &engine.context;
     let Some(ping) = context.agents.ping(vendor, CHECK_TIMEOUT) else {
         return;
@@ -149,7 +104,7 @@ async fn check(engine: &Engine, results: &Mutex<Results>, vendor: VendorId, addr
         ping.await
     };
     let timeout = CHECK_TIMEOUT + context.agents.allowance(vendor);
-    let mut results = results.lock();
+    let mut results = engine.reachability.0.lock();
     let outcome = match result {
         Err(_) if started.elapsed() > timeout + STARVED_AFTER => return,
         Err(error) if !has_recent_transfer() => Outcome::Failed(Failures {
@@ -198,26 +153,4 @@ fn report(results: &Results) -> ReachabilityReport {
         }
     }
     report
-}
-
-#[cfg(test)]
-mod tests {
-    use super::VendorOutage::{NoVendors, Offline, Unreachable};
-    use super::VendorState::{Dead, Healthy, Revoked, Stale};
-    use super::outage_among;
-
-    #[test]
-    fn outage_needs_all_vendors_or_a_large_sample_to_fail() {
-        for (vendors, in_full_view, in_partial_view) in [
-            (vec![], Some(NoVendors), None),
-            (vec![(Revoked, true)], Some(NoVendors), None),
-            (vec![(Dead, false); 32], Some(Offline), None),
-            (vec![(Healthy, false), (Stale, true)], None, None),
-            (vec![(Healthy, false), (Stale, false)], Some(Unreachable), None),
-            (vec![(Healthy, false); 8], Some(Unreachable), Some(Unreachable)),
-        ] {
-            let outages = [false, true].map(|is_partial| outage_among(vendors.iter().copied(), is_partial));
-            assert_eq!(outages, [in_full_view, in_partial_view], "{vendors:?}");
-        }
-    }
 }

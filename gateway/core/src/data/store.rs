@@ -49,12 +49,13 @@ pub use versions::DeleteRequest;
 use super::engine::Engine;
 use super::get::hedge::HedgeBudget;
 use super::get::{self, FoundVersion, Lookup, Object, ObjectName};
+use super::outage::{self, LastSearch, VendorOutage};
 use super::path_probes;
 use super::put::finalize::Finish;
 use super::put::plan::PutRequest;
 use super::put::validate::VerifiedBatches;
 use super::put::{PutError, Upload, put};
-use super::reachability::{self, Reachability, VendorOutage};
+use super::reachability::{self, Reachability};
 use super::settings::{SettingsCache, User};
 use crate::cluster::agent_client::AgentClient;
 use crate::cluster::flow::Flows;
@@ -141,6 +142,7 @@ impl Store {
                 pool: Arc::new(BufferPool::default()),
                 verified: VerifiedBatches::default(),
                 reachability: Reachability::default(),
+                last_search: LastSearch::default(),
                 inline_bytes: parts.inline_bytes,
                 keeper: Arc::clone(&keeper),
                 context,
@@ -195,16 +197,9 @@ impl Store {
         self.engine.keeper.reaches_quorum()
     }
 
-    /// Returns why this gateway can use no vendor, or `None` if it can use one. It sends nothing to vendors.
+    /// Returns why this gateway can use no vendor, or `None` if it can use one.
     pub fn vendor_outage(&self) -> BoxFuture<'_, Result<Option<VendorOutage>, Error>> {
-        Box::pin(async move {
-            if reachability::outage(&self.engine).is_none() {
-                return Ok(None);
-            }
-            // A vendor may have joined or moved since the last renewal. Refreshes are shared and rate-limited.
-            self.engine.keeper.refresh().await?;
-            Ok(reachability::outage(&self.engine))
-        })
+        Box::pin(outage::find(&self.engine))
     }
 
     /// Returns the latest known state of the cluster: vendors, classes and inlining.

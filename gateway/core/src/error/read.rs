@@ -36,10 +36,14 @@ pub enum ReadError {
 }
 
 impl ReadError {
-    /// Whether the last vendor that was tried is starting or stopping, which the cluster view does not show.
+    /// Whether the last vendor that was tried is starting or stopping, or cannot access the copy's device. The
+    /// cluster view shows neither.
     pub(crate) fn is_vendor_unready(&self) -> bool {
         match self {
-            Self::CopyFailed { fault, .. } => *fault == ReadFault::Refused(ChunkRejection::NotReady),
+            Self::CopyFailed { fault, .. } => matches!(
+                fault,
+                ReadFault::Refused(ChunkRejection::NotReady | ChunkRejection::Devices(_))
+            ),
             Self::TooFewSources {
                 last_failure: Some(cause),
                 ..
@@ -134,6 +138,8 @@ mod tests {
     fn unready_vendor_is_recognised_as_the_cause_of_a_failed_decoding() {
         for (fault, expected) in [
             (ChunkRejection::NotReady.into(), true),
+            (ChunkRejection::Devices("offline".to_owned()).into(), true),
+            (super::VerifyError::Digest.into(), false),
             (ReadFault::UnknownVendor, false),
         ] {
             let last_failure = Some(Box::new(ReadError::CopyFailed {

@@ -114,6 +114,12 @@ impl DataDir {
         })
     }
 
+    /// Whether [`DataDir::open`] would initialize `path`. That function reports an unreadable directory.
+    #[must_use]
+    pub fn is_uninitialized(path: &Path) -> bool {
+        !path.join(AGENT_MARKER).exists() && is_fresh(path).is_ok_and(|is_fresh| is_fresh)
+    }
+
     /// Opens an existing data directory.
     ///
     /// # Errors
