@@ -1,7 +1,7 @@
 //! The network client for the metadata service. Small commands and queries that are issued concurrently are
 //! sent in batches.
 
-use super::{CHANNEL_CALLS, backup};
+use super::{CHANNEL_CALLS, backup, failover};
 use crate::cluster::metad_client::{BackupBytes, MetadClient, MetadFuture};
 use crate::cluster::network::batches::{BatchLimits, Batches};
 use crate::environment::Randomness;
@@ -38,6 +38,8 @@ use ullage_transport::metad_nodes::MetadNodes;
 
 pub struct NetworkMetad {
     nodes: Arc<MetadNodes>,
+    /// With one configured address, the gateway learns all members, because that node may be cut off from the leader.
+    has_single_address: bool,
     random: Arc<dyn Randomness>,
     commands: Arc<Batches<Bytes, SubmitReply>>,
     queries: Arc<Batches<Query, QueryReply>>,
@@ -56,6 +58,7 @@ impl NetworkMetad {
     /// the membership.
     #[must_use]
     pub fn new(client: Client, addresses: Vec<String>, random: Arc<dyn Randomness>) -> Self {
+        let has_single_address = addresses.len() == 1;
         let jitter_source = Arc::clone(&random);
         let nodes = MetadNodes::new(
             client,
@@ -65,6 +68,7 @@ impl NetworkMetad {
         );
         Self {
             nodes: Arc::new(nodes),
+            has_single_address,
             random,
             commands: Batches::new(BatchLimits {
                 calls: COMMANDS_PER_BATCH,
@@ -311,7 +315,13 @@ impl MetadClient for NetworkMetad {
                 _ => METAD_MEMBERS_TIMEOUT,
             };
             let members: MembersReply = self.call(routes::MEMBERS, &request, timeout).await?;
-            self.nodes.addresses().learn(&members);
+            let mut addresses = self.nodes.addresses();
+            if self.has_single_address {
+                addresses.learn(&members);
+            } else {
+                let candidates = failover::candidates(members.clone(), addresses.known());
+                addresses.learn(&candidates);
+            }
             Ok(members)
         }
         .boxed()

@@ -5,6 +5,7 @@
 mod agents;
 mod backup;
 mod batches;
+mod failover;
 mod metad;
 mod probing;
 mod put;
