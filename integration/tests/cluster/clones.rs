@@ -168,7 +168,7 @@ async fn stale_clone_and_returning_original_report_the_copies_that_they_lack() -
     }
     nodes.machines[3].daemon.pause()?;
     nodes.machines[clone].spawn()?;
-    wait_for_nodes(&mut nodes, [clone]).await?;
+    nodes.wait_until_serving([clone]).await?;
     nodes
         .s3(clone)
         .retrying(Fault::Pause)
@@ -212,18 +212,22 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
         set_flag(&mut nodes.machines[clone], "--peers", peers.join(","));
         nodes.machines[clone].spawn()?;
     }
-    wait_for_nodes(&mut nodes, clones).await?;
+    nodes.wait_until_serving(clones).await?;
     nodes
         .s3(clones[0])
         .retrying(Fault::Kill)
         .delete(BUCKET, "kept")
         .await?;
+    settle::until(settle::deadline(), async || {
+        let members = nodes.admin(clones[0]).members()?.members;
+        let has_moved = members.iter().all(|it| peers.contains(&it.address));
+        ensure!(has_moved, "the clones' addresses are not recorded yet");
+        Ok(())
+    })
+    .await?;
 
-    // The third node returns with the original of the clone's leader. Neither starts an election, so the clone calls first.
-    let members = nodes.admin(clones[0]).members()?.members;
-    let leader = members.iter().find(|it| it.leads).context("no leader")?;
-    let first = usize::from(leader.address == peers[1]);
-    for index in [first, 2] {
+    // The third node returns after the originals. None of them starts an election, so the clone calls first.
+    for index in 0..3 {
         set_flag(&mut nodes.machines[index], "--raft-election-min-ms", 600_000);
         set_flag(&mut nodes.machines[index], "--raft-election-max-ms", 700_000);
         nodes.machines[index].spawn()?;
@@ -235,9 +239,30 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
         .await?;
     }
     wait_for_log(&nodes.machines[2].daemon, "have the same ID").await?;
-    // The clone stays rejected through an outage of its original, during which it retries several times.
-    nodes.machines[first].daemon.kill()?;
-    tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+    // After a restart, and with all originals offline, the third node also rejects the clone's other leader.
+    for original in &mut nodes.machines[..3] {
+        original.daemon.kill()?;
+    }
+    let log = nodes.machines[2].daemon.log()?;
+    let successor = &peers[usize::from(log.contains(&format!("{} and ", peers[0])))];
+    settle::until(ready_deadline(), async || {
+        let admin = nodes.admin(clones[0]);
+        let members = admin.members()?.members;
+        let member = members.iter().find(|it| it.address == *successor);
+        let member = member.context("the clone's address is not recorded")?;
+        if !member.leads {
+            admin.run(&["metad", "transfer", &member.node.0])?;
+        }
+        ensure!(member.leads, "the leader has not changed");
+        let third = &mut nodes.machines[2];
+        if !third.daemon.is_started() {
+            third.spawn()?;
+        }
+        let is_rejected = third.daemon.log()?[log.len()..].contains(&format!("{successor} and "));
+        ensure!(is_rejected, "the third node has not rejected {successor}");
+        Ok(())
+    })
+    .await?;
     for clone in clones {
         nodes.machines[clone].daemon.pause()?;
     }
@@ -245,7 +270,7 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
         original.arguments.retain(|it| !it.starts_with("--raft-election"));
         original.spawn()?;
     }
-    wait_for_nodes(&mut nodes, [0, 1, 2]).await?;
+    nodes.wait_until_serving([0, 1, 2]).await?;
     for clone in clones {
         nodes.machines[clone].daemon.resume()?;
     }
@@ -260,21 +285,10 @@ async fn cloned_majority_is_reported_and_cannot_take_over_the_third_node() -> an
     nodes.machines[clones[1]].daemon.kill()?;
     let s3 = nodes.s3(2).retrying(Fault::Kill);
     s3.put(BUCKET, "later", Body::Content(content("later"))).await?;
-    s3.check(BUCKET, "kept", content("kept")).await
-}
-
-/// Waits until the gateways and the vendors of these machines are ready.
-async fn wait_for_nodes(nodes: &mut Nodes, indexes: impl IntoIterator<Item = usize>) -> anyhow::Result<()> {
-    for index in indexes {
-        nodes.machines[index].daemon.wait_ready(ready_deadline()).await?;
-        let vendor_health = (nodes.machines[index].ip, NODE_PORT + 11).into();
-        settle::until(ready_deadline(), async || {
-            ensure!(http_status(vendor_health, "/health/ready").await? == 200);
-            Ok(())
-        })
-        .await?;
-    }
-    Ok(())
+    settle::during(Fault::Kill, ready_deadline(), async || {
+        s3.check(BUCKET, "kept", content("kept")).await
+    })
+    .await
 }
 
 /// Writes objects without retries, so that any 5xx response fails the test.
@@ -346,7 +360,7 @@ fn clone_machine(nodes: &mut Nodes, original: usize) -> anyhow::Result<usize> {
 }
 
 fn snapshot(daemon: &Daemon, from: &Path, to: &Path) -> anyhow::Result<()> {
-    daemon.pause()?;
+    daemon.freeze()?;
     let output = Command::new("cp").arg("-a").args([from, to]).output();
     daemon.resume()?;
     let output = output?;

@@ -15,9 +15,10 @@ pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>)
             findings.push(Finding::new(
                 Code::MetadataCloned,
                 Subject::MetadataNode(address.to_owned()),
-                format!("metadata node {address} is in contact with two nodes that have the same ID, at {clones}, so no copy is deleted"),
+                format!("metadata node {address} has found two nodes that have the same ID, at {clones}, so no copy is deleted"),
                 "Cloned data directories have probably formed a second cluster. Stop all machines of the one that clients do not use, \
-                 and keep their data. If the finding remains, restart this metadata node. See docs/operating/scaling.md.",
+                 and keep their data. If the finding remains, delete the file known-clones in this node's metadata directory. \
+                 See docs/operating/scaling.md.",
             ));
         }
         if let Some(damage) = &condition.damage {

@@ -59,8 +59,6 @@ struct Known {
     scrub_error: Option<String>,
     replaced: Vec<PathBuf>,
     clones: Option<(Instant, String)>,
-    /// The address of each member's last detected clone, which stays rejected while its original is offline.
-    clone_addresses: BTreeMap<u64, String>,
     /// The other members' last reports, while this node is the leader.
     others: BTreeMap<u64, Condition>,
 }
@@ -73,21 +71,13 @@ impl Known {
 }
 
 impl Conditions {
-    pub(super) fn is_known_clone(&self, node: u64, address: &str) -> bool {
-        self.lock()
-            .clone_addresses
-            .get(&node)
-            .is_some_and(|known| known == address)
-    }
-
-    pub(super) fn record_clone(&self, node: u64, address: &str, original: &str) {
+    pub(super) fn record_clone(&self, address: &str, original: &str) {
         let addresses = format!("{address} and {original}");
         let mut known = self.lock();
-        known.clone_addresses.insert(node, address.to_owned());
         if known.recent_clones().is_none() {
             tracing::error!(
                 addresses,
-                "two running metadata nodes have the same ID; stop the clone, and see docs/operating/scaling.md"
+                "two metadata nodes have the same ID; stop the clone, and see docs/operating/scaling.md"
             );
         }
         known.clones = Some((Instant::now(), addresses));

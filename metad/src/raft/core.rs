@@ -14,7 +14,7 @@ use super::state_machine::StateMachine;
 use super::types::{LogId, StoredMembership, TypeConfig};
 use super::wire::{PeerError, PeerInfo};
 use crate::error::Error;
-use crate::store::{DataDirectory, States, run_blocking};
+use crate::store::{DataDirectory, KnownClones, States, run_blocking};
 use openraft::alias::WatchReceiverOf;
 use openraft::async_runtime::{Instant, WatchReceiver};
 use openraft::metrics::RaftServerMetrics;
@@ -40,6 +40,7 @@ pub(super) struct Core {
     pub(super) link: Option<Link>,
     pub(super) health: Health,
     pub(super) conditions: Conditions,
+    pub(super) known_clones: Arc<KnownClones>,
     pub(super) metrics: Metrics,
     pub(super) receiving: SnapshotReceiveSlot,
     /// The restored state with which the group will start.

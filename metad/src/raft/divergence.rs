@@ -12,7 +12,8 @@
 //!
 //! A member that is merely behind has no entry with which to expose the leader of a cloned majority. It would adopt that history,
 //! and forward the original's vendors to the clone, which would order deletions. The member therefore also checks whether the
-//! leader's ID still responds at the recorded address, and if so gets no entries from that leader until the member restarts.
+//! leader's ID still responds at the recorded address, and if so gets no entries from that leader. It stores the addresses of that
+//! leader and its followers, so that they stay rejected while their originals are offline.
 
 use super::core::{Core, stopped};
 use super::link::Link;
@@ -80,8 +81,13 @@ impl Link {
             reason,
         };
         let core = self.divergence.core()?;
+        let members = core.members().members.into_iter();
         let body = CommittedRequest {
             address: core.config.address.clone(),
+            followers: members
+                .filter(|member| member.node != core.me.node && member.matched_index.is_some())
+                .filter_map(|member| Some((member.node, self.book.address(member.node)?)))
+                .collect(),
         };
         let request = self.send(self.head(node), target, COMMITTED, body, self.idle);
         let theirs: Committed = match request.await {
@@ -92,7 +98,7 @@ impl Link {
         };
         let unless_cloned = |history| match theirs.is_leader_cloned {
             true => Err(failed(
-                "it reaches another running node with this leader's ID; run `ullage admin status`".to_owned(),
+                "it has found this leader to be a clone; run `ullage admin status`".to_owned(),
             )),
             false => Ok(history),
         };
@@ -146,9 +152,9 @@ impl LeaderLog {
 }
 
 impl Core {
-    /// Describes what this node knows to be committed, for the `leader` that advertises `address`.
-    pub(super) async fn committed(&self, leader: u64, address: &str) -> Result<Committed, Error> {
-        let is_leader_cloned = self.detect_cloned_leader(leader, address).await;
+    /// Describes what this node knows to be committed, for the `leader` that sent `request`.
+    pub(super) async fn committed(&self, leader: u64, request: CommittedRequest) -> Result<Committed, Error> {
+        let is_leader_cloned = self.detect_cloned_leader(leader, request).await?;
         // The vote is read last, so that no later leader can have committed any of this.
         let position = self
             .applied_lineage()?
@@ -173,17 +179,28 @@ impl Core {
         })
     }
 
-    async fn detect_cloned_leader(&self, leader: u64, address: &str) -> bool {
+    async fn detect_cloned_leader(&self, leader: u64, request: CommittedRequest) -> Result<bool, Error> {
+        let CommittedRequest { address, followers } = request;
         let membership = self.membership();
-        let Some(recorded) = membership.get_node(&leader) else {
-            return false;
+        let recorded = membership.get_node(&leader).map(|node| node.addr.as_str());
+        let is_detected = match recorded {
+            Some(recorded) if recorded == address => return Ok(false),
+            Some(recorded) => {
+                // After a real move, the recorded address may drop packets. The leader's request must not time out because of that.
+                let probe = self.is_running_elsewhere(leader, recorded, &address);
+                tokio::time::timeout(self.idle / 2, probe).await == Ok(true)
+            }
+            None => false,
         };
-        // After a real move, the recorded address may drop packets. The leader's request must not time out because of that.
-        let probe = self.is_running_elsewhere(leader, &recorded.addr, address);
-        let is_cloned = (address != recorded.addr && self.conditions.is_known_clone(leader, address))
-            || tokio::time::timeout(self.idle / 2, probe).await == Ok(true);
-        if is_cloned {
-            self.conditions.record_clone(leader, address, &recorded.addr);
+        let known = Arc::clone(&self.known_clones);
+        let data = Arc::clone(&self.data);
+        let leader = (leader, address.clone());
+        let check = move || known.check_and_record(&data, &leader, &followers, is_detected);
+        let is_cloned = run_blocking(self.data.blocks(), check).await?;
+        // A clone is reported even if it cannot be stored. The error also keeps it from replicating.
+        if is_detected || matches!(is_cloned, Ok(true)) {
+            self.conditions
+                .record_clone(&address, recorded.unwrap_or("an unknown address"));
         }
         is_cloned
     }

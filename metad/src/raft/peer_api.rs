@@ -83,9 +83,7 @@ where
         api,
         COMMITTED,
         group.clone(),
-        |core, from, body: CommittedRequest| {
-            Box::pin(async move { Ok(core.committed(from, &body.address).await?) })
-        },
+        |core, from, body: CommittedRequest| Box::pin(async move { Ok(core.committed(from, body).await?) }),
     );
     let api = addressed(
         api,

@@ -186,6 +186,8 @@ pub(super) struct DigestsRequest;
 pub(super) struct CommittedRequest {
     /// The address that the leader advertises, which distinguishes it from its clones.
     pub(super) address: String,
+    /// The IDs and addresses of the members that have accepted this leader's log. If it is a clone, they belong to its cluster.
+    pub(super) followers: Vec<(u64, String)>,
 }
 
 /// What a member knows to be committed.
@@ -198,7 +200,8 @@ pub(super) struct Committed {
     pub(super) content: Option<[u8; 32]>,
     /// Its last applied entry, from format level 8.
     pub(super) position: Option<HistoryPosition>,
-    /// Whether another process with the leader's ID runs at the address that the member has on record.
+    /// Whether another process with the leader's ID runs at the address that the member has on record, or the leader is a
+    /// known clone.
     pub(super) is_leader_cloned: bool,
 }
 

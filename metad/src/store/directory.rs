@@ -4,6 +4,7 @@
 //! DATA/ullage-metad     marker (text): format level, cluster, group and node id
 //! DATA/cluster-ca       the cluster's CAs (see `ca_record`)
 //! DATA/high-water       how far the log was synced (see `high_water`)
+//! DATA/known-clones     the nodes of a cloned cluster (see `known_clones`)
 //! DATA/lock             held while a process uses the directory
 //! DATA/quarantine       why the directory must not be used (text); created when its content is found to be bad
 //! DATA/raft-log/        log database

@@ -154,6 +154,7 @@ impl Group {
             link,
             health,
             conditions: condition::Conditions::default(),
+            known_clones: Arc::default(),
             metrics,
             receiving: SnapshotReceiveSlot::default(),
             alone: prepared.restored.as_ref().is_some_and(RestoredState::is_alone),
