@@ -9,6 +9,7 @@ use crate::data::reachability;
 use crate::error::Error;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
@@ -36,7 +37,7 @@ pub enum VendorOutage {
 
 /// Locked during a search, so that concurrent health checks share it.
 #[derive(Debug, Default)]
-pub(super) struct LastSearch(Mutex<Option<Search>>);
+pub(super) struct LastSearch(Arc<Mutex<Option<Search>>>);
 
 #[derive(Clone, Copy, Debug)]
 struct Search {
@@ -46,7 +47,7 @@ struct Search {
 }
 
 /// Returns why no vendor is usable, or `None` if one is.
-pub(super) async fn find(engine: &Engine) -> Result<Option<VendorOutage>, Error> {
+pub(super) async fn find(engine: &Arc<Engine>) -> Result<Option<VendorOutage>, Error> {
     if let Some(vendor) = usable_vendor(engine) {
         // This keeps the vendor in a partial view, so that an idle gateway need not search again.
         engine.keeper.session().use_vendors(&[vendor]).await?;
@@ -56,7 +57,7 @@ pub(super) async fn find(engine: &Engine) -> Result<Option<VendorOutage>, Error>
     engine.keeper.refresh().await?;
     let view = engine.keeper.session().view();
     let cause = if view.is_partial {
-        search(engine).await?
+        search_if_due(engine).await?
     } else {
         cause_among(view.vendors.values().map(|info| info.row.state))
     };
@@ -78,12 +79,20 @@ fn usable_vendor(engine: &Engine) -> Option<VendorId> {
         .map(|row| row.vendor)
 }
 
-/// Adds a sample to the view, and checks it until a vendor is usable. Returns the cause that applies if none is.
-async fn search(engine: &Engine) -> Result<VendorOutage, Error> {
-    let mut last = engine.last_search.0.lock().await;
+async fn search_if_due(engine: &Arc<Engine>) -> Result<VendorOutage, Error> {
+    let mut last = Arc::clone(&engine.last_search.0).lock_owned().await;
     if let Some(recent) = last.filter(|search| Instant::now() < search.expires) {
         return Ok(recent.cause);
     }
+    // The search has its own task, so that it finishes even if it takes longer than the load balancer waits.
+    let engine = Arc::clone(engine);
+    let task = tokio::spawn(async move { search(&engine).await.map(|found| last.insert(found).cause) });
+    task.await
+        .map_err(|error| Error::Unavailable(error.to_string()))?
+}
+
+/// Adds a sample to the view, and checks it until a vendor is usable.
+async fn search(engine: &Engine) -> Result<Search, Error> {
     let session = engine.keeper.session();
     let vendors = query::Space::extract(session.query(Query::Space).await?.response)?;
     let rows = || vendors.iter().map(|(row, _)| row);
@@ -96,17 +105,16 @@ async fn search(engine: &Engine) -> Result<VendorOutage, Error> {
     let ids: Vec<VendorId> = sample.iter().map(|row| row.vendor).collect();
     session.use_vendors(&ids).await?;
 
-    // This is recorded before the checks, because the load balancer may disconnect during them.
-    let cause = cause_among(rows().map(|row| row.state));
-    let expires = Instant::now() + SEARCH_INTERVAL + Duration::from_millis(vendors.len() as u64);
-    *last = Some(Search { expires, cause });
     let mut checks = FuturesUnordered::new();
     for row in sample {
         let check = reachability::check(engine, row.vendor, row.characteristics.address.clone());
         checks.push(timeout(SAMPLE_TIMEOUT, check));
     }
     while usable_vendor(engine).is_none() && checks.next().await.is_some() {}
-    Ok(cause)
+    Ok(Search {
+        expires: Instant::now() + SEARCH_INTERVAL + Duration::from_millis(vendors.len() as u64),
+        cause: cause_among(rows().map(|row| row.state)),
+    })
 }
 
 fn is_online(row: &VendorRow) -> bool {
