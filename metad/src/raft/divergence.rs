@@ -184,7 +184,6 @@ impl Core {
         let membership = self.membership();
         let recorded = membership.get_node(&leader).map(|node| node.addr.as_str());
         let is_detected = match recorded {
-            Some(recorded) if recorded == address => return Ok(false),
             Some(recorded) => {
                 // After a real move, the recorded address may drop packets. The leader's request must not time out because of that.
                 let probe = self.is_running_elsewhere(leader, recorded, &address);

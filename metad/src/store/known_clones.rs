@@ -1,7 +1,7 @@
 //! The file `known-clones`: the metadata nodes of a cloned cluster, from which this node takes no log entries.
 //!
 //! Each line has a node ID and an address. The file is read for every check, so the operator can delete it without a restart. Checks
-//! are rare, because only a leader at an address that the membership does not list needs one.
+//! are rare, because a leader needs one only to start replicating or to compare replicas.
 
 use super::directory::DataDirectory;
 use super::files::{read_text, sync_directory, write_temporary};
