@@ -72,7 +72,10 @@ pub fn has_replica(data: &Path) -> bool {
 
 fn open(data: &Path) -> Result<Salvage, Error> {
     if !has_replica(data) && !data.join(RECOVERED).exists() {
-        return Err(rejected(data, "it contains no metadata node's data"));
+        return Err(rejected(
+            data,
+            "it contains no metadata node's data; check the path, or start from a backup with --restore-from",
+        ));
     }
     if let Some(reason) = quarantine::reason(data)?.filter(|reason| !is_recoverable(reason)) {
         return Err(rejected(data, &reason));

@@ -73,8 +73,8 @@ pub fn accept(data: &Path, surroundings: &Surroundings, ca: Option<&ClusterCas>)
         );
     }
     println!(
-        "Vendors will quarantine the chunks of lost writes. The previous data is in {}; delete that once the store is healthy.\n\
-         To restore the lost writes from a backup later, set --restore-until to a time before this recovery.",
+        "Vendors will quarantine the chunks of any lost writes. The previous data is in {}; delete that once the store is healthy.\n\
+         To restore such writes from a backup later, set --restore-until to a time before this recovery.",
         data.join(recover::OLD_DATA_DIRECTORY).display()
     );
     Ok(())

@@ -52,7 +52,7 @@ pub(super) fn open_usable(
             && !has_member(&opened)
         {
             failures.push(format!(
-                "only the devices of vendor {name} remain in {}",
+                "vendor {name} has lost everything in {} except its devices",
                 directory.display()
             ));
             return Err(unconfirmed_metadata(layout, &failures));
