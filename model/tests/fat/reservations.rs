@@ -448,6 +448,22 @@ fn space_reserved_on_a_lost_vendor_moves_to_other_vendors() {
 }
 
 #[test]
+fn top_up_restores_the_headroom_of_the_remaining_vendors() {
+    let (mut world, vendors, session) = new_cluster(class(2, 0), &["a", "b", "c", "d"]);
+    let id = reserve(&mut world, session, new_reservation(ANNA, 30));
+    let dead = Command::SetVendorState {
+        vendor: vendors[0],
+        state: VendorState::Dead,
+    };
+    assert_eq!(world.decide(&dead), Reply::Done);
+    replenish(&mut world, id);
+    assert_eq!(
+        reserved(&world, &vendors).iter().sum::<u64>(),
+        (2 * 30 + 3 * reservation::HEADROOM_CHUNKS) * chunk_space()
+    );
+}
+
+#[test]
 fn reports_the_shortfall_when_no_space_is_left() {
     let (mut world, vendors, session) = new_cluster(class(2, 0), &["a", "b", "c"]);
     let id = reserve(&mut world, session, new_reservation(ANNA, 60));

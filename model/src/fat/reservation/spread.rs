@@ -216,7 +216,7 @@ fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
 }
 
 /// Assigns as much space per copy as fits, up to `bytes_per_copy`. Uses the space that is already reserved,
-/// and adds no more than is needed.
+/// and adds no more than is needed for the copies and the headroom.
 fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> ReservationPlacement {
     let pool = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.total())));
     let fits = pool.space_per_copy().min(bytes_per_copy);
@@ -234,14 +234,20 @@ fn spread(class: &ClassRow, mut offers: Vec<Offer>, bytes_per_copy: u64) -> Rese
     }
     let headroom = chunk_space(class).saturating_mul(HEADROOM_CHUNKS);
     offers.sort_by_key(|offer| offer.row.vendor);
-    let more = offers.into_iter().filter(|offer| offer.assigned > offer.reserved);
+    let is_complete = fits == bytes_per_copy && offers.iter().any(|offer| offer.assigned > offer.reserved);
     let row = |offer: Offer| {
-        let headroom = if offer.reserved == 0 { headroom } else { 0 };
-        let bytes = (offer.assigned - offer.reserved).saturating_add(headroom);
-        (offer.row.vendor, offer.device_class, bytes)
+        let with_headroom = offer.assigned.saturating_add(headroom);
+        let wanted = match (offer.assigned, offer.reserved) {
+            (0, _) => 0,
+            (_, 0) => with_headroom,
+            // The assignment has used this vendor's earlier headroom.
+            _ if is_complete => with_headroom.min(offer.total()),
+            _ => offer.assigned,
+        };
+        (wanted > offer.reserved).then(|| (offer.row.vendor, offer.device_class, wanted - offer.reserved))
     };
     ReservationPlacement {
-        rows: more.map(row).collect(),
+        rows: offers.into_iter().filter_map(row).collect(),
         shortfall: bytes_per_copy - fits,
     }
 }
