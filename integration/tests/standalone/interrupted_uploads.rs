@@ -104,9 +104,10 @@ async fn wait_for_reclaimed_space(admin: &Admin, before: &Status) -> anyhow::Res
 #[tokio::test(flavor = "multi_thread")]
 async fn space_and_local_fats_are_consistent_after_interrupted_uploads() -> anyhow::Result<()> {
     let seed = seed::announce("space_and_local_fats_are_consistent_after_interrupted_uploads");
-    // The default capacity would depend on the free space of a disk that other tests write to.
+    // With the defaults, the capacity would depend on the free space of a disk that other tests write to.
     let options = Options {
         device_capacity: Some(1 << 30),
+        arguments: vec!["--keep-free=0".to_owned()],
         ..Options::default()
     };
     let standalone = Standalone::start(options).await?;
