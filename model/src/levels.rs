@@ -91,6 +91,8 @@ pub const UNREADABLE_LEVEL: u32 = 7;
 
 /// An import's final pass can apply confirmed deletions.
 pub const CONFIRMED_DELETIONS_LEVEL: u32 = 8;
+/// A vendor can be one disk of a machine, and nodes report their disks.
+pub const DISKS_LEVEL: u32 = 8;
 /// An import's sealed secret may include a session token and options.
 pub const IMPORT_OPTIONS_LEVEL: u32 = 8;
 /// The lineage of the metadata is recorded. Vendors report their instance and signed history positions.

@@ -21,6 +21,7 @@ pub mod frames;
 pub mod leader;
 pub mod legacy;
 pub mod link;
+pub mod machine;
 pub mod members;
 pub mod metad;
 pub mod outbound;

@@ -27,7 +27,7 @@ pub use checkout::{
 };
 pub use chunk::{ChunkRow, Contents, CopyKind, CopyRow};
 pub use class::{PlacementConstraints, default_write_quorum};
-pub use device::{Characteristics, DeviceReport, DeviceState, OUTBOUND_ONLY_ADDRESS};
+pub use device::{Characteristics, DeviceReport, DeviceState, DiskLocation, OUTBOUND_ONLY_ADDRESS};
 pub use ledger::{
     AuditOutcome, Audits, ClosedPeriodRow, DeviceClassUsage, OpenPeriodRow, Tally, UptimeSample, WallRow,
 };

@@ -18,7 +18,8 @@ pub struct Characteristics {
     /// The failure zone within the region. A class may require the copies of a chunk to be in distinct zones.
     /// A vendor with an empty zone does not count toward that requirement.
     pub zone: String,
-    /// Rack within the zone.
+    /// The rack within the zone, followed by a [`DiskLocation`] if the vendor is one disk of a node. Read it with
+    /// [`Self::rack_name`] and [`Self::disk`].
     pub rack: String,
     /// The price in micro-units of the cluster's currency per GiB per month.
     pub price: u64,
@@ -27,7 +28,49 @@ pub struct Characteristics {
     pub address: String,
 }
 
+/// Separates the parts of [`Characteristics::rack`]. A rack could never contain a control character, so no earlier vendor is
+/// mistaken for a disk, and the many messages that contain a vendor's row keep their layouts.
+const SEPARATOR: char = '\u{1f}';
+
+/// Where the vendor of one disk last ran.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DiskLocation<'a> {
+    /// The name of the node.
+    pub machine: &'a str,
+    /// The absolute path that was given to `--disk`.
+    pub path: &'a str,
+}
+
+impl DiskLocation<'_> {
+    /// Returns the value of [`Characteristics::rack`] for this disk in `rack`.
+    #[must_use]
+    pub fn in_rack(self, rack: &str) -> String {
+        format!("{rack}{SEPARATOR}{}{SEPARATOR}{}", self.machine, self.path)
+    }
+}
+
+impl std::fmt::Display for DiskLocation<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}:{}", self.machine, self.path)
+    }
+}
+
 impl Characteristics {
+    /// Returns the machine and the path if the vendor is one disk of a node.
+    #[must_use]
+    pub fn disk(&self) -> Option<DiskLocation<'_>> {
+        let (machine, path) = self.rack.split_once(SEPARATOR)?.1.split_once(SEPARATOR)?;
+        Some(DiskLocation { machine, path })
+    }
+
+    /// Returns the rack as the operator configured it.
+    #[must_use]
+    pub fn rack_name(&self) -> &str {
+        self.rack
+            .split_once(SEPARATOR)
+            .map_or(&self.rack, |(rack, _)| rack)
+    }
+
     /// Whether the vendor accepts no connections and connects to the gateways instead.
     #[must_use]
     pub fn is_outbound_only(&self) -> bool {
