@@ -282,7 +282,7 @@ impl Drop for LoopFileSystem {
 }
 
 #[allow(unsafe_code)]
-fn shut_down(directory: &File) -> rustix::io::Result<()> {
+pub(crate) fn shut_down(directory: &File) -> rustix::io::Result<()> {
     // SAFETY: the request reads a __u32 of flags through the pointer and writes nothing. `Setter` passes a
     // pointer to a u32 that outlives the call.
     unsafe {
@@ -291,7 +291,7 @@ fn shut_down(directory: &File) -> rustix::io::Result<()> {
     }
 }
 
-fn run(command: &mut Command) -> anyhow::Result<()> {
+pub(crate) fn run(command: &mut Command) -> anyhow::Result<()> {
     // The mount tools are in directories that may be missing from the user's PATH.
     let path = std::env::var("PATH").unwrap_or_default();
     let output = command.env("PATH", format!("{path}:/usr/sbin:/sbin")).output();

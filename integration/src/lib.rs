@@ -7,6 +7,7 @@
 //!
 //! - [`standalone`] runs `ullage standalone` and [`cluster`] runs a cluster of separate processes. Both
 //!   consist of [`daemon`]s that can be started, killed and restarted.
+//! - [`nodes`] runs `ullage node`, and [`disks`] gives each node mounts that can die, hang and be replaced.
 //! - [`http1`], [`credentials`] and [`s3`] are the client. It is hand-written so that a test can send
 //!   requests that no library would (half a body, a bad signature, a key named `..`) and so that the load
 //!   generator is cheap.
@@ -32,6 +33,7 @@ pub mod content;
 pub mod credentials;
 pub mod daemon;
 pub mod damage;
+pub mod disks;
 pub mod faults;
 pub mod history;
 pub mod http1;

@@ -65,6 +65,34 @@ pub fn processor_times(pids: &[u32]) -> anyhow::Result<Duration> {
     pids.iter().map(|pid| processor_time(*pid)).sum()
 }
 
+/// Returns the number of a process's TCP listeners and unconnected UDP sockets.
+pub fn listening_sockets(pid: u32) -> anyhow::Result<usize> {
+    let descriptors = std::fs::read_dir(format!("/proc/{pid}/fd"))?;
+    // A descriptor may be closed during the listing.
+    let open: Vec<_> = descriptors
+        .filter_map(|it| it.ok()?.path().read_link().ok())
+        .collect();
+    // A table may repeat a row if it changes while it is read.
+    let mut listening = std::collections::BTreeSet::new();
+    for (table, state) in [("tcp", "0A"), ("tcp6", "0A"), ("udp", "07"), ("udp6", "07")] {
+        let text = match std::fs::read_to_string(format!("/proc/{pid}/net/{table}")) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            text => text?,
+        };
+        let rows = text
+            .lines()
+            .map(|line| line.split_whitespace().collect::<Vec<_>>());
+        listening.extend(
+            rows.filter(|row| row[3] == state)
+                .map(|row| format!("socket:[{}]", row[9])),
+        );
+    }
+    Ok(listening
+        .iter()
+        .filter(|socket| open.iter().any(|it| it == Path::new(socket)))
+        .count())
+}
+
 /// Returns the disk usage of a directory tree in bytes. Like `du`, it counts allocated blocks and excludes
 /// holes. Files that are deleted during the walk count as zero.
 #[must_use]

@@ -1,14 +1,11 @@
 //! A vendor with one device on a FUSE mount, which cannot punch holes and hangs when its server is stopped.
 
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
-use rustix::process::{Pid, Signal};
+use anyhow::ensure;
 use ullage_integration::cluster::{AgentPlan, Cluster, Plan};
 use ullage_integration::content::Content;
+use ullage_integration::disks::{Disk, Medium};
 use ullage_integration::http1::Body;
 use ullage_integration::retry::Fault;
 use ullage_integration::s3::S3;
@@ -19,64 +16,6 @@ const OBJECT_BYTES: u64 = 300_000;
 const TIMEOUT: Duration = Duration::from_secs(90);
 /// The id of the device on the mount.
 const MOUNTED: u32 = 1;
-
-/// A directory that bindfs serves. Dropping it resumes and kills the server, and unmounts the directory.
-pub(super) struct FuseMount {
-    server: Child,
-    path: PathBuf,
-}
-
-impl FuseMount {
-    pub(super) async fn new(bindfs: &Path, backing: &Path, path: PathBuf) -> anyhow::Result<Self> {
-        std::fs::create_dir_all(&path)?;
-        let unmounted = std::fs::metadata(&path)?.dev();
-        let server = Command::new(bindfs).arg("-f").arg(backing).arg(&path).spawn();
-        let server = server.context("start bindfs")?;
-        let mount = Self { server, path };
-        settle::until(TIMEOUT, async || {
-            ensure!(std::fs::metadata(&mount.path)?.dev() != unmounted, "not mounted");
-            Ok(())
-        })
-        .await?;
-        Ok(mount)
-    }
-
-    pub(super) async fn hang(&self) -> anyhow::Result<()> {
-        self.signal(Signal::STOP)?;
-        wait_until_stopped(self.server.id()).await
-    }
-
-    fn signal(&self, signal: Signal) -> anyhow::Result<()> {
-        Ok(rustix::process::kill_process(
-            Pid::from_child(&self.server),
-            signal,
-        )?)
-    }
-}
-
-/// Waits until SIGSTOP has taken effect on every thread of a process.
-async fn wait_until_stopped(pid: u32) -> anyhow::Result<()> {
-    settle::until(TIMEOUT, async || {
-        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-            let status = std::fs::read_to_string(thread?.path().join("status"))?;
-            ensure!(
-                status.contains("State:\tT"),
-                "a thread of process {pid} is running"
-            );
-        }
-        Ok(())
-    })
-    .await
-}
-
-impl Drop for FuseMount {
-    fn drop(&mut self) {
-        let _ = self.signal(Signal::CONT);
-        let _ = Command::new("umount").arg("-l").arg(&self.path).status();
-        let _ = self.server.kill();
-        let _ = self.server.wait();
-    }
-}
 
 async fn wait_for_state(cluster: &Cluster, device: u32, state: &str) -> anyhow::Result<()> {
     settle::until(TIMEOUT, async || {
@@ -142,12 +81,10 @@ async fn check_no_damage(cluster: &Cluster) -> anyhow::Result<()> {
 async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Result<()> {
     const TEST: &str = "hung_mount_does_not_stall_other_devices_and_recovers";
     let seed = seed::announce(TEST);
-    let can_mount = rustix::process::geteuid().is_root() && Path::new("/dev/fuse").exists();
-    let Some(bindfs) = clients::find("bindfs").filter(|_| can_mount) else {
-        clients::skip(TEST, "needs bindfs, /dev/fuse and root");
+    if let Some(reason) = Medium::Fuse.unavailable() {
+        clients::skip(TEST, &reason);
         return Ok(());
-    };
-    let backing = tempfile::tempdir()?;
+    }
     // One vendor and one copy, so that no other vendor can hide a stall.
     let mut cluster = Cluster::prepare(Plan {
         metads: 1,
@@ -160,13 +97,13 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
         ..Plan::default()
     })?;
     // Dropped before the cluster, whose directory cannot be removed while the mount hangs.
-    let mount = FuseMount::new(&bindfs, backing.path(), cluster.agents[0].directory.join("d2")).await?;
+    let mut mount = Disk::create(cluster.agents[0].directory.join("d2"), Medium::Fuse)?;
     cluster.start_all().await?;
     let s3 = cluster.s3(0);
     s3.create_bucket(BUCKET).await?;
     let before = store(None, &s3, seed, "before").await?;
     ensure!(
-        !layout::segment_files(backing.path()).is_empty(),
+        !layout::segment_files(mount.path()).is_empty(),
         "nothing is stored on the mount"
     );
 
@@ -184,7 +121,7 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
     // Only a heartbeat can have reported the device.
     wait_for_finding(&cluster, true).await?;
     check(&s3, &during).await?;
-    mount.signal(Signal::CONT)?;
+    mount.resume()?;
     wait_for_state(&cluster, MOUNTED, "healthy").await?;
     wait_for_finding(&cluster, false).await?;
     check(&s3, &before).await?;
@@ -193,15 +130,14 @@ async fn hung_mount_does_not_stall_other_devices_and_recovers() -> anyhow::Resul
 
     // The agent stops and starts while the mount hangs. The kernel lets no process exit with a request that a FUSE server has
     // already taken, so the agent is paused while the server is stopped.
-    cluster.agents[0].pause()?;
-    wait_until_stopped(cluster.agents[0].daemon.pid()?).await?;
+    cluster.agents[0].daemon.freeze()?;
     mount.hang().await?;
     cluster.agents[0].resume()?;
     cluster.agents[0].stop().await?;
     cluster.agents[0].restart().await?;
     wait_for_state(&cluster, MOUNTED, "gone").await?;
     check(&s3, &during).await?;
-    mount.signal(Signal::CONT)?;
+    mount.resume()?;
     wait_for_state(&cluster, MOUNTED, "healthy").await?;
     check(&s3, &before).await?;
     check_no_damage(&cluster).await

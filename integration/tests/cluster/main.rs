@@ -14,6 +14,7 @@ mod clones;
 mod controls;
 mod damaged_metadata;
 mod device_faults;
+mod disks;
 mod emptied_vendor;
 mod end_to_end;
 mod erasure_conversion;

@@ -1,12 +1,11 @@
 //! `ullage node` with a stalled disk, wrong settings, and lost metadata.
 
-use super::device_faults::FuseMount;
 use super::nodes::{BUCKET, agent_metric, ensure_rejected, read, write};
 use anyhow::ensure;
-use std::path::Path;
 use std::time::Duration;
 use ullage_integration::content::Content;
 use ullage_integration::daemon::{output_within, ready_deadline, ullage};
+use ullage_integration::disks::{Disk, Medium};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::nodes::{Machine, NODE_PORT, Nodes};
 use ullage_integration::retry::Fault;
@@ -19,16 +18,13 @@ pub(super) fn set_flag(machine: &mut Machine, flag: &str, value: impl std::fmt::
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_serves_through_other_vendors_while_its_own_disk_hangs() -> anyhow::Result<()> {
-    let can_mount = rustix::process::geteuid().is_root() && Path::new("/dev/fuse").exists();
-    let Some(bindfs) = clients::find("bindfs").filter(|_| can_mount) else {
-        clients::skip("a node's hung disk", "it needs root, /dev/fuse and bindfs");
+    if let Some(reason) = Medium::Fuse.unavailable() {
+        clients::skip("a node's hung disk", &reason);
         return Ok(());
-    };
+    }
     let mut nodes = Nodes::plan(3, None)?;
-    let [backing, disk] = ["backing", "disk"].map(|name| nodes.directory().join(name));
-    std::fs::create_dir(&backing)?;
-    let mount = FuseMount::new(&bindfs, &backing, disk.clone()).await?;
-    set_flag(&mut nodes.machines[0], "--device", disk.display());
+    let mut mount = Disk::create(nodes.directory().join("disk"), Medium::Fuse)?;
+    set_flag(&mut nodes.machines[0], "--device", mount.path().display());
     set_flag(&mut nodes.machines[0], "--upload-memory", "16MiB");
     nodes.start(3).await?;
     let (s3, admin) = (nodes.s3(0), nodes.admin(0));

@@ -1,0 +1,10 @@
+//! Machines with `--disk`, where each disk is a failure domain.
+
+mod capacity;
+mod failures;
+mod host;
+mod layout;
+mod mirror;
+mod node;
+mod operator;
+mod placement;
