@@ -96,6 +96,13 @@ pub enum Commands {
     },
     /// Start Ullage, MinIO, SeaweedFS and Garage on loopback, and compare them in single-node, replicated and erasure-coded setups.
     Peers(crate::peers::Options),
+    /// Measure the cost of the metadata mirror on one machine with six disks.
+    Mirror {
+        #[command(flatten)]
+        options: crate::peers::mirror::Options,
+        #[command(flatten)]
+        output: Output,
+    },
     /// Compare an import from MinIO with `rclone sync`, or measure the memory of a large import.
     Import(crate::peers::import::Options),
     /// Measure commits and linearizable reads on three metadata nodes, and compare with three etcd nodes.

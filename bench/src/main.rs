@@ -178,6 +178,11 @@ fn run(command: Commands) -> anyhow::Result<()> {
         }
         Commands::Objects(options) => runtime(1)?.block_on(objects::run(&options)),
         Commands::Peers(options) => peers::run(&options),
+        Commands::Mirror { options, output } => finish(
+            &output,
+            Some(&options.directory),
+            peers::mirror::measure(&options)?,
+        ),
         Commands::Import(options) => runtime(2)?.block_on(peers::import::run(&options)),
         Commands::Erasure(options) => erasure::run(&options),
         Commands::Links(options) => runtime(2)?.block_on(measure_links(&options)),

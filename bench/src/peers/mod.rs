@@ -8,6 +8,7 @@ mod aws_cli;
 mod chart;
 mod disk_limit;
 pub mod import;
+pub mod mirror;
 mod results;
 mod rows;
 mod stores;
@@ -44,7 +45,7 @@ pub struct Options {
     #[arg(
         long,
         value_delimiter = ',',
-        default_value = "single,one-client,replicated,remote,erasure"
+        default_value = "single,one-client,six-disks,replicated,remote,erasure"
     )]
     setups: Vec<Setup>,
     /// The stores to measure.
@@ -84,9 +85,7 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
                 .all(|it| options.stores.contains(it)),
         "with --stores, the other stores' figures in --results would be lost; choose a new file"
     );
-    std::fs::create_dir_all(&options.directory).context("cannot create the data directory")?;
-    // An error only means that the directory was already set.
-    let _ = tempfile::env::override_temp_dir(&options.directory.canonicalize()?);
+    use_directory(&options.directory)?;
     let runtime = tokio::runtime::Runtime::new().context("cannot start the Tokio runtime")?;
     let mut results = match &options.results {
         Some(file) if file.exists() => Results::read(file)?,
@@ -125,6 +124,14 @@ pub fn run(options: &Options) -> anyhow::Result<()> {
         .chart
         .iter()
         .try_for_each(|file| write(file, &chart::svg(&results)))
+}
+
+/// Makes the stores keep their data in `directory`.
+fn use_directory(directory: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(directory).context("cannot create the data directory")?;
+    // An error only means that the directory was already set.
+    let _ = tempfile::env::override_temp_dir(&directory.canonicalize()?);
+    Ok(())
 }
 
 fn write(file: &Path, text: &str) -> anyhow::Result<()> {

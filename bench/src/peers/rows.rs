@@ -16,6 +16,8 @@ pub enum Setup {
     Single,
     /// The same, with one client and an object of 1 GiB.
     OneClient,
+    /// One machine with six disks, and four data and two parity shards.
+    SixDisks,
     /// Three nodes with three copies.
     Replicated,
     /// The same, through a gateway that stores nothing.
@@ -78,6 +80,7 @@ impl Setup {
         match self {
             Self::Single => "One node",
             Self::OneClient => "One node, one client",
+            Self::SixDisks => "One machine, six disks",
             Self::Replicated => "Three nodes, three copies",
             Self::Remote => "Three copies, through a gateway that stores nothing",
             Self::Erasure => "Six nodes, erasure coding 4+2",
@@ -123,6 +126,12 @@ impl Setup {
                 row(Method::AwsCli, Get, GIB, 10),
                 warm(Put, GIB, 1),
                 row(Method::AwsCli, Put, GIB, 10),
+            ],
+            Self::SixDisks => vec![
+                goal(Get, MIB, 16, 1.2),
+                goal(Get, 16 * MIB, 8, 1.2),
+                goal(Put, MIB, 16, 1.2),
+                goal(Put, 16 * MIB, 8, 1.2),
             ],
             Self::Replicated => vec![
                 goal(Get, 4 * KIB, 64, 5.0),

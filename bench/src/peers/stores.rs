@@ -12,6 +12,7 @@ use std::process::Command;
 use tempfile::TempDir;
 use ullage_integration::credentials::Credentials;
 use ullage_integration::daemon::{Daemon, ready_deadline};
+use ullage_integration::disks::{DiskStore, Medium};
 use ullage_integration::http1::Body;
 use ullage_integration::nodes::Nodes;
 use ullage_integration::process::visit_files;
@@ -64,17 +65,18 @@ impl Product {
         !matches!(
             (self, setup),
             (Self::Minio, Setup::Replicated | Setup::Remote)
-                | (Self::Seaweedfs | Self::Garage, Setup::Erasure)
+                | (Self::Seaweedfs | Self::Garage, Setup::SixDisks | Setup::Erasure)
         )
     }
 
     /// Starts the store, and waits until it has accepted an object.
     pub async fn start(self, setup: Setup, programs: &Path) -> anyhow::Result<Store> {
         let nodes = match setup {
-            Setup::Single | Setup::OneClient => 1,
+            Setup::Single | Setup::OneClient | Setup::SixDisks => 1,
             Setup::Replicated | Setup::Remote => 3,
             Setup::Erasure => 6,
         };
+        let disks = if setup == Setup::SixDisks { 6 } else { nodes };
         let program = |name: &str| {
             let path = std::path::absolute(programs.join(name))?;
             ensure!(
@@ -85,9 +87,10 @@ impl Product {
             Ok(path)
         };
         let mut store = match self {
+            Self::Ullage if setup == Setup::SixDisks => six_disks(Mirror::On).await?,
             Self::Ullage if nodes == 1 => standalone().await?,
             Self::Ullage => cluster(setup, nodes.into()).await?,
-            Self::Minio => minio(&program("minio")?, nodes)?,
+            Self::Minio => minio(&program("minio")?, nodes, disks)?,
             Self::Seaweedfs => seaweedfs(&program("weed")?, nodes, setup == Setup::Remote)?,
             Self::Garage => {
                 let layout = Layout {
@@ -127,7 +130,7 @@ impl Product {
                 "only {volumes} volumes exist"
             );
             ensure!(
-                self != Self::Minio || drives == nodes,
+                self != Self::Minio || drives == disks,
                 "only {drives} drives are online"
             );
             Ok(())
@@ -156,6 +159,35 @@ async fn standalone() -> anyhow::Result<Store> {
     let store = Standalone::start(Options::single()).await?;
     Ok(Store {
         target: target(&store.s3()?, vec![store.pid()?], store.data()),
+        _processes: Box::new(store),
+    })
+}
+
+/// Whether the metadata is mirrored to the disks, as it is by default.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mirror {
+    On,
+    Off,
+}
+
+/// The disks are directories on one file system, like MinIO's drives.
+pub(super) async fn six_disks(mirror: Mirror) -> anyhow::Result<Store> {
+    let mut store = DiskStore::plan(1, &[Medium::Directory; 6])?.context("cannot create the disks")?;
+    store.set_flag(0, "--metadata-mirror", mirror == Mirror::On);
+    store.start().await?;
+    settle::until(ready_deadline(), async || {
+        let protection = &store.admin(0).health()?["protection"];
+        ensure!(protection["written_as"] == "4+2 shards", "{protection}");
+        let disks: Vec<serde_json::Value> = store.admin(0).get("/v1/disks")?;
+        let mirrors = disks.iter().filter(|it| it["metadata_mirror"] == true).count();
+        let expected = if mirror == Mirror::On { 2 } else { 0 };
+        ensure!(mirrors == expected, "the metadata has {mirrors} mirrors");
+        Ok(())
+    })
+    .await?;
+    let pid = store.machine(0).daemon.pid()?;
+    Ok(Store {
+        target: target(&store.s3(0), vec![pid], store.nodes.directory()),
         _processes: Box::new(store),
     })
 }
@@ -223,7 +255,8 @@ impl Processes {
     }
 }
 
-fn minio(program: &Path, nodes: u8) -> anyhow::Result<Store> {
+/// The `disks` either all belong to one node, or each to its own.
+fn minio(program: &Path, nodes: u8, disks: u8) -> anyhow::Result<Store> {
     let ports = crate::commits::etcd::free_ports(nodes.into())?;
     let mut processes = Processes::new((Ipv4Addr::LOCALHOST, ports[0]).into())?;
     let directory = processes.directory.path().display().to_string();
@@ -236,10 +269,10 @@ fn minio(program: &Path, nodes: u8) -> anyhow::Result<Store> {
         .iter()
         .map(|port| format!("http://0.0.0.0:{port}{directory}/{port}"))
         .collect();
-    let drives = if nodes == 1 {
-        "drive".to_owned()
-    } else {
-        drives.join(" ")
+    let drives = match (nodes, disks) {
+        (1, 1) => "drive".to_owned(),
+        (1, _) => format!("drive{{1...{disks}}}"),
+        _ => drives.join(" "),
     };
     let Credentials {
         access_key,
@@ -251,8 +284,8 @@ fn minio(program: &Path, nodes: u8) -> anyhow::Result<Store> {
         ("MINIO_UPDATE", "off"),
         ("MINIO_BROWSER", "off"),
     ];
-    if nodes > 1 {
-        // Without the second variable, a cluster rejects drives on the root file system.
+    if disks > 1 {
+        // Without the second variable, erasure coding rejects drives on the root file system.
         variables.extend([("MINIO_STORAGE_CLASS_STANDARD", "EC:2"), ("MINIO_CI_CD", "on")]);
     }
     for port in ports {
