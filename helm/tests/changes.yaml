@@ -34,3 +34,4 @@ networkPolicy.gatewayEgress: [{}]
 networkPolicy.jobsEgress: [{}]
 console.ingress.tls: [{secretName: changed}]
 outsideVendors.service.type: ClusterIP
+node.replicas: 3

@@ -16,6 +16,7 @@ import admin_port
 import cluster
 import existing_data
 import features
+import nodes
 import objects
 import values
 from rendering import RELEASE, Chart, Object, RenderError, name_of, of_kind, parsed, pods
@@ -28,6 +29,7 @@ OPENSHIFT = ("--api-versions", "security.openshift.io/v1")
 PREEXISTING = {
     "everything": {"backup-user", "reports-user", "backup-keys", "backup-encryption", "admin-tls", "metrics-token"},
     "daemonset": {"minio", "mine", "vault-kek", "s3-tls", "my-account"},
+    "nodes": {"s3-tls", "admin-tls", "metrics-token", "backup-keys"},
     "given-secrets": {f"{RELEASE}-ullage-{kind}" for kind in ("cluster", "kek", "join", "root")},
 }
 
@@ -166,7 +168,7 @@ def main() -> int:
         charts = [Chart(helm, released) for helm in programs]
         next_release = Chart(programs[0], package("--version", "999.0.0", "--app-version", "999.0.0"))
         # Together, these files enable every part of the chart.
-        contexts = [DEFAULTS, *(TESTS / "values" / f"{name}.yaml" for name in ("everything", "daemonset", "outside"))]
+        contexts = [DEFAULTS, *(TESTS / "values" / f"{name}.yaml" for name in ("everything", "daemonset", "outside", "nodes"))]
         changes = yaml.safe_load((TESTS / "changes.yaml").read_text())
         problems = [
             *check_versions(),
@@ -175,6 +177,7 @@ def main() -> int:
             *check_openshift(charts[0]),
             *check_invalid_values(charts),
             *admin_port.problems(charts[0], TESTS / "values" / "everything.yaml"),
+            *nodes.problems(charts[0], TESTS / "values" / "nodes.yaml"),
             *features.problems(charts[0], TESTS / "values" / "everything.yaml", SOURCES / "README.md"),
             *[problem for chart in charts for problem in existing_data.problems(chart)],
             *[problem for chart in charts for problem in (*check_resizing(chart), *check_rejoining(chart))],

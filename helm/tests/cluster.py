@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
-from rendering import Object
+from rendering import Object, of_kind
 
 # Helm's flags for rendering against an API, whose URL follows them.
 SERVER_FLAGS = ("--is-upgrade", "--dry-run=server", "--disable-openapi-validation", "--kube-apiserver")
@@ -48,7 +48,7 @@ def running(
     secrets: tuple[str, ...] = ("kek", "cluster"),
 ) -> Iterator[str]:
     """Starts a server that supports the kinds in `objects`, and yields its URL. Each component in `replicas` has that many Pods
-    with volumes of `size`, and the `claims` and the chart's `secrets` exist."""
+    with volumes of `size`, and the `claims` and the chart's `secrets` exist. So does a StatefulSet of nodes in `objects`."""
     claim_kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
     secret_kind = {"apiVersion": "v1", "kind": "Secret"}
     responses = discovery_responses([*objects, claim_kind, secret_kind, {"apiVersion": "apps/v1", "kind": "DaemonSet"}])
@@ -58,6 +58,9 @@ def running(
     responses |= {f"{path}/{name}": item for name, item in zip(claims, items, strict=True)}
     for name in (f"{release}-ullage-{kind}" for kind in secrets):
         responses[f"/api/v1/namespaces/default/secrets/{name}"] = secret_kind | {"metadata": {"name": name}}
+    for found in of_kind(objects, "StatefulSet"):
+        if found["metadata"]["name"] == f"{release}-ullage-node":
+            responses[f"/apis/apps/v1/namespaces/default/statefulsets/{release}-ullage-node"] = found
     for component, count in replicas.items():
         name = f"{release}-ullage-{component}"
         claim = {"spec": {"resources": {"requests": {"storage": size}}}}

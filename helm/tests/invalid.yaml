@@ -48,3 +48,10 @@
 - values: {outsideVendors: {enabled: true}, metad: {advertiseDomain: a.test}, gateway: {resources: {requests: {cpu: 1}}, autoscaling: {enabled: true}}}
   mentions: [outsideVendors.enabled, gateway.autoscaling]
 - {values: {vendor: {config: {outbound_only: true}}}, mentions: [outsideVendors.enabled]}
+- {values: {classes: {STANDARD: {copies: two}}}, mentions: [classes.STANDARD.copies]}
+- {values: {node: {enabled: true, replicas: 2}}, mentions: [node.replicas, "1, 3, 5"]}
+- {values: {node: {enabled: true, replicas: 3, podDisruptionBudget: {maxUnavailable: 2}}}, mentions: [node.podDisruptionBudget, majority]}
+- {values: {node: {enabled: true}, classes: {STANDARD: {zones: 2}}}, mentions: [classes.STANDARD.copies]}
+- {values: {node: {enabled: true}, classes: {STANDARD: {dataShards: 4, parityShards: 2}}}, mentions: [6 disks, node.disks.count]}
+- {values: {node: {enabled: true}, metad: {advertiseDomain: a.test}}, mentions: [metad.advertiseDomain, node.enabled]}
+- {values: {node: {enabled: true}, vendor: {config: {upload_rate: 1MiB}}}, mentions: [vendor.config.upload_rate, node.enabled]}

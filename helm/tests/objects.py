@@ -14,6 +14,7 @@ SECRETS = {
     "metad": {"cluster", "join"},
     "vendor": {"join"},
     "gateway": {"cluster", "kek", "root-access-key", "root-secret-key"},
+    "node": {"cluster_secret", "kek", "join_key", "root_access_key", "root_secret_key"},
     "admin": {"root-access-key", "root-secret-key"},
     "backup": {"root-access-key", "root-secret-key"},
     "keygen": set(),
@@ -28,7 +29,8 @@ def problems(objects: list[Object], preexisting: set[str]) -> Iterator[str]:
     yield from references(objects, preexisting)
     yield from budgets(objects)
     for owner, pod in pods(objects):
-        for problem in pod_problems(pod):
+        claims = {claim["metadata"]["name"] for claim in owner["spec"].get("volumeClaimTemplates", [])}
+        for problem in pod_problems(pod, claims):
             yield f"{name_of(owner)}: {problem}"
 
 
@@ -196,11 +198,11 @@ def budgets(objects: list[Object]) -> Iterator[str]:
         unavailable = resource["spec"]["maxUnavailable"]
         if not replicas or unavailable < 1 or replicas[0] < 2:
             yield f"{name_of(resource)} blocks node drains"
-        elif selector["app.kubernetes.io/component"] == "metad" and (replicas[0] - unavailable) * 2 <= replicas[0]:
+        elif selector["app.kubernetes.io/component"] in ("metad", "node") and (replicas[0] - unavailable) * 2 <= replicas[0]:
             yield f"{name_of(resource)} can break the quorum: it allows {unavailable} of {replicas[0]} evictions"
 
 
-def pod_problems(pod: Object) -> Iterator[str]:
+def pod_problems(pod: Object, claims: set[str]) -> Iterator[str]:
     """Checks a Pod against the `restricted` Pod Security Standard and the chart's own guarantees."""
     spec = pod["spec"]
     component = labels(pod)["app.kubernetes.io/component"]
@@ -209,7 +211,7 @@ def pod_problems(pod: Object) -> Iterator[str]:
     context = spec["securityContext"]
     if not context["runAsNonRoot"] or context["seccompProfile"]["type"] != "RuntimeDefault":
         yield "its security context is not restricted"
-    volumes: dict[str, Object] = {volume["name"]: volume for volume in spec.get("volumes", [])} | {"data": {}}
+    volumes: dict[str, Object] = {volume["name"]: volume for volume in spec.get("volumes", [])} | {name: {} for name in claims}
     for container in spec["containers"]:
         context = container["securityContext"]
         if context["allowPrivilegeEscalation"] or context["capabilities"] != {"drop": ["ALL"]}:

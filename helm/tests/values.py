@@ -29,12 +29,14 @@ def problems(chart: Chart, sources: Path, contexts: list[Path], changes: Object)
     yield from (f"changes.yaml: there is no value {name}" for name in sorted(left_over))
 
     before = [(context, chart.text(context)) for context in contexts]
+    overrides = {context: yaml.safe_load(context.read_text()) for context in contexts}
 
     def has_effect(path: tuple[str, ...], default: Any) -> bool:
         # If a context overrides the value, then the default is a change too.
         for value in (changes.get(".".join(path), different_value(default)), default):
             changed = reduce(lambda below, name: {name: below}, reversed(path), value)
-            for context, text in before:
+            # Most values have an effect only where their feature is enabled, so those contexts are tried first.
+            for context, text in sorted(before, key=lambda it: not enables(overrides[it[0]], path)):
                 try:
                     if chart.text(context, values=changed) != text:
                         return True
@@ -47,6 +49,11 @@ def problems(chart: Chart, sources: Path, contexts: list[Path], changes: Object)
         for (path, _), done in zip(tried, pool.map(lambda value: has_effect(*value), tried), strict=True):
             if not done:
                 yield f"{'.'.join(path)} has no effect"
+
+
+def enables(values: Any, path: tuple[str, ...]) -> bool:
+    """Returns whether `values` set `enabled` in a map that contains `path`."""
+    return isinstance(values, dict) and bool(path) and bool(values.get("enabled") or enables(values.get(path[0]), path[1:]))
 
 
 def leaves(values: Object, prefix: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], Any]]:

@@ -76,6 +76,72 @@ secrets:
     # -- Key within that Secret
     key: join-key
 
+# A node runs all three services in one Pod, and treats each of its data volumes as a disk that can fail.
+node:
+  # -- Run nodes instead of the Pods of `metad`, `gateway` and `vendor`. Their `config` and the S3 settings of `gateway` still apply. Do not change it after installation
+  enabled: false
+  # -- Number of nodes: 1, 3 or 5
+  replicas: 1
+  disks:
+    # -- Number of data volumes of each node. Each should be a separate drive
+    count: 4
+    # -- Size of each data volume. Its file system must be ext4, XFS or Btrfs
+    size: 100Gi
+    # -- StorageClass of the data volumes: empty for the cluster's default, `-` for none. Do not change it after installation
+    storageClass: ""
+    # -- Annotations of the PersistentVolumeClaims. Do not change them after installation
+    annotations: {}
+    # -- Device class of the data volumes, such as `hdd`. If empty, the default of `--disk` is used
+    deviceClass: ""
+    # -- Space to keep free on each data volume, as a size or a percentage. If empty, it is 5%, at most 10GiB
+    keepFree: ""
+  persistence:
+    # -- Size of each node's volume for metadata and indexes, which should be on a solid-state drive
+    size: 20Gi
+    # -- StorageClass of that volume: empty for the cluster's default, `-` for none. Do not change it after installation
+    storageClass: ""
+    # -- Annotations of the PersistentVolumeClaims. Do not change them after installation
+    annotations: {}
+  podDisruptionBudget:
+    # -- Create a PodDisruptionBudget, which limits evictions during node drains
+    enabled: true
+    # -- Maximum number of Pods that can be evicted at the same time
+    maxUnavailable: 1
+  # -- Resource requests and limits
+  resources: {requests: {memory: 2Gi}}
+  # -- Pod annotations
+  podAnnotations: {}
+  # -- Pod labels
+  podLabels: {}
+  # -- Node selector
+  nodeSelector: {}
+  # -- Tolerations
+  tolerations: []
+  # -- Affinity. Unless `podAntiAffinity` is set, the Pods require distinct hosts, because the store counts each as a machine
+  affinity: {}
+  # -- Topology spread constraints. If empty, the Pods are spread over zones and hosts where possible
+  topologySpreadConstraints: []
+  # -- Priority class name
+  priorityClassName: ""
+  # -- Overrides for the top-level `podSecurityContext`
+  podSecurityContext: {}
+  # -- Overrides for the top-level `containerSecurityContext`
+  containerSecurityContext: {}
+  # -- Additional environment variables
+  extraEnv: []
+  # -- Additional volumes
+  extraVolumes: []
+  # -- Additional volume mounts
+  extraVolumeMounts: []
+  # -- Liveness probe timing
+  livenessProbe: {periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+  # -- Readiness probe timing
+  readinessProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 2}
+  # -- Startup probe timing. The probe waits until the node has the current metadata, and the default allows a day for a restore
+  startupProbe: {periodSeconds: 5, timeoutSeconds: 5, failureThreshold: 17280}
+  # -- Termination grace period, in seconds. What exceeds `gateway.drainSeconds` plus 40 is the longest wait for another node that is offline
+  terminationGracePeriodSeconds: 280
+
 # Metadata nodes record where all data is stored. The store tolerates the loss of any minority of them.
 metad:
   # -- Number of metadata nodes: 1, 3 or 5
@@ -380,9 +446,10 @@ networkPolicy:
 # them in other ways, such as `ullage admin class set`. Nothing is deleted.
 # A class can also constrain vendor location and quality: `{copies: 2, regions: [eu-*], maxLatency: 40ms, minAvailability: 99.9%}`.
 # For erasure coding, give shards: `{dataShards: 4, parityShards: 2}` needs six vendors, and takes precedence over `copies`.
+# `copies: auto` means 2. With `node.enabled`, it leaves STANDARD to the store, which chooses a layout for its machines and disks.
 # -- Storage classes: `copies` (the replication factor), or `dataShards` and `parityShards` (erasure coding), and the number of `zones` that the copies must span. Also `writeQuorum` (older images accept only its alias, `least`), `deviceClass`, `maxPrice`, `pieces` and `chunkBytes`
 classes:
-  STANDARD: {copies: 2, zones: 0}
+  STANDARD: {copies: auto, zones: 0}
 # -- Buckets: `{name: backups, versioning: enabled, quota: {bytes: 2TiB}, policy: …}`
 buckets: []
 # -- Named policies for users and buckets: `{name: reader, statements: [{effect: Allow, actions: ["s3:GetObject"], resources: ["*"]}]}`. Quote account numbers and other text that looks like a number, because Helm converts it

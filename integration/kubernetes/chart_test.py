@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 import cluster_dns
+import disks
 import lifecycle
 import network_policies
 import volumes
@@ -46,6 +47,8 @@ def all_scenarios(directory: Path) -> dict[str, Callable[[], None]]:
         "outside": outside,
         "outside-vendors": outside_vendors,
         "restore": restore,
+        "one-node": disks.one_node,
+        "three-nodes": disks.three_nodes,
         "availability": availability,
     }
 

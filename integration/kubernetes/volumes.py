@@ -44,7 +44,7 @@ def provide(root: Path, get: Callable[[str], str]) -> None:
 
     def reconcile() -> None:
         for claim in json.loads(get("/api/v1/persistentvolumeclaims"))["items"]:
-            directory = root / f"pv-{claim['metadata']['uid']}"
+            directory = root / f"pvc-{claim['metadata']['uid']}"
             if claim["status"]["phase"] == "Pending" and not directory.exists():
                 directory.mkdir()
                 run("kubectl", "create", "-f", "-", stdin=json.dumps(volume(claim, directory)))

@@ -1,7 +1,8 @@
 //! Reads files that contain secrets, provided that other users have no access to them.
 //!
 //! A file holds either one secret, or several as lines of `NAME = VALUE`. Every setting that names the file of one of the
-//! [`NAMES`] accepts both forms, so one file can serve a whole node.
+//! [`NAMES`] accepts both forms, so one file can serve a whole node. It also accepts a directory with a file for each name,
+//! because Kubernetes can mount several Secrets in one directory, but cannot join them into one file.
 //!
 //! A root key may contain `#` and spaces. A line in which a comment cannot be told from the key is rejected, because a
 //! wrong guess would silently change the key.
@@ -10,7 +11,7 @@ use crate::whole_file;
 use std::fmt::Display;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use ullage_model::{parse_error, text};
 use zeroize::Zeroizing;
 
@@ -49,17 +50,25 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     text.map(Zeroizing::new).map_err(|error| file_error(&error))
 }
 
-/// Reads the secret `name`: its values in a combined file, or else the whole text.
+/// Reads the secret `name`: its values in a combined file, or else the whole text. In a directory, it reads the file `name`.
 ///
 /// # Errors
 /// As for [`read`], and if a combined file has an invalid line or lacks `name`.
 pub fn read_named(path: &Path, name: &str) -> Result<Zeroizing<String>, String> {
+    let path = &locate(path, name);
     let text = read(path)?;
     let secret = match is_combined(&text) && NAMES.contains(&name) {
         true => values(&text, name),
         false => single_value(text, name),
     };
     secret.map_err(|reason| format!("{}: {reason}", path.display()))
+}
+
+fn locate(path: &Path, name: &str) -> PathBuf {
+    match NAMES.contains(&name) && path.is_dir() {
+        true => path.join(name),
+        false => path.to_owned(),
+    }
 }
 
 /// Whether `text` has named secrets.

@@ -24,7 +24,10 @@ pub struct RootKeyFiles {
 impl RootKeyFiles {
     /// Ignores pipes such as `/dev/stdin`, which can be read only once.
     pub fn new(access_key: Option<&Path>, secret_key: Option<&Path>) -> Self {
-        let regular = |path: Option<&Path>| path.filter(|path| path.is_file()).map(Path::to_owned);
+        let regular = |path: Option<&Path>| {
+            path.filter(|path| path.is_file() || path.is_dir())
+                .map(Path::to_owned)
+        };
         Self {
             access_key: regular(access_key),
             secret_key: regular(secret_key),

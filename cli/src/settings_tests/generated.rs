@@ -16,7 +16,11 @@ use ullage_vendor_agent::Config as AgentConfig;
 /// Each service's subcommand, its key in the chart's values, and the templates that set its variables.
 const CHART_SERVICES: [(&str, &str, &[&str]); 3] = [
     ("metad", "metad", &["metad/statefulset.yaml"]),
-    ("gateway", "gateway", &["gateway/deployment.yaml", "_secrets.tpl"]),
+    (
+        "gateway",
+        "gateway",
+        &["gateway/deployment.yaml", "_gateway.tpl", "_secrets.tpl"],
+    ),
     ("vendor-agent", "vendor", &["_vendors.tpl"]),
 ];
 /// Settings that no Pod needs, because the chart sets others with the same effect.

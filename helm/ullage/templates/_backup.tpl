@@ -28,3 +28,14 @@ volumes:
   - {name: backup-key, secret: {secretName: {{ quote . }}, defaultMode: 0440, items: [{key: key, path: key}]}}
   {{- end }}
 {{- end }}
+
+{{/* The variables with which a metadata node restores the backup. */}}
+{{- define "ullage.restore.env" -}}
+{{- $restore := include "ullage.backup.access" . | fromYaml }}
+{{- range $name, $value := dict "FROM" $restore.place "UNTIL" .Values.restore.until "KEY_FILE" $restore.keyFile }}
+{{- with $value }}
+- {name: ULLAGE_RESTORE_{{ $name }}, value: {{ quote . }}}
+{{- end }}
+{{- end }}
+{{- with $restore.env }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}

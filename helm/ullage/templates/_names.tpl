@@ -20,6 +20,14 @@ app.kubernetes.io/component: {{ . }}
 {{- end }}
 {{- end }}
 
+{{/* The selector of the Pods that run a component. Takes (list $ COMPONENT). A node runs all three services. */}}
+{{- define "ullage.podsOf" -}}
+{{- $root := index . 0 }}
+{{- $component := index . 1 }}
+{{- if and ($root.Values.node).enabled (has $component (list "metad" "gateway" "vendor")) }}{{ $component = "node" }}{{ end }}
+{{- include "ullage.selector" (dict "root" $root "component" $component) }}
+{{- end }}
+
 {{/* A resource's metadata. Takes (dict "root" $ "component" …), and optionally "suffix" (appended to the full name), "labels" and
 "annotations". */}}
 {{- define "ullage.metadata" -}}

@@ -4,7 +4,7 @@
 {{- define "ullage.peer" -}}
 podSelector:
   matchLabels:
-    {{- include "ullage.selector" (dict "root" (index . 0) "component" (index . 1)) | nindent 4 }}
+    {{- include "ullage.podsOf" . | nindent 4 }}
 {{- end }}
 
 {{/* The egress rule for DNS. On OpenShift, the DNS Pods listen on port 5353. */}}

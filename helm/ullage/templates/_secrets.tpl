@@ -14,14 +14,21 @@
 {{- end }}
 
 {{/* A volume with one file per secret. Takes (list $ KIND…). A Pod mounts only the Secrets that it needs, because its node can read
-them in full. Ullage requires that only the owner and the Pod's group can read the files. */}}
+them in full. Ullage requires that only the owner and the Pod's group can read the files. The kind "node" stands for all
+secrets, under the names that `ullage node` reads from a directory. */}}
 {{- define "ullage.secrets.volume" -}}
-{{- $root := first . -}}
+{{- $root := first . }}
+{{- $kinds := rest . }}
+{{- $files := dict "cluster" "cluster" "kek" "kek" "join" "join" "user" "root-access-key" "password" "root-secret-key" }}
+{{- if has "node" $kinds }}
+{{- $kinds = list "cluster" "kek" "join" "root" "metrics" }}
+{{- $files = dict "cluster" "cluster_secret" "kek" "kek" "join" "join_key" "user" "root_access_key" "password" "root_secret_key" }}
+{{- end -}}
 name: secrets
 projected:
   defaultMode: 0440
   sources:
-    {{- range $kind := rest . }}
+    {{- range $kind := $kinds }}
     {{- if eq $kind "metrics" }}
     {{- with $root.Values.metrics.tokenSecret }}
     - secret: {name: {{ quote . }}, items: [{key: token, path: metrics-token}]}
@@ -31,10 +38,10 @@ projected:
         name: {{ include "ullage.secret.name" (list $root $kind) }}
         items:
           {{- if eq $kind "root" }}
-          - {key: rootUser, path: root-access-key}
-          - {key: rootPassword, path: root-secret-key}
+          - {key: rootUser, path: {{ $files.user }}}
+          - {key: rootPassword, path: {{ $files.password }}}
           {{- else }}
-          - {key: {{ (get $root.Values.secrets $kind).key }}, path: {{ $kind }}}
+          - {key: {{ (get $root.Values.secrets $kind).key }}, path: {{ get $files $kind }}}
           {{- end }}
     {{- end }}
     {{- end }}

@@ -81,3 +81,21 @@
 
 {{/* The total number of shards of a class, or 0 if it is replicated. Takes the class. */}}
 {{- define "ullage.class.shards" }}{{ add (include "ullage.class.dataShards" .) (include "ullage.class.parityShards" .) }}{{ end }}
+
+{{/* The classes to apply, as YAML. Helm merges the default `copies` into STANDARD, so shards take precedence. */}}
+{{- define "ullage.classes" -}}
+{{- $classes := dict }}
+{{- range $name, $class := .Values.classes }}
+{{- if ne (include "ullage.class.shards" $class) "0" }}
+{{- $class = omit $class "copies" }}
+{{- /* A node is one zone, which may otherwise hold only `parityShards` shards. They are still spread over the machines. */}}
+{{- if and ($.Values.node).enabled (not $class.zones) }}{{ $_ := set $class "zones" 1 }}{{ end }}
+{{- $_ := set $classes $name $class }}
+{{- else if ne (toString $class.copies) "auto" }}{{ $_ := set $classes $name $class }}
+{{- else if not ($.Values.node).enabled }}{{ $_ := set (deepCopy $class) "copies" 2 | set $classes $name }}
+{{- else if or (ne $name "STANDARD") $class.zones (omit $class "copies" "zones") }}
+{{- fail (printf "classes.%s.copies is missing: with node.enabled, the store chooses the layout only for a STANDARD class without other values. Set copies, or dataShards and parityShards" $name) }}
+{{- end }}
+{{- end }}
+{{- toYaml $classes }}
+{{- end }}

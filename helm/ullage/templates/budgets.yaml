@@ -2,6 +2,7 @@
 {{- $counts := dict "metad" .Values.metad.replicas "vendor" .Values.vendor.replicas "gateway" .Values.gateway.replicas }}
 {{- if .Values.gateway.autoscaling.enabled }}{{ $_ := set $counts "gateway" .Values.gateway.autoscaling.minReplicas }}{{ end }}
 {{- if eq .Values.vendor.kind "DaemonSet" }}{{ $_ := unset $counts "vendor" }}{{ end }}
+{{- if (.Values.node).enabled }}{{ $counts = dict "node" .Values.node.replicas }}{{ end }}
 {{- range $component, $count := $counts }}
 {{- $budget := (get $.Values $component).podDisruptionBudget }}
 {{- if and $budget.enabled (gt (int $count) 1) }}

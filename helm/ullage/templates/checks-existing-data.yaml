@@ -2,17 +2,50 @@
 many Pods it had. Without access to the cluster (`helm template`, Argo CD), `lookup` finds nothing and these checks pass. */}}
 {{- $fullname := include "ullage.fullname" . }}
 {{- $namespace := .Release.Namespace }}
-{{- $claims := dict "metad" list "vendor" list }}
+{{- $claims := dict "metad" list "vendor" list "node" list }}
 {{- range (lookup "v1" "PersistentVolumeClaim" $namespace "").items }}
   {{- $claim := .metadata }}
-  {{- range $component := list "metad" "vendor" }}
-    {{- if and (regexMatch (printf "^data-%s-%s-[0-9]+$" (regexQuoteMeta $fullname) $component) $claim.name) (not $claim.deletionTimestamp) }}
+  {{- range $component := keys $claims }}
+    {{- if and (regexMatch (printf "^(data|disk-[0-9]+)-%s-%s-[0-9]+$" (regexQuoteMeta $fullname) $component) $claim.name) (not $claim.deletionTimestamp) }}
       {{- $_ := append (get $claims $component) $claim.name | set $claims $component }}
     {{- end }}
   {{- end }}
 {{- end }}
 
-{{- if and .Values.secrets.create (or $claims.metad $claims.vendor) }}
+{{- $node := .Values.node | default dict }}
+{{- with empty $node.enabled | ternary $claims.node (concat $claims.metad $claims.vendor) }}
+  {{- fail (printf "node.enabled cannot be changed for an existing store, because no Pod would use its volumes: %s. Set node.enabled=%t. To move the data, install a second release and run `ullage admin import` there" (join ", " .) (empty $node.enabled)) }}
+{{- end }}
+{{- $unused := list }}
+{{- range $claims.node }}
+  {{- $parts := splitList "-" . }}
+  {{- if or (ge (last $parts | atoi) (int $node.replicas)) (and (hasPrefix "disk-" .) (ge (index $parts 1 | atoi) (int $node.disks.count))) }}
+    {{- $unused = append $unused . }}
+  {{- end }}
+{{- end }}
+{{- with $unused }}
+  {{- fail (printf "the existing store has volumes that no Pod would use, which can make its data unavailable: %s. Keep the previous node.replicas and node.disks.count. If these volumes were already removed from the store, delete their claims" (join ", " .)) }}
+{{- end }}
+{{- if $node.enabled }}
+  {{- $name := printf "%s-node" $fullname }}
+  {{- $templates := dig "spec" "volumeClaimTemplates" list (lookup "apps/v1" "StatefulSet" $namespace $name) }}
+  {{- $orphan := printf "kubectl -n %s delete statefulset %s --cascade=orphan" $namespace $name }}
+  {{- if and $templates (ne (len $templates) (add1 $node.disks.count | int)) }}
+    {{- fail (printf "node.disks.count was %d, and Kubernetes cannot change the volumes of a StatefulSet. Delete the StatefulSet without its Pods, upgrade again without --wait, and then delete the Pods one at a time, starting with %s-0:\n\n  %s\n" (sub (len $templates) 1) $name $orphan) }}
+  {{- end }}
+  {{- range $templates }}
+    {{- $key := eq .metadata.name "data" | ternary "persistence" "disks" }}
+    {{- $size := (get $node $key).size }}
+    {{- if ne (include "ullage.bytes" .spec.resources.requests.storage) (include "ullage.bytes" $size) }}
+      {{- $resized := list }}
+      {{- range $claims.node }}{{ if eq (hasPrefix "disk-" .) (eq $key "disks") }}{{ $resized = append $resized . }}{{ end }}{{ end }}
+      {{- $patch := dict "spec" (dict "resources" (dict "requests" (dict "storage" $size))) | toJson }}
+      {{- fail (printf "node.%s.size was %s, and Kubernetes cannot change the volume size in a StatefulSet. Run these commands to resize each claim and delete the StatefulSet without its Pods, then upgrade again:\n\n  kubectl -n %s patch pvc %s --patch '%s'\n  %s\n" $key .spec.resources.requests.storage $namespace (join " " $resized) $patch $orphan) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- if and .Values.secrets.create (or $claims.metad $claims.vendor $claims.node) }}
   {{- range $kind, $what := dict "kek" "key-encryption key" "cluster" "cluster secret" }}
     {{- $name := include "ullage.secret.name" (list $ $kind) }}
     {{- if not (or (get $.Values.secrets $kind).existingSecret (lookup "v1" "Secret" $namespace $name)) }}
@@ -24,7 +57,7 @@ many Pods it had. Without access to the cluster (`helm template`, Argo CD), `loo
 {{- /* While a workload exists, checks.yaml and the shrink Jobs guard it. Otherwise no gateway can report whether a volume is empty,
 so vendor.allowScaleDown does not help. */}}
 {{- $running := dict }}
-{{- range $component, $names := $claims }}
+{{- range $component, $names := omit $claims "node" }}
   {{- $name := printf "%s-%s" $fullname $component }}
   {{- $_ := or (lookup "apps/v1" "StatefulSet" $namespace $name) (lookup "apps/v1" "DaemonSet" $namespace $name) | set $running $component }}
   {{- $desired := include "ullage.desiredReplicas" (list $ $component) | int }}

@@ -12,9 +12,9 @@
 {{- $vendor := .Values.vendor }}
 {{- if eq $vendor.kind "DaemonSet" }}
   {{- if not $vendor.hostPaths }}{{ fail "vendor.hostPaths is empty: with vendor.kind=DaemonSet, list the host directories in which vendors store data" }}{{ end }}
-{{- else }}
+{{- else if not (.Values.node).enabled }}
   {{- if $vendor.hostPaths }}{{ fail "vendor.hostPaths requires vendor.kind=DaemonSet. A StatefulSet uses the volumes of vendor.persistence" }}{{ end }}
-  {{- range $name, $class := .Values.classes }}
+  {{- range $name, $class := include "ullage.classes" . | fromYaml }}
     {{- $shards := int (include "ullage.class.shards" $class) }}
     {{- if and (gt $shards (int $vendor.replicas)) (not $.Values.metad.advertiseDomain) }}
       {{- fail (printf "classes.%s.dataShards and parityShards add up to %d, but vendor.replicas is only %d: each shard must be stored on a different vendor" $name $shards (int $vendor.replicas)) }}
@@ -31,9 +31,11 @@
 {{- end }}
 
 {{- $metad := .Values.metad }}
-{{- $spare := div (sub (int $metad.replicas) 1) 2 | int }}
-{{- if and $metad.podDisruptionBudget.enabled $spare (gt (int $metad.podDisruptionBudget.maxUnavailable) $spare) }}
-  {{- fail (printf "metad.podDisruptionBudget.maxUnavailable must not be more than %d: the store needs a majority of its %d metadata nodes" $spare (int $metad.replicas)) }}
+{{- range $component, $settings := pick .Values (empty (.Values.node).enabled | ternary "metad" "node") }}
+  {{- $spare := div (sub (int $settings.replicas) 1) 2 | int }}
+  {{- if and $settings.podDisruptionBudget.enabled $spare (gt (int $settings.podDisruptionBudget.maxUnavailable) $spare) }}
+    {{- fail (printf "%s.podDisruptionBudget.maxUnavailable must not be more than %d: the store needs a majority of its %d metadata nodes" $component $spare (int $settings.replicas)) }}
+  {{- end }}
 {{- end }}
 
 {{- $autoscaling := .Values.gateway.autoscaling }}

@@ -5,6 +5,8 @@
 {{- $metadPorts := list (dict "port" 9310) | toJson }}
 {{- $vendorPorts := list (dict "port" 9320) (dict "port" 9320 "protocol" "UDP") | toJson }}
 {{- $follows := and .Values.backup.enabled .Values.backup.follow }}
+{{- $isNode := not (empty (.Values.node).enabled) }}
+{{- if not $isNode }}
 # Metadata nodes accept connections from all services.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -57,11 +59,13 @@ spec:
     - ports: [{port: 9330}]
     {{- end }}
 ---
+{{- end }}
 # Gateways accept S3 connections from clients, and admin connections from jobs and the configured peers.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  {{- include "ullage.metadata" (dict "root" . "component" "gateway" "suffix" "gateway") | nindent 2 }}
+  {{- $component := $isNode | ternary "node" "gateway" }}
+  {{- include "ullage.metadata" (dict "root" . "component" $component "suffix" $component) | nindent 2 }}
 spec:
   {{- include "ullage.peer" (list . "gateway") | nindent 2 }}
   policyTypes: [Ingress, Egress]
@@ -83,9 +87,20 @@ spec:
         {{- end }}
         {{- with $policy.consoleFrom }}{{ toYaml . | nindent 8 }}{{ end }}
     {{- with include "ullage.metrics.from" (list . 9001) }}{{ . | nindent 4 }}{{ end }}
+    {{- if $isNode }}
+    # The other services of a node accept connections from nodes.
+    - ports: {{ concat (fromJsonArray $metadPorts) (fromJsonArray $vendorPorts) | toJson }}
+      from:
+        - {{ include "ullage.peer" (list . "node") | indent 10 | trim }}
+    {{- range list 9311 9321 }}{{ with include "ullage.metrics.from" (list $ .) }}{{ . | nindent 4 }}{{ end }}{{ end }}
+    {{- end }}
   egress:
     {{- include "ullage.to.services" (list . $inside $metadPorts $vendorPorts) | nindent 4 }}
     {{- with $policy.gatewayEgress }}{{ toYaml . | nindent 4 }}{{ end }}
+    {{- if and $isNode (.Values.restore).enabled .Values.backup.target }}
+    # A restore reads the backup target.
+    {{- $policy.jobsEgress | default (list dict) | toYaml | nindent 4 }}
+    {{- end }}
 {{- range $component := empty $follows | ternary (list "admin") (list "admin" "backup") }}
 ---
 # Jobs and the continuous backup connect to the gateways and to the backup target.

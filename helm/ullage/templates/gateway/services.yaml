@@ -13,7 +13,7 @@ spec:
   ports:
     - {name: s3, port: {{ $service.port }}, targetPort: s3}
   selector:
-    {{- include "ullage.selector" (dict "root" . "component" "gateway") | nindent 4 }}
+    {{- include "ullage.podsOf" (list . "gateway") | nindent 4 }}
 ---
 # The admin API and metrics have a separate Service. The chart exposes at most its path /console.
 apiVersion: v1
@@ -24,4 +24,4 @@ spec:
   ports:
     - {name: admin, port: 9001, targetPort: admin{{ if (.Values.adminTls).certSecret }}, appProtocol: https{{ end }}}
   selector:
-    {{- include "ullage.selector" (dict "root" . "component" "gateway") | nindent 4 }}
+    {{- include "ullage.podsOf" (list . "gateway") | nindent 4 }}

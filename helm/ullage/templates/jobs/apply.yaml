@@ -8,11 +8,7 @@ and deletes nothing. No Pod depends on this Job. */}}
 {{- $item := dict "key" ($user.existingSecretKey | default "secretKey") "path" $file }}
 {{- $files = append $files (dict "secret" (dict "name" $user.existingSecret "items" (list $item))) }}
 {{- end }}
-{{- /* Helm merges the default `copies` into STANDARD, so shards take precedence. */}}
-{{- $classes := dict }}
-{{- range $name, $class := .Values.classes }}
-{{- $_ := set $classes $name (eq (include "ullage.class.shards" $class) "0" | ternary $class (omit $class "copies")) }}
-{{- end }}
+{{- $classes := include "ullage.classes" . | fromYaml }}
 {{- $document := dict "classes" $classes "policies" .Values.policies "users" $users "buckets" .Values.buckets }}
 {{- $context := dict "root" . "component" "admin" "suffix" "apply" }}
 {{- $volumes := list (dict "name" "document" "configMap" (dict "name" (printf "%s-apply" (include "ullage.fullname" .)))) }}

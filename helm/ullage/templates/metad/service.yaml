@@ -1,3 +1,4 @@
+{{- if not (.Values.node).enabled }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,3 +12,4 @@ spec:
     - {name: admin, port: 9311, targetPort: admin}
   selector:
     {{- include "ullage.selector" (dict "root" . "component" "metad") | nindent 4 }}
+{{- end }}

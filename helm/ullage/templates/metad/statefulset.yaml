@@ -1,3 +1,4 @@
+{{- if not (.Values.node).enabled }}
 {{- $settings := .Values.metad }}
 {{- $restore := dict }}
 {{- if (.Values.restore).enabled }}
@@ -41,12 +42,7 @@ spec:
             - {name: ULLAGE_CLUSTER_SECRET_FILE, value: /etc/ullage/secrets/cluster}
             - {name: ULLAGE_JOIN_KEY_FILE, value: /etc/ullage/secrets/join}
             {{- if $restore }}
-            {{- range $name, $value := dict "FROM" $restore.place "UNTIL" .Values.restore.until "KEY_FILE" $restore.keyFile }}
-            {{- with $value }}
-            - {name: ULLAGE_RESTORE_{{ $name }}, value: {{ quote . }}}
-            {{- end }}
-            {{- end }}
-            {{- with $restore.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- include "ullage.restore.env" . | trim | nindent 12 }}
             {{- end }}
             {{- if .Values.metrics.tokenSecret }}
             - {name: ULLAGE_METRICS_TOKEN_FILE, value: /etc/ullage/secrets/metrics-token}
@@ -66,3 +62,4 @@ spec:
         {{- with $restore.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
         {{- with $settings.extraVolumes }}{{ toYaml . | nindent 8 }}{{ end }}
   {{- include "ullage.claims" $context | nindent 2 }}
+{{- end }}

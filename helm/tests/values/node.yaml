@@ -1,0 +1,2 @@
+# One Pod with four disks.
+node: {enabled: true}
