@@ -51,6 +51,28 @@ printf '%s\n' '[Service]' LoadCredential=backup-key:/etc/ullage/backup-key \
     Environment=ULLAGE_BACKUP_KEY_FILE=/run/credentials/%n/backup-key >/etc/systemd/system/ullage-backup-follow.service.d/override.conf
 systemctl enable --now ullage-backup-follow
 until ullage admin backup verify /var/lib/ullage-backup/ --key-file /etc/ullage/backup-key; do sleep 0.5; done
+# "Run a server with several disks", as a new store. The third disk is absent at the start, and is later mounted and then replaced.
+systemctl stop ullage-backup-follow
+systemctl stop ullage-node
+rm -r /var/lib/ullage-node
+mkdir /mnt/{a,b,c}
+echo 'LABEL=dead /mnt/c xfs nofail 0 0' >/etc/fstab
+systemctl daemon-reload
+new_disk() { mount -t tmpfs -o size=1G,mode=755 disk "$1" && chown ullage: "$1"; }
+online() { ullage admin --data /var/lib/ullage-node disk list | grep -q "$1 .*online"; }
+new_disk /mnt/a
+new_disk /mnt/b
+sed -i '/^address\|^peers/d; s|^# disk = .*|disk = ["/mnt/a", "/mnt/b", "/mnt/c"]|' /etc/ullage/node.toml
+systemctl start ullage-node
+until online /mnt/a && online /mnt/b; do sleep 0.3; done
+[ -z "$(ls -A /mnt/c)" ]
+new_disk /mnt/c
+until online /mnt/c; do sleep 0.3; done
+umount --lazy /mnt/c
+new_disk /mnt/c
+wait_for /mnt/c/ullage-disk/device
+until online /mnt/c; do sleep 0.3; done
+[ "$(systemctl show --value -p NRestarts ullage-node)" = 0 ]
 touch /passed
 CHECKS
 } >"$root/readme.sh"
@@ -61,7 +83,7 @@ FailureAction=exit-force
 
 [Service]
 Type=oneshot
-TimeoutStartSec=100
+TimeoutStartSec=160
 ExecStart=/bin/bash /readme.sh
 ExecStopPost=/bin/sh -c 'journalctl --no-pager >/journal'
 UNIT
