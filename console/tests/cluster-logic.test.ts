@@ -113,6 +113,11 @@ test("deleting quarantined copies is not offered for pasting", () => {
     );
 });
 
+test("commands that change a disk are not offered for pasting", () => {
+  for (const command of ["init /mnt/a", "drain"])
+    assert.equal(commandOf({ ...ADVICE, next_step: `Run \`ullage admin disk ${command}\`.` }), undefined);
+});
+
 test("the join command accepts common address forms and rejects invalid input", () => {
   const command = (changes: Partial<NewVendor>) =>
     joinCommand({

@@ -387,6 +387,36 @@ tests:
         exp_samples:
           - {labels: '{alertname="UllageDeviceFailed", severity="warning"}', value: 1}
       - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # A dead disk fires one alert, although it is also a vendor and a device.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_disk_info{machine="m",path="/a",vendor="m:/a@12ab",state="failed"}', values: '1x40'}
+      - {series: 'ullage_metad_vendor_state{vendor="m:/a@12ab",state="dead"}', values: '1x40'}
+      - {series: 'ullage_agent_device_state{machine="m",disk="/a",device="1",state="gone"}', values: '1x40'}
+      - {series: 'ullage_health_finding{code="disk_failed",severity="warning"}', values: '0x9 1x20 0x10'}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 15m, exp_samples: []}
+      - expr: 'count by (alertname, path) (ALERTS{alertstate="firing"})'
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="UllageDiskFailed", path="/a"}', value: 1}
+      - {expr: *firing, eval_time: 35m, exp_samples: []}
+  # One of the disks behind an endpoint has damaged copies.
+  - interval: 1m
+    input_series:
+      - {series: 'ullage_agent_damaged_copies_total{machine="m",disk="/a",instance="a"}', values: '0x80'}
+      - {series: 'ullage_agent_damaged_copies_total{machine="m",disk="/b",instance="a"}', values: '0x4 1x75'}
+    alert_rule_test:
+      - alertname: UllageCopiesDamaged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {severity: warning, machine: m, disk: /b, instance: a}
+            exp_annotations:
+              summary: Disk m:/b has found damaged copies
+              description: The damaged copies are re-replicated from intact ones. Check the disk that stored them.
+              runbook_url: https://docs.example.org/ullage/runbooks/CopiesDamaged.md
+    promql_expr_test:
+      - {expr: *firing, eval_time: 75m, exp_samples: []}
   # A cluster certificate is not renewed.
   - interval: 4m
     input_series:

@@ -75,7 +75,7 @@ groups:
         expr: |
           max by (cluster, namespace, code) (ullage_health_finding{
             severity="warning",
-            code!~"vendor_lost|vendor_distrusted|device_failed|device_damaged|scrub_overdue|space_low|metadata_node_offline|backup_old|delivery_failing"
+            code!~"vendor_lost|vendor_distrusted|device_failed|disk_failed|device_damaged|scrub_overdue|space_low|metadata_node_offline|backup_old|delivery_failing"
           }) > 0
           unless
           (
@@ -138,7 +138,7 @@ groups:
         for: 0m
         labels: {severity: warning}
         annotations:
-          summary: '{{ or $labels.instance "A vendor" }} has found damaged copies'
+          summary: '{{ with $labels.disk }}Disk {{ $labels.machine }}:{{ . }}{{ else }}{{ or $labels.instance "A vendor" }}{{ end }} has found damaged copies'
           description: "The damaged copies are re-replicated from intact ones. Check the disk that stored them."
           runbook_url: https://docs.example.org/ullage/runbooks/CopiesDamaged.md
       - alert: UllageVendorDistrusted
@@ -421,6 +421,8 @@ groups:
             max by (cluster, namespace, vendor) (ullage_metad_vendor_state{state="dead"}) == 1
             unless
             max by (cluster, namespace, vendor) (ullage_metad_vendor_expected_back) == 1
+            unless
+            max by (cluster, namespace, vendor) (ullage_disk_info)
           )
           or on (cluster, namespace)
           max by (cluster, namespace) (ullage_health_finding{code="vendor_lost"}) > 0
@@ -432,7 +434,7 @@ groups:
           runbook_url: https://docs.example.org/ullage/runbooks/VendorDead.md
       - alert: UllageDeviceFailed
         expr: |
-          ullage_agent_device_state{state=~"read_only|gone"} == 1
+          ullage_agent_device_state{state=~"read_only|gone",disk=""} == 1
           or on (cluster, namespace)
           max by (cluster, namespace) (ullage_health_finding{code="device_failed"}) > 0
         for: 10m
@@ -441,6 +443,21 @@ groups:
           summary: "{{ if $labels.device }}Device {{ $labels.device }} of {{ $labels.instance }} is {{ $labels.state }}{{ else }}A device has failed{{ end }}"
           description: "The device accepts no new data. If its state is gone, its copies are re-replicated elsewhere."
           runbook_url: https://docs.example.org/ullage/runbooks/DeviceFailed.md
+      - alert: UllageDiskFailed
+        expr: |
+          (
+            max by (cluster, namespace, machine, path) (ullage_disk_info{state=~"missing|empty|hung|failed|read-only",vendor!=""})
+            and on (cluster, namespace)
+            ullage_health_finding{code="disk_failed"} > 0
+          )
+          or on (cluster, namespace)
+          max by (cluster, namespace) (ullage_health_finding{code="disk_failed"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ if $labels.path }}Disk {{ $labels.machine }}:{{ $labels.path }}{{ else }}A disk{{ end }} has failed"
+          description: "Run `ullage admin disk list` to see the cause. Mount the disk again, or mount a new one at its path."
+          runbook_url: https://docs.example.org/ullage/runbooks/DiskFailed.md
   - name: ullage-services
     rules:
       - alert: UllageCertificateExpiring
@@ -455,7 +472,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          summary: "The {{ $labels.use }} certificate of {{ with $labels.disk }}disk {{ $labels.machine }}:{{ . }}{{ else }}{{ $labels.instance }}{{ end }} expires in {{ $value | humanizeDuration }}"
           description: "It should have been renewed by now."
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageCertificateExpiring
@@ -468,7 +485,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: "The {{ $labels.use }} certificate of {{ $labels.instance }} expires within a day"
+          summary: "The {{ $labels.use }} certificate of {{ with $labels.disk }}disk {{ $labels.machine }}:{{ . }}{{ else }}{{ $labels.instance }}{{ end }} expires within a day"
           description: "After it expires, other services or S3 clients refuse to connect."
           runbook_url: https://docs.example.org/ullage/runbooks/CertificateExpiring.md
       - alert: UllageGatewayAbsent

@@ -1,7 +1,7 @@
 // Admin API queries shared by the cluster pages.
 
 import { admin } from "../api/client";
-import type { Estimate, Status } from "../api-types";
+import type { Disk, Estimate, Status } from "../api-types";
 import { type Resource, useLoad } from "../hooks";
 import type { Vendor } from "./types";
 import { compareNames } from "./vendor";
@@ -18,9 +18,11 @@ export interface Cluster {
   /** Sorted by name. */
   vendors: Vendor[];
   removed: Vendor[];
+  /** The `--disk` paths of all nodes, including those without a vendor. */
+  disks: Disk[];
 }
 
-/** Polls the cluster's status, vendors and paths. */
+/** Polls the cluster's status, vendors, paths and disks. */
 export function useCluster(): Resource<Cluster> {
   return useLoad(loadCluster, [], {
     intervalMs: REFRESH_MS,
@@ -46,13 +48,23 @@ async function loadCluster(signal: AbortSignal): Promise<Cluster> {
     admin("GET", "vendors", { query: { device_paths: false }, signal }),
     admin("GET", "paths", { signal }),
   ]);
+  // The leader reports the protection only if the store has disks.
+  const disks = status.protection ? await admin("GET", "disks", { signal }) : [];
+  const disksByVendor = new Map(disks.map((it) => [it.vendor, it]));
   const planStatuses = new Map(status.vendors?.map((it) => [it.vendor, it]));
   const pathsByVendor = new Map(paths.map((it) => [it.vendor, it]));
   const all = listed
-    .map((it) => ({ ...it, planStatus: planStatuses.get(it.vendor), path: pathsByVendor.get(it.vendor) }))
+    .map((it) => ({
+      ...it,
+      planStatus: planStatuses.get(it.vendor),
+      path: pathsByVendor.get(it.vendor),
+      diskPath: it.path,
+      disk: disksByVendor.get(it.vendor),
+    }))
     .sort((a, b) => compareNames(a.name, b.name));
   return {
     status,
+    disks: disks.sort((a, b) => compareNames(a.machine, b.machine) || compareNames(a.path, b.path)),
     vendors: all.filter((it) => it.state !== "revoked"),
     removed: all.filter((it) => it.state === "revoked"),
   };

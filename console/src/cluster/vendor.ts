@@ -1,8 +1,8 @@
 // Labels, sorts and filters vendors.
 
 import { isDeclaredLost, spaceOf } from "../api/terms";
-import type { SpaceByState } from "../api-types";
-import { formatBytes, formatDuration } from "../format";
+import type { Disk, SpaceByState } from "../api-types";
+import { capitalize, formatBytes, formatDuration } from "../format";
 import type { Tone } from "../ui";
 import type { Vendor } from "./types";
 
@@ -20,6 +20,10 @@ export function conditionOf(vendor: Vendor): Condition {
   const space = spaceOf(vendor);
   if (state === "revoked") return { label: "Removed", tone: "neutral" };
   if (plan === "drain" && space.used + space.leased === 0) return { label: "Drained", tone: "info" };
+  // The node knows why a disk does not work. Maintenance explains why it is offline.
+  const isPlanned = plan === "maintenance" && vendor.disk?.state === "offline";
+  if (vendor.disk && vendor.disk.state !== "online" && vendor.disk.state !== "draining" && !isPlanned)
+    return diskConditionOf(vendor.disk);
   if (isDeclaredLost(vendor)) return { label: "Declared lost", tone: "bad" };
   if (plan === "maintenance") return { label: "Maintenance", tone: state === "alive" ? "info" : "warn" };
   if (unreachable) return { label: "Unreachable", tone: state === "dead" ? "bad" : "warn" };
@@ -36,6 +40,18 @@ export function conditionOf(vendor: Vendor): Condition {
   return { label: "Healthy", tone: "good" };
 }
 
+export function diskConditionOf({ state, vendor }: Disk): Condition {
+  // A path that never had a vendor holds no data, so nothing is at risk.
+  return { label: capitalize(state), tone: DISK_TONES[state] ?? (vendor === null ? "warn" : "bad") };
+}
+
+const DISK_TONES: Partial<Record<Disk["state"], Tone>> = {
+  online: "good",
+  starting: "info",
+  draining: "info",
+  replaced: "warn",
+  removed: "neutral",
+};
 const PRESSURE_LABELS = { full: "Nearly full", device: "Device failing", queue: "Overloaded" };
 const URGENCY: Tone[] = ["bad", "warn", "info", "good", "neutral"];
 
@@ -47,23 +63,31 @@ export function urgentFirst(vendors: Vendor[]): Vendor[] {
 
 /** Returns the vendors whose name, location, owner, address or condition contain every word of `filter`. */
 export function filterVendors(vendors: Vendor[], filter: string): Vendor[] {
-  const fold = (text: string) => text.normalize().toLowerCase();
-  const words = fold(filter).split(/\s+/);
-  return vendors.filter((it) => {
-    const text = fold(
-      [it.name, it.region, it.zone, it.rack, it.owner, it.address, conditionOf(it).label].join(" "),
-    );
-    return words.every((word) => text.includes(word));
-  });
+  return vendors.filter((it) =>
+    matches(filter, [it.name, it.region, it.zone, it.rack, it.owner, it.address, conditionOf(it).label]),
+  );
 }
 
-/** Returns [name, vendors] pairs sorted by name. Vendors without a region or zone come last. */
-export function groupedBy(field: "region" | "zone", vendors: Vendor[]): [string, Vendor[]][] {
+export function filterDisks(disks: Disk[], filter: string): Disk[] {
+  return disks.filter((it) => matches(filter, [`${it.machine}:${it.path}`, it.state]));
+}
+
+function matches(filter: string, fields: string[]): boolean {
+  const fold = (text: string) => text.normalize().toLowerCase();
+  const text = fold(fields.join(" "));
+  return fold(filter)
+    .split(/\s+/)
+    .every((word) => text.includes(word));
+}
+
+/** Returns [name, vendors] pairs sorted by name. Vendors without a region, zone or machine come last. */
+export function groupedBy(field: "region" | "zone" | "machine", vendors: Vendor[]): [string, Vendor[]][] {
   const groups = new Map<string, Vendor[]>();
   for (const vendor of vendors) {
-    const group = groups.get(vendor[field]) ?? [];
+    const name = vendor[field] ?? "";
+    const group = groups.get(name) ?? [];
     group.push(vendor);
-    groups.set(vendor[field], group);
+    groups.set(name, group);
   }
   return [...groups].sort(([a], [b]) => Number(!a) - Number(!b) || compareNames(a, b));
 }
@@ -74,8 +98,12 @@ export function isSending({ planStatus }: Vendor): boolean {
 }
 
 /** Returns text such as "1.5 GiB of 4 TiB". */
-export function formatUsage(space: SpaceByState): string {
+export function formatUsage(space: Pick<SpaceByState, "used" | "capacity">): string {
   return `${formatBytes(space.used)} of ${formatBytes(space.capacity)}`;
+}
+
+export function formatLastScrub(agoS: number | null): string {
+  return agoS === null ? "None completed yet" : `${formatDuration(Math.max(1, agoS) * 1000)} ago`;
 }
 
 /** Returns a dash if there is no measurement. */

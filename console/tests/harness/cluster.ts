@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFileSync, spawn } from "node:child_process";
 import { randomBytes, randomInt } from "node:crypto";
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -15,7 +15,7 @@ import { eventually } from "./wait";
 
 // Metadata nodes must know each other's ports before they start. Each cluster therefore reserves a network
 // 127.20.N.0/24 by binding the guard port in it, and uses fixed ports below the ephemeral range.
-const PORTS = { guard: 19309, service: 19310, admin: 19311 };
+const PORTS = { guard: 19309, service: 19310, admin: 19311, node: 19410 };
 const LOAD_PAUSE_MS = 250;
 
 /** Flags of `ullage vendor-agent`, and the size of its one device. */
@@ -56,6 +56,39 @@ export class Cluster implements Target {
     }
   }
 
+  /** Starts one `ullage node` instead, whose disks are these directories in `folder`. */
+  static async startNode(settings: { name: string; zone: string }, disks: string[]): Promise<Cluster> {
+    const cluster = new Cluster(await eventually(reserveNetwork));
+    const { folder, network } = cluster;
+    const host = cluster.newHost();
+    cluster.s3Url = `http://${host.listen}`;
+    cluster.adminUrl = `http://${host["admin-listen"]}`;
+    // The secrets are in a directory, as in a Pod.
+    const key = () => randomBytes(32).toString("hex");
+    const secrets = {
+      cluster_secret: key(),
+      kek: key(),
+      join_key: key(),
+      root_access_key: cluster.accessKey,
+      root_secret_key: cluster.secretKey,
+    };
+    try {
+      for (const [name, value] of Object.entries(secrets))
+        writeFileSync(join(folder, name), value, { mode: 0o600 });
+      await cluster.run(settings.name, "node", {
+        ...host,
+        ...settings,
+        address: `${network.prefix}.1:${PORTS.node}`,
+        "secret-file": folder,
+        disk: disks.map((it) => `${join(folder, it)},capacity=1GiB`).join(";"),
+      });
+      return cluster;
+    } catch (error) {
+      await cluster.stop();
+      throw error;
+    }
+  }
+
   private constructor(private readonly network: { prefix: string; guard: Server }) {
     process.once("exit", () => {
       for (const { child } of this.services.values()) child.kill("SIGKILL");
@@ -85,13 +118,17 @@ export class Cluster implements Target {
     await service.closed;
   }
 
-  /** Stops all services and deletes their data. Fails if a service has logged an ERROR. */
-  async stop(): Promise<void> {
+  /** Stops all services and deletes their data. Fails if a service has logged an ERROR that is not `expected`. */
+  async stop(expected?: RegExp): Promise<void> {
     const errors = [...this.services.values()].flatMap(({ log }) => log.match(/^.*\bERROR\b.*$/gm) ?? []);
     await Promise.all([...this.services.keys()].map((name) => this.kill(name)));
     this.network.guard.close();
     rmSync(this.folder, { recursive: true, force: true });
-    assert.deepEqual(errors, [], "the cluster logged errors");
+    assert.deepEqual(
+      errors.filter((it) => !expected?.test(it)),
+      [],
+      "the cluster logged errors",
+    );
   }
 
   private async startCore(): Promise<void> {

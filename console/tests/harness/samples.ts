@@ -44,7 +44,7 @@ export const STATUS: Status = {
   rebalance: { paused: false, limit_bytes_per_second: null },
 };
 
-export const OAK: Vendor = {
+export const OAK: Omit<Vendor, "path"> = {
   vendor: 1,
   name: "oak",
   state: "alive",

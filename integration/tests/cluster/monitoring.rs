@@ -10,8 +10,10 @@ use ullage_integration::clients::repository;
 use ullage_integration::cluster::{Cluster, Node, Plan};
 use ullage_integration::content::Content;
 use ullage_integration::credentials::Credentials;
+use ullage_integration::disks::{DiskStore, Ledger, Medium};
 use ullage_integration::http1::{Body, http_get};
 use ullage_integration::metrics::sum;
+use ullage_integration::nodes::NODE_PORT;
 use ullage_integration::s3::{Request, S3};
 use ullage_integration::standalone::Standalone;
 use ullage_integration::{seed, settle};
@@ -274,8 +276,51 @@ async fn exported_metrics_are_documented_and_cover_alerts_and_dashboards() -> an
             undocumented.is_empty(),
             "docs/reference/metrics.md does not document {undocumented:?}"
         );
-        let missing: Vec<String> = queried_metrics()?.difference(&names(&all)).cloned().collect();
+        let mut missing = &queried_metrics()? - &names(&all);
+        // Only a store with disks exports this one.
+        missing.remove("ullage_disk_info");
         ensure!(missing.is_empty(), "no service exports {missing:?}");
+        Ok(())
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_with_disks_exports_what_its_dashboard_queries() -> anyhow::Result<()> {
+    let mut store = DiskStore::plan(1, &[Medium::Directory; 2])?.context("directories need no privileges")?;
+    store.start().await?;
+    let s3 = store.s3(0);
+    let mut ledger = Ledger::create(&s3, seed::announce("monitoring")).await?;
+    ledger.put(&s3, MIB).await?;
+    let ip = store.machine(0).ip;
+    let mut queried = names(&document("monitoring/dashboards/ullage-disks.json")?);
+    // It exists only after the first scrub.
+    queried.remove("ullage_metad_scrub_age_seconds");
+    settle::until(settle::deadline(), async || {
+        let (_, metad) = http_get((ip, NODE_PORT + 1).into(), "/metrics").await?;
+        let (_, agents) = http_get((ip, NODE_PORT + 11).into(), "/metrics").await?;
+        // Rules count this series to count processes.
+        check_metric(&agents, "ullage_agent_build_info", "", 1.0)?;
+        for disk in 0..2 {
+            // The dashboard joins the leader's series on `vendor`, and selects the agents' series by these labels.
+            let vendor = format!("vendor=\"{}\"", store.vendor(0, disk)?.name);
+            check_metric(&metad, "ullage_disk_info", &vendor, 1.0)?;
+            ensure!(
+                sum(&metad, "ullage_metad_capacity_bytes", &vendor) > Some(0.0),
+                "{vendor} has no capacity"
+            );
+            let path = format!("disk=\"{}\"", store.path(0, disk).display());
+            check_metric(&agents, "ullage_agent_device_state", &path, 1.0)?;
+        }
+        check_metric(&agents, "ullage_agent_device_state", "machine=\"node-1\"", 2.0)?;
+        let all = [metad, agents].concat();
+        let missing = &queried - &names(&all);
+        ensure!(missing.is_empty(), "the node does not export {missing:?}");
+        let undocumented = &exported_metrics(&all) - &documented()?;
+        ensure!(
+            undocumented.is_empty(),
+            "docs/reference/metrics.md does not document {undocumented:?}"
+        );
         Ok(())
     })
     .await

@@ -25,6 +25,7 @@ interface VendorProps {
 
 export function VendorPanel({ vendor, vendors, overlay, onSimulate }: VendorProps) {
   const zone = vendors.filter((it) => it.region === vendor.region && it.zone === vendor.zone);
+  const machine = vendors.filter((it) => it.machine && it.machine === vendor.machine);
   const canAddToSimulation = overlay.leaving.length > 0 && !overlay.leaving.includes(vendor);
   const description = describeOverlay(vendor, overlay).join(". ");
   return (
@@ -49,7 +50,12 @@ export function VendorPanel({ vendor, vendors, overlay, onSimulate }: VendorProp
               Add to simulation
             </Button>
           )}
-          {vendor.zone && zone.length > 1 && (
+          {machine.length > 1 && (
+            <Button small onClick={() => onSimulate(machine)}>
+              Simulate machine removal
+            </Button>
+          )}
+          {vendor.zone && zone.length > Math.max(1, machine.length) && (
             <Button small onClick={() => onSimulate(zone)}>
               Simulate zone removal
             </Button>

@@ -1,4 +1,4 @@
-// The map, which groups vendors by region and zone.
+// The map, which groups vendors by region and zone, and disks also by machine.
 
 import { spaceOf } from "../../api/terms";
 import { formatBytes, formatCount, plural } from "../../format";
@@ -33,32 +33,48 @@ export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props)
   const drawn = new Set(
     [...new Set([...vendors.filter(isInvolved), ...urgentFirst(vendors)])].slice(0, DRAWN_MAX),
   );
-  const zone = ([name, members]: [string, Vendor[]]) => (
-    <section key={name} class="map-zone">
-      <h3>
-        {name ? (
-          <>
-            Zone <Name value={name} />
-          </>
-        ) : (
-          "No zone"
-        )}
-      </h3>
-      <div class="map-tiles">
-        {members.map((vendor, index) => (
-          <Tile
-            key={vendor.vendor}
-            vendor={vendor}
-            overlay={overlay}
-            isCompact={isCompact}
-            isSelected={vendor === selected}
-            isTabStop={!isCompact || index === 0}
-            onClick={() => onSelect(vendor === selected ? undefined : vendor)}
-          />
-        ))}
-      </div>
-    </section>
+  const tiles = (members: Vendor[]) => (
+    <div class="map-tiles">
+      {members.map((vendor, index) => (
+        <Tile
+          key={vendor.vendor}
+          vendor={vendor}
+          overlay={overlay}
+          isCompact={isCompact}
+          isSelected={vendor === selected}
+          isTabStop={!isCompact || index === 0}
+          onClick={() => onSelect(vendor === selected ? undefined : vendor)}
+        />
+      ))}
+    </div>
   );
+  const zone = ([name, members]: [string, Vendor[]]) => {
+    // A node's zone is its own name by default, and then needs no second frame.
+    const isMachine = members.every((it) => it.machine === name);
+    return (
+      <section key={name} class="map-zone">
+        <h3>
+          {name ? (
+            <>
+              {isMachine ? "Machine" : "Zone"} <Name value={name} />
+            </>
+          ) : (
+            "No zone"
+          )}
+        </h3>
+        {groupedBy("machine", members).map(([machine, disks]) => (
+          <section key={machine} class="map-machine">
+            {machine && !isMachine && (
+              <h4>
+                Machine <Name value={machine} />
+              </h4>
+            )}
+            {tiles(disks)}
+          </section>
+        ))}
+      </section>
+    );
+  };
   return (
     <>
       {isCompact && (
@@ -89,8 +105,8 @@ export function Regions({ vendors, overlay, arrows, selected, onSelect }: Props)
               <div class="row spread">
                 <h2>{name ? <Name value={name} /> : "No region"}</h2>
                 <span class="hint">
-                  {plural(members.length, "vendor")}, {formatBytes(sum(members, (it) => spaceOf(it).free))}{" "}
-                  free
+                  {plural(members.length, members.every((it) => it.machine) ? "disk" : "vendor")},{" "}
+                  {formatBytes(sum(members, (it) => spaceOf(it).free))} free
                 </span>
               </div>
               <div class="map-zones">{zones.map(zone)}</div>

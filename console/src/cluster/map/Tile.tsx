@@ -71,8 +71,8 @@ export function Tile({ vendor, overlay, isCompact, isSelected, isTabStop, onClic
         )
       ) : (
         <span class="tile-text" aria-hidden="true">
-          <strong>
-            <Name value={vendor.name} />
+          <strong class={vendor.diskPath ? "tile-path" : undefined}>
+            <Name value={vendor.diskPath ?? vendor.name} />
           </strong>
           <span class="hint">{formatUsage(spaceOf(vendor))}</span>
           <span class="row spread hint">
@@ -124,7 +124,7 @@ function describeTransfer({ planStatus, plan }: Vendor): string {
     : "Sending copies";
 }
 
-/** On a compact map, Tab stops once per zone. The arrow keys, Home and End reach every vendor. */
+/** On a compact map, Tab stops once per zone or machine. The arrow keys, Home and End reach every vendor. */
 function moveFocus(event: KeyboardEvent & { currentTarget: HTMLElement }): void {
   if (event.altKey || event.ctrlKey || event.metaKey) return;
   const tiles = [...(event.currentTarget.closest(".map")?.querySelectorAll<HTMLElement>(".tile") ?? [])];

@@ -5,7 +5,8 @@ import { formatBytes, formatCount, formatDate, formatDuration } from "../../form
 import { useLoad } from "../../hooks";
 import { href } from "../../router";
 import { Badge, Card, Loaded, Meter, Name, PageHeader, Table } from "../../ui";
-import { REFRESH_MS, useCluster } from "../load";
+import { DiskTable } from "../DiskTable";
+import { type Cluster, REFRESH_MS, useCluster } from "../load";
 import { MovesCard } from "../Moves";
 import { sum } from "../progress";
 import { LEASED_HINT, SpaceBar, SpaceLegend } from "../Space";
@@ -14,9 +15,11 @@ import { VendorTable } from "../VendorTable";
 import { compareNames, urgentFirst } from "../vendor";
 import { ContentsCard } from "./ContentsCard";
 import { Health } from "./Health";
+import { ProtectionCard } from "./ProtectionCard";
 import { TrafficCard } from "./TrafficCard";
 
 const VENDORS_SHOWN = 8;
+const DISKS_SHOWN = 12;
 /** About thirty leader heartbeats at the default interval. */
 const NODE_TIMEOUT_MS = 5000;
 
@@ -32,6 +35,7 @@ export function OverviewPage() {
       <Loaded resource={resource}>
         {(cluster) => (
           <>
+            {cluster.status.protection && <ProtectionCard protection={cluster.status.protection} />}
             <ContentsCard />
             <div class="halves">
               <CapacityCard space={spaceOf(cluster.status)} />
@@ -51,19 +55,34 @@ export function OverviewPage() {
                 <Loaded resource={nodes}>{({ members }) => <NodeTable nodes={members} />}</Loaded>
               </Card>
             </div>
-            <Card
-              title="Vendors"
-              actions={
-                <a class="button small" href={href(["map"])}>
-                  Show on the map
-                </a>
-              }
-            >
-              <VendorTable vendors={urgentFirst(cluster.vendors)} pageSize={VENDORS_SHOWN} />
-            </Card>
+            <StorageCards cluster={cluster} />
           </>
         )}
       </Loaded>
+    </>
+  );
+}
+
+function StorageCards({ cluster: { vendors, disks } }: { cluster: Cluster }) {
+  const others = vendors.filter((it) => !it.disk);
+  const onlineLast = [...disks].sort((a, b) => Number(a.state === "online") - Number(b.state === "online"));
+  const mapLink = (
+    <a class="button small" href={href(["map"])}>
+      Show on the map
+    </a>
+  );
+  return (
+    <>
+      {disks.length > 0 && (
+        <Card title="Disks" actions={mapLink}>
+          <DiskTable disks={onlineLast} pageSize={DISKS_SHOWN} />
+        </Card>
+      )}
+      {(others.length > 0 || !disks.length) && (
+        <Card title="Vendors" actions={mapLink}>
+          <VendorTable vendors={urgentFirst(others)} pageSize={VENDORS_SHOWN} />
+        </Card>
+      )}
     </>
   );
 }

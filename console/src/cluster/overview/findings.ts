@@ -25,10 +25,11 @@ export function verdictOf({ healthy, checking, findings = [] }: Status): {
 /**
  * Returns the `ullage admin` command in a finding's next step, if it is safe to offer for pasting into a shell.
  * Findings about a vendor do not qualify, because an older leader puts its name into the command unchecked. Deleting
- * quarantined copies is irreversible and requires `--yes`, which the operator must type.
+ * quarantined copies is irreversible and requires `--yes`, which the operator must type. The commands that
+ * change a disk need the operator to choose it, or must run on its machine.
  */
 export function commandOf({ code, subject, next_step }: Finding): string | undefined {
   if (subject.kind !== "cluster" || code === "vendor_name_conflict") return undefined;
   const command = /`(ullage admin [\w ./-]+)`/.exec(next_step)?.[1];
-  return command?.includes("-quarantined") ? undefined : command;
+  return command && /-quarantined|admin disk (?!list)/.test(command) ? undefined : command;
 }

@@ -2,7 +2,7 @@
 
 import { admin } from "../../api/client";
 import { spaceOf } from "../../api/terms";
-import { formatBytes, formatCount, formatDuration } from "../../format";
+import { formatBytes, formatCount } from "../../format";
 import { useLoad } from "../../hooks";
 import { formatPrice } from "../../price";
 import { href } from "../../router";
@@ -12,6 +12,7 @@ import { PathDetails } from "../Paths";
 import { LEASED_HINT, SpaceBar, SpaceLegend } from "../Space";
 import type { Vendor } from "../types";
 import { ConditionBadge, VendorLocation } from "../VendorTable";
+import { formatLastScrub } from "../vendor";
 import { PlanButtons, PlanNotice } from "./Plan";
 
 const AUDITS_REFRESH_MS = 30_000;
@@ -78,12 +79,14 @@ function Details({ vendor }: { vendor: Vendor }) {
 }
 
 function About({ vendor }: { vendor: Vendor }) {
-  const optional = (value: string) => (value ? <Name value={value} /> : undefined);
+  const optional = (value?: string | null) => (value ? <Name value={value} /> : undefined);
   return (
     <Card title="About">
       <KeyValueList
         items={{
           ID: vendor.vendor,
+          Machine: optional(vendor.machine),
+          Path: optional(vendor.diskPath),
           Address: optional(vendor.address),
           "Region / zone": <VendorLocation vendor={vendor} />,
           Rack: optional(vendor.rack),
@@ -111,10 +114,7 @@ function IntegrityChecks({ vendor }: { vendor: Vendor }) {
         {() => (
           <KeyValueList
             items={{
-              "Last scrub":
-                scrubbed === null
-                  ? "None completed yet"
-                  : `${formatDuration(Math.max(1, scrubbed) * 1000)} ago`,
+              "Last scrub": formatLastScrub(scrubbed),
               "Audits passed": counts && formatCount(counts.passed),
               "Audits failed": counts && formatCount(counts.wrong),
               "Late responses": counts && formatCount(counts.slow),

@@ -3,9 +3,10 @@
 import { useState } from "preact/hooks";
 import { useRoute } from "../../router";
 import { Button, Card, Checkbox, Loaded, Name, PageHeader, SearchField } from "../../ui";
+import { DiskTable } from "../DiskTable";
 import { useCluster } from "../load";
 import { VendorTable } from "../VendorTable";
-import { filterVendors } from "../vendor";
+import { filterDisks, filterVendors } from "../vendor";
 import { InviteDialog } from "./InviteDialog";
 import { VendorPage } from "./VendorPage";
 
@@ -19,18 +20,20 @@ function VendorList() {
   const [filter, setFilter] = useState("");
   const [withRemoved, setWithRemoved] = useState(false);
   const [inviting, setInviting] = useState(false);
+  const { vendors = [], removed = [], disks = [] } = cluster.data ?? {};
+  const others = (withRemoved ? [...vendors, ...removed] : vendors).filter((it) => !it.disk);
   return (
     <>
       <PageHeader
         title="Vendors"
-        description="Vendors are the storage nodes that provide capacity and store the data."
+        description={`Vendors are the ${disks.length ? "disks and " : ""}storage nodes that provide capacity and store the data.`}
       >
         <Button kind="primary" icon="plus" disabled={!cluster.data} onClick={() => setInviting(true)}>
           Invite vendor
         </Button>
       </PageHeader>
       <Loaded resource={cluster}>
-        {({ vendors, removed }) => (
+        {() => (
           <Card>
             <div class="row spread">
               <SearchField label="Filter vendors" value={filter} onChange={setFilter} />
@@ -38,10 +41,15 @@ function VendorList() {
                 <Checkbox label="Show removed vendors" value={withRemoved} onChange={setWithRemoved} />
               )}
             </div>
-            <VendorTable
-              vendors={filterVendors(withRemoved ? [...vendors, ...removed] : vendors, filter)}
-              more={[{ title: "Version", kind: "number", cell: (it) => <Name value={it.version || "–"} /> }]}
-            />
+            {disks.length > 0 && <DiskTable disks={filterDisks(disks, filter)} />}
+            {(others.length > 0 || !disks.length) && (
+              <VendorTable
+                vendors={filterVendors(others, filter)}
+                more={[
+                  { title: "Version", kind: "number", cell: (it) => <Name value={it.version || "–"} /> },
+                ]}
+              />
+            )}
             {inviting && <InviteDialog vendors={vendors} onClose={() => setInviting(false)} />}
           </Card>
         )}
