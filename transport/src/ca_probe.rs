@@ -78,7 +78,7 @@ impl CaProbe {
     ) -> Result<Vec<Fingerprint>, Box<dyn Error + Send + Sync>> {
         let credentials = Credentials::without_server_verification()?.with_wall_clock(Arc::clone(&self.wall));
         let connector = TlsConnector::from(credentials.current().client.clone());
-        let name = tls::placeholder_server_name()?;
+        let name = tls::server_name(expect)?;
         let handshake = async {
             connector
                 .connect(name, self.network.connect(address).await?)

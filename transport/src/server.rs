@@ -1,5 +1,9 @@
 //! Accepts mutually authenticated connections and serves a router on them.
 
+mod shared_port;
+
+pub use shared_port::SharedPort;
+
 use crate::activity::{Activity, ObservedStream};
 use crate::body::ResponseBody;
 use crate::credentials::{Credentials, CredentialsSnapshot};
@@ -20,6 +24,8 @@ use hyper::server::conn::http2;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
+use rustls::server::Acceptor;
+use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -27,7 +33,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::error::Elapsed;
 use tokio::time::{sleep, timeout};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -115,25 +121,34 @@ pub fn serve(
 /// Takes over connections that are not ordinary TLS clients, before the server's handshake.
 pub(crate) trait Adopt: Send + Sync {
     /// Adopts `stream`, or returns it with all its bytes unread.
-    fn adopt_or_return(&self, stream: BoxStream) -> BoxFuture<'_, std::io::Result<Option<BoxStream>>>;
+    fn adopt_or_return(&self, stream: BoxStream) -> BoxFuture<'_, io::Result<Option<BoxStream>>>;
 }
 
 /// Like [`serve`]. An `adopter` gets the reversed connections.
 pub(crate) async fn serve_with(
-    mut listener: Box<dyn Listener>,
+    listener: Box<dyn Listener>,
     credentials: Credentials,
     router: axum::Router,
     limits: ServerLimits,
     adopter: Option<Box<dyn Adopt>>,
     stop: CancellationToken,
 ) {
+    let endpoint = Endpoint::new(credentials, router, limits, stop.clone());
+    accept_connections(listener, SharedPort::only(endpoint), limits, adopter, stop).await;
+}
+
+async fn accept_connections(
+    mut listener: Box<dyn Listener>,
+    port: SharedPort,
+    limits: ServerLimits,
+    adopter: Option<Box<dyn Adopt>>,
+    stop: CancellationToken,
+) {
     let server = Arc::new(Server {
-        credentials,
-        router: TowerToHyperService::new(router),
+        port,
         limits,
         adopter,
         handshakes: Handshakes::new(limits.handshakes),
-        connection_permits: Semaphore::new(limits.connections),
         anonymous: Semaphore::new(limits.anonymous),
         stop,
         kill: CancellationToken::new(),
@@ -178,13 +193,10 @@ pub(crate) async fn serve_with(
 }
 
 struct Server {
-    credentials: Credentials,
-    router: TowerToHyperService<axum::Router>,
+    port: SharedPort,
     limits: ServerLimits,
     adopter: Option<Box<dyn Adopt>>,
     handshakes: Handshakes,
-    /// Permits for established connections.
-    connection_permits: Semaphore,
     /// Permits for connections without a certificate.
     anonymous: Semaphore,
     stop: CancellationToken,
@@ -192,30 +204,125 @@ struct Server {
     kill: CancellationToken,
 }
 
+type Stream = TlsStream<ReadAhead<ObservedStream<BoxStream>>>;
+
+/// A connection whose TLS handshake is complete.
+struct Established {
+    stream: Stream,
+    endpoint: Arc<Endpoint>,
+    presented: Arc<CredentialsSnapshot>,
+}
+
 impl Server {
     async fn connection(&self, stream: BoxStream, from: SocketAddr) {
-        let presented = self.credentials.current();
-        let Some(config) = presented.server.clone() else {
-            tracing::warn!(%from, "rejected a connection: this service has no certificate yet");
-            return;
-        };
         let pending_handshake = self.handshakes.begin(from.ip());
         let activity = Activity::new(Arc::default());
-        let stream = tokio::select! {
+        let Established {
+            mut stream,
+            endpoint,
+            presented,
+        } = tokio::select! {
             () = self.stop.cancelled() => return,
             () = pending_handshake.evicted() => return tracing::debug!(%from, "dropped a connection: too many concurrent handshakes"),
             () = self.handshake_timeout(&activity) => return tracing::debug!(%from, "TLS handshake timed out"),
-            result = self.handshake(TlsAcceptor::from(config), stream, &activity) => match result {
+            result = Box::pin(self.handshake(stream, from, &activity)) => match result {
                 Ok(None) => return,
-                Ok(Some(mut stream)) => {
-                    activity.handshake_done();
-                    stream.get_mut().1.set_buffer_limit(Some(tls::ENCRYPTED_BUFFER_BYTES));
-                    stream
-                }
+                Ok(Some(established)) => established,
                 Err(error) => return tracing::debug!(%from, %error, "TLS handshake failed"),
             },
         };
         drop(pending_handshake);
+        activity.handshake_done();
+        stream
+            .get_mut()
+            .1
+            .set_buffer_limit(Some(tls::ENCRYPTED_BUFFER_BYTES));
+        let _open = endpoint.connections.token();
+        Box::pin(endpoint.connection(stream, from, presented, activity, &self.anonymous)).await;
+    }
+
+    /// Returns `None` for a reversed connection, which now belongs to the adopter, and if the endpoint takes no connections.
+    async fn handshake(
+        &self,
+        mut stream: BoxStream,
+        from: SocketAddr,
+        activity: &Arc<Activity>,
+    ) -> io::Result<Option<Established>> {
+        if let Some(adopter) = &self.adopter {
+            match adopter.adopt_or_return(stream).await? {
+                Some(ordinary) => stream = ordinary,
+                None => return Ok(None),
+            }
+        }
+        let stream = ReadAhead::new(ObservedStream::new(stream, activity.clone()));
+        let started = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+        let named = started.client_hello().server_name().and_then(tls::named_identity);
+        let Some(endpoint) = self.port.select(named) else {
+            return Err(io::Error::other("the requested vendor does not run on this port"));
+        };
+        let presented = endpoint.credentials.current();
+        let Some(config) = presented.server.clone() else {
+            tracing::warn!(%from, "rejected a connection: this service has no certificate yet");
+            return Ok(None);
+        };
+        let stream = endpoint
+            .stop
+            .run_until_cancelled(started.into_stream(config))
+            .await;
+        Ok(stream.transpose()?.map(|stream| Established {
+            stream,
+            endpoint,
+            presented,
+        }))
+    }
+
+    /// Returns when the handshake of a connection that was just opened has taken too long.
+    async fn handshake_timeout(&self, activity: &Activity) {
+        sleep(self.limits.handshake).await;
+        if activity.has_received() {
+            sleep(self.limits.handshake * (STARTED_HANDSHAKE_FACTOR - 1)).await;
+        }
+    }
+}
+
+/// One service behind a port.
+pub struct Endpoint {
+    credentials: Credentials,
+    router: TowerToHyperService<axum::Router>,
+    limits: ServerLimits,
+    /// Permits for established connections.
+    connection_permits: Semaphore,
+    connections: TaskTracker,
+    stop: CancellationToken,
+}
+
+impl Endpoint {
+    /// The port's own limits apply to handshakes and to connections without a certificate.
+    #[must_use]
+    pub fn new(
+        credentials: Credentials,
+        router: axum::Router,
+        limits: ServerLimits,
+        stop: CancellationToken,
+    ) -> Self {
+        Self {
+            credentials,
+            router: TowerToHyperService::new(router),
+            limits,
+            connection_permits: Semaphore::new(limits.connections),
+            connections: TaskTracker::new(),
+            stop,
+        }
+    }
+
+    async fn connection(
+        &self,
+        stream: Stream,
+        from: SocketAddr,
+        presented: Arc<CredentialsSnapshot>,
+        activity: Arc<Activity>,
+        anonymous: &Semaphore,
+    ) {
         let Ok(_permit) = self.connection_permits.try_acquire() else {
             return tracing::warn!(%from, "rejected a connection: the connection limit is reached");
         };
@@ -229,7 +336,7 @@ impl Server {
         let peer_cas = tls::peer_cas(stream.get_ref().1.peer_certificates());
         let _anonymous = match peer {
             Peer::Authenticated(_) => None,
-            Peer::Anonymous => match self.anonymous.try_acquire() {
+            Peer::Anonymous => match anonymous.try_acquire() {
                 Ok(permit) => Some(permit),
                 Err(_) => {
                     return tracing::debug!(%from, "rejected a connection: too many connections without a certificate");
@@ -309,31 +416,6 @@ impl Server {
             return Ok(served);
         }
         timeout(self.limits.drain, connection).await
-    }
-
-    /// Returns `None` for a reversed connection, which now belongs to the adopter.
-    async fn handshake(
-        &self,
-        acceptor: TlsAcceptor,
-        mut stream: BoxStream,
-        activity: &Arc<Activity>,
-    ) -> std::io::Result<Option<TlsStream<ReadAhead<ObservedStream<BoxStream>>>>> {
-        if let Some(adopter) = &self.adopter {
-            match adopter.adopt_or_return(stream).await? {
-                Some(ordinary) => stream = ordinary,
-                None => return Ok(None),
-            }
-        }
-        let stream = ReadAhead::new(ObservedStream::new(stream, activity.clone()));
-        acceptor.accept(stream).await.map(Some)
-    }
-
-    /// Returns when the handshake of a connection that was just opened has taken too long.
-    async fn handshake_timeout(&self, activity: &Activity) {
-        sleep(self.limits.handshake).await;
-        if activity.has_received() {
-            sleep(self.limits.handshake * (STARTED_HANDSHAKE_FACTOR - 1)).await;
-        }
     }
 
     fn http(&self, peer: Peer, link: &Link) -> http2::Builder<TokioExecutor> {

@@ -1,5 +1,5 @@
 //! TLS configuration: version 1.3 only, no session resumption, and certificates verified against the
-//! cluster's CA and the wall clock. Host names are ignored: a certificate contains an identity, which the
+//! cluster's CA and the wall clock. Host names are not verified: a certificate contains an identity, which the
 //! caller checks.
 //!
 //! A peer sends its certificate followed by that of its CA. During a rotation of the cluster secret it sends a second such pair
@@ -7,7 +7,7 @@
 
 use crate::certificate_authority::{Fingerprint, TrustError, fingerprint_of, unusable};
 use crate::credentials::{Chain, TlsKey, WallClock};
-use crate::identity::{Identity, of_certificate};
+use crate::identity::{Expect, Identity, of_certificate};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs, ring, verify_tls13_signature};
@@ -20,8 +20,10 @@ use rustls::{
     ServerConfig, SignatureScheme,
 };
 use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use ullage_model::ids::VendorId;
 use ullage_protocol::aes_gcm::Library;
 use ullage_protocol::cluster_ca::CAS_MAX;
 
@@ -31,6 +33,8 @@ pub(crate) const ENCRYPTED_BUFFER_BYTES: usize = 272 * 1024;
 
 /// The ALPN identifier of HTTP/2.
 const H2: &[u8] = b"h2";
+/// Follows a vendor's ID in a server name.
+const VENDOR_DOMAIN: &str = ".vendor.ullage.internal";
 
 /// Returns the provider for connections between services. AES-128 is preferred because it is the fastest, and chunks are already
 /// encrypted.
@@ -104,7 +108,6 @@ pub(crate) fn client(
     };
     config.alpn_protocols = vec![H2.to_vec()];
     config.resumption = Resumption::disabled();
-    config.enable_sni = false;
     Ok(config)
 }
 
@@ -181,10 +184,20 @@ pub(crate) fn peer_identity(
     }
 }
 
-/// Returns a placeholder server name. rustls requires one, but it is never checked.
-pub(crate) fn placeholder_server_name() -> Result<ServerName<'static>, TrustError> {
-    ServerName::try_from("ullage.internal")
+/// Returns the server name (SNI) that selects a vendor among those that share a port. Other services get an IP address as a
+/// placeholder, which rustls does not send.
+pub(crate) fn server_name(expect: Expect) -> Result<ServerName<'static>, TrustError> {
+    let Expect::Exactly(Identity::Vendor(vendor)) = expect else {
+        return Ok(IpAddr::V4(Ipv4Addr::UNSPECIFIED).into());
+    };
+    ServerName::try_from(format!("{:016x}{VENDOR_DOMAIN}", vendor.0))
         .map_err(|error| unusable("cannot configure the TLS client", error))
+}
+
+/// The inverse of [`server_name`].
+pub(crate) fn named_identity(server_name: &str) -> Option<Identity> {
+    let id = u64::from_str_radix(server_name.strip_suffix(VENDOR_DOMAIN)?, 16).ok()?;
+    Some(Identity::Vendor(VendorId(id)))
 }
 
 fn certificates(chains: &[Chain]) -> Vec<CertificateDer<'static>> {
@@ -335,10 +348,10 @@ fn subject_of(leaf: &CertificateDer<'_>) -> Result<(Identity, Vec<u8>), rustls::
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::{client, peer_identity, placeholder_server_name, server};
+    use super::{client, peer_identity, server, server_name};
     use crate::certificate_authority::{CertificateAuthority, ClusterSecret};
     use crate::credentials::{Chain, TlsKey};
-    use crate::identity::Identity;
+    use crate::identity::{Expect, Identity};
     use std::slice::from_ref;
     use std::sync::Arc;
     use std::time::SystemTime;
@@ -368,7 +381,7 @@ mod tests {
         let (near, far) = tokio::io::duplex(64 * 1024);
         let connecting = async {
             let mut stream = connector
-                .connect(placeholder_server_name().unwrap(), near)
+                .connect(server_name(Expect::AnyMetad).unwrap(), near)
                 .await
                 .unwrap();
             // The server's rejection arrives after the client's own handshake has finished.

@@ -2,10 +2,10 @@
 
 use crate::config::{Config, DeviceConfig};
 use crate::config_checks::check_config;
-use crate::data_path::DataPath;
-use crate::data_path::leases::Leases;
+use crate::data_path::ingest::DigestCheck;
+use crate::data_path::{DataPath, SharedMemory};
 use crate::environment::{AgentEnvironment, ChunkParts, Environment, HopReports};
-use crate::error::AgentError;
+use crate::error::{AgentError, DeviceFailure};
 use crate::heartbeat::Heartbeats;
 use crate::maintenance::Maintenance;
 use crate::maintenance::compare::ComparisonSummary;
@@ -21,12 +21,14 @@ use crate::storage::{Storage, opening};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
+use parking_lot::Mutex;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep};
-use ullage_model::ids::{CopyId, DeviceId, VendorId};
+use ullage_model::ids::{ClusterId, CopyId, DeviceId, VendorId};
 use ullage_model::signature::PublicKey;
 use ullage_protocol::chunk::{ChunkHeader, ChunkRejection, ReadRequest};
 use ullage_protocol::proof::{ProveReply, ProveRequest};
@@ -45,6 +47,20 @@ pub struct Agent {
     devices: ConfiguredDevices,
 }
 
+/// What the threads of a stopped agent still hold if they hang in its device. Clones share the state.
+#[derive(Clone, Default)]
+pub(crate) struct OpenFiles {
+    pub(crate) mounts: Mounts,
+    index: Arc<Mutex<Weak<LocalFat>>>,
+}
+
+impl OpenFiles {
+    /// Every thread that may still write or remove a segment holds the index.
+    pub(crate) fn is_index_open(&self) -> bool {
+        self.index.lock().strong_count() > 0
+    }
+}
+
 impl Agent {
     /// Opens the data directory and the devices, and brings the local FAT up to date. Blocks. Chunks are
     /// rejected until [`Agent::run`] has received a response from the metadata service.
@@ -59,7 +75,13 @@ impl Agent {
         let data_dir = DataDir::open(&config.data, |known| {
             opening::choose_identity(&config, known, key_seed)
         })?;
-        Self::open_in(config, data_dir, environment)
+        Self::open_in(
+            config,
+            data_dir,
+            environment,
+            SharedMemory::default(),
+            OpenFiles::default(),
+        )
     }
 
     /// Like [`Agent::open`], with a data directory that is already open.
@@ -67,6 +89,8 @@ impl Agent {
         config: Config,
         mut data_dir: DataDir,
         mut environment: AgentEnvironment,
+        memory: SharedMemory,
+        files: OpenFiles,
     ) -> Result<Arc<Self>, AgentError> {
         check_config(&config, environment.devices.is_some())?;
         if let (Some(theirs), Some((ours, _))) = (config.cluster, data_dir.identity()?)
@@ -77,7 +101,8 @@ impl Agent {
         let index = LocalFat::open(&data_dir.index_path(), &environment.index, config.index_memory)?;
         let fat = Arc::new(index);
         let metrics = Arc::new(Metrics::new(&environment.registry)?);
-        let mounts = Mounts::default();
+        *files.index.lock() = Arc::downgrade(&fat);
+        let mounts = files.mounts;
         let (configured, to_start) = match environment.devices.take() {
             Some(devices) => {
                 let given = devices.into_iter().map(|(class, device)| DeviceToStart {
@@ -90,7 +115,9 @@ impl Agent {
             }
             None => ConfiguredDevice::open_all(&config, &mut data_dir, &mounts, &fat, &metrics)?,
         };
-        let leases = Arc::new(Leases::new(fat.closed()?));
+        if mounts.is_stopping() {
+            return Err(AgentError::Stopped);
+        }
         let report = Arc::new(Notify::new());
         let storage = Arc::new(Storage::start(
             data_dir,
@@ -113,7 +140,7 @@ impl Agent {
             &environment,
             &storage,
             &membership,
-            leases,
+            memory,
             &metrics,
             &report,
         )?;
@@ -199,7 +226,19 @@ impl Agent {
     /// available, and the work continues if the caller drops it. The caller is in this process, so it gets no
     /// progress reports.
     pub async fn put_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
-        self.data_path.ingest.put_chunk(header, parts)
+        self.data_path
+            .ingest
+            .put_chunk(header, parts, DigestCheck::Verify)
+    }
+
+    /// As [`Agent::put_chunk`], for the gateway of this process, which has computed the digest from the buffer that it passes.
+    /// A disk of a node does not hash that buffer again.
+    pub fn put_local_chunk(&self, header: ChunkHeader, parts: ChunkParts) -> HopReports {
+        let check = match self.config.disk {
+            Some(_) => DigestCheck::Skip,
+            None => DigestCheck::Verify,
+        };
+        self.data_path.ingest.put_chunk(header, parts, check)
     }
 
     /// Streams the stored bytes of a copy, several frames at a time, without the vendor's own checksums.
@@ -277,6 +316,12 @@ impl Agent {
         self.membership.vendor()
     }
 
+    /// Returns the ID of the vendor's cluster, once it is registered.
+    #[must_use]
+    pub fn cluster(&self) -> Option<ClusterId> {
+        self.membership.identity().ok().map(|(cluster, _)| cluster)
+    }
+
     /// Whether the agent accepts chunks and reads: it has registered, received a response from the metadata
     /// service, and reconciled its copies.
     #[must_use]
@@ -288,6 +333,23 @@ impl Agent {
     #[must_use]
     pub fn can_serve(&self) -> bool {
         self.is_ready() && self.storage.devices.is_any_online()
+    }
+
+    /// Returns the state of the first device that had failed at the last poll. A full device has not failed. This does no disk I/O.
+    #[must_use]
+    pub fn device_failure(&self) -> Option<DeviceFailure> {
+        self.storage.devices.first_failure()
+    }
+
+    /// Returns the number of failed reads and writes and of checksum mismatches since this agent was opened.
+    #[must_use]
+    pub fn error_count(&self) -> u64 {
+        self.heartbeats.metrics.error_count.load(Ordering::Relaxed)
+    }
+
+    /// Lets a current or later shutdown proceed without the leader's approval, for a vendor that cannot serve anyway.
+    pub fn skip_shutdown_approval(&self) {
+        self.membership.shutdown_approval.skipped.cancel();
     }
 
     /// Whether this agent acts as its vendor. Otherwise another agent with the same key may do so.
@@ -348,7 +410,10 @@ impl Agent {
             while Arc::strong_count(&storage) > 1 {
                 sleep(POLL_INTERVAL).await;
             }
-            drop(storage);
+            let workers = storage.workers;
+            if let Err(error) = workers.blocking(move || drop(storage)).await {
+                tracing::warn!(%error, "cannot close the vendor's files");
+            }
         })
     }
 }

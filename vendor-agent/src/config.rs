@@ -3,9 +3,9 @@
 use crate::keep_free::KeepFree;
 use serde::{Deserialize as _, Deserializer};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
-use ullage_model::fat::rows::Characteristics;
+use std::path::{Path, PathBuf};
 use ullage_model::fat::rows::OUTBOUND_ONLY_ADDRESS;
+use ullage_model::fat::rows::{Characteristics, DiskLocation};
 use ullage_model::ids::ClusterId;
 use ullage_model::units::parse_bytes;
 use ullage_settings::format::{
@@ -138,7 +138,18 @@ settings! {
         /// The expected cluster, if the caller knows it. A data directory of another cluster is rejected
         /// before anything is written.
         pub cluster: Option<ClusterId>,
+        /// Set if the vendor is one disk of a node. It then has exactly one device.
+        pub disk: Option<Disk>,
     }
+}
+
+/// The location of a vendor that is one disk of a node.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Disk {
+    /// The name of the node.
+    pub machine: String,
+    /// The absolute path that was given to `--disk`.
+    pub path: String,
 }
 
 settings! {
@@ -184,6 +195,12 @@ impl Config {
         std::iter::once(self.data.clone()).chain(devices).collect()
     }
 
+    /// Returns the directory of the only device, if the vendor is a disk.
+    pub(crate) fn disk_device(&self) -> Option<&Path> {
+        self.disk.as_ref()?;
+        Some(&self.device.first()?.path)
+    }
+
     /// Returns the vendor's owner, location, price and address.
     pub(crate) fn characteristics(&self) -> Characteristics {
         let address = if self.outbound_only {
@@ -197,7 +214,10 @@ impl Config {
             owner: self.owner.clone(),
             region: self.region.clone(),
             zone: self.zone.clone(),
-            rack: self.rack.clone(),
+            rack: match &self.disk {
+                Some(Disk { machine, path }) => DiskLocation { machine, path }.in_rack(&self.rack),
+                None => self.rack.clone(),
+            },
             price: self.price,
             address: address.to_owned(),
         }
@@ -221,7 +241,7 @@ impl Format<Vec<DeviceConfig>> for Devices {
 }
 
 /// Converts one `--device` flag to the entries of a `[[device]]` table.
-fn parse_device(text: &str) -> Result<BTreeMap<&'static str, String>, String> {
+pub fn parse_device(text: &str) -> Result<BTreeMap<&'static str, String>, String> {
     let mut parts = text.split(',');
     let path = parts.next().filter(|path| !path.is_empty());
     let mut entries = BTreeMap::from([("path", path.ok_or("a device needs a path")?.to_owned())]);

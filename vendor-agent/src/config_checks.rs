@@ -92,6 +92,12 @@ pub(crate) fn check_devices(devices: &[DeviceConfig]) -> Result<(), AgentError> 
 
 /// Rejects limits with which the agent could not work.
 fn check_limits(config: &Config) -> Result<(), AgentError> {
+    if config.disk.is_some() && [config.upload_rate, config.download_rate, config.monthly_traffic] != [0; 3] {
+        return Err(AgentError::Config {
+            key: "disk",
+            reason: "cannot be combined with upload_rate, download_rate or monthly_traffic; remove the limit, or use `device`".to_owned(),
+        });
+    }
     for (key, rate) in [
         ("upload_rate", config.upload_rate),
         ("download_rate", config.download_rate),

@@ -126,6 +126,17 @@ pub enum DeviceError {
     Unusable { path: String, reason: String },
 }
 
+/// The state of a device that has failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DeviceFailure {
+    /// A call to its file system has not returned.
+    Hung,
+    /// It is offline, for the given cause.
+    Gone(String),
+    /// It serves reads but accepts no writes, for the given cause.
+    ReadOnly(String),
+}
+
 pub(crate) fn join_paths(directories: &[PathBuf]) -> String {
     let names: Vec<String> = directories
         .iter()

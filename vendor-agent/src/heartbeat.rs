@@ -219,7 +219,8 @@ impl Heartbeats {
         let limit = Duration::from_secs(self.config.shutdown_timeout_s);
         if !limit.is_zero() && self.membership.is_ready() {
             let leaving = &self.membership.shutdown_approval;
-            leaving.wait_for_approval(limit, &*self.metad, &self.report).await;
+            let approval = leaving.wait_for_approval(limit, &*self.metad, &self.report);
+            leaving.skipped.run_until_cancelled(approval).await;
         }
     }
 

@@ -25,21 +25,21 @@ pub mod storage;
 mod workers;
 
 pub use agent::Agent;
-pub use config::{Config, DeviceConfig};
+pub use config::{Config, DeviceConfig, Disk, parse_device};
 pub use environment::{
     ChunkParts, Environment, HopReports, MetadClient, MetadError, MonotonicClock, PeerSender, Randomness,
     RunEnvironment, StoredBytes, SystemClock,
 };
-pub use error::{AgentError, DeviceError};
+pub use error::{AgentError, DeviceError, DeviceFailure};
 pub use http::ROUTES;
-pub use http::admin::PUBLIC_ROUTES;
 pub use keep_free::KeepFree;
 pub use maintenance::compare::ComparisonSummary;
-pub use run::{Service, run};
+pub use run::{Host, Service, run};
 pub use show::show;
 pub use storage::device::data_dir::DataDir;
 pub use storage::device::files::hex_of;
 pub use storage::device::key_copy::Identity;
 pub use storage::device::marker::DeviceMarker;
 pub use storage::listing::{LocalCopy, LocalPiece};
+pub use ullage_transport::health::PUBLIC_ROUTES;
 pub use workers::Workers;

@@ -4,6 +4,7 @@ use crate::config::DeviceConfig;
 use prometheus::{
     Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts, Registry,
 };
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use ullage_model::fat::rows::DeviceState;
 use ullage_model::ids::DeviceId;
@@ -55,6 +56,8 @@ pub struct Metrics {
     device_state: IntGaugeVec,
     device_info: IntGaugeVec,
     device_errors: IntCounterVec,
+    /// See [`crate::Agent::error_count`]. It is not exported.
+    pub(crate) error_count: AtomicU64,
 }
 
 /// The values of the `state` label for devices.
@@ -152,6 +155,7 @@ impl Metrics {
                 &["path", "class"],
             )?,
             device_errors,
+            error_count: AtomicU64::new(0),
             chunks_stored: counter("chunks_stored_total", "Chunks stored on this vendor.")?,
             chunks_refused: counters(
                 "chunks_refused_total",
@@ -282,6 +286,7 @@ impl Metrics {
     }
 
     pub(crate) fn count_device_error(&self, device: DeviceId, failure: DeviceErrorKind) {
+        self.error_count.fetch_add(1, Ordering::Relaxed);
         let device = device.0.to_string();
         self.device_errors
             .with_label_values(&[&device, failure.label()])

@@ -1,39 +1,37 @@
-//! Runs the agent as a network service, with its listeners, credentials and background tasks. The file covers
+//! Runs an agent as a network service on a [`Host`], with its credentials and background tasks. The file covers
 //! startup, normal operation and shutdown, in that order.
+
+mod host;
+mod local_peers;
+mod roster;
+mod startup;
+
+pub use host::Host;
 
 use crate::agent::Agent;
 use crate::config::{Config, DeviceConfig};
-use crate::data_path::traffic::{Meter, record_usage};
-use crate::environment::{AgentEnvironment, MonotonicClock, RunEnvironment, random_u64};
+use crate::data_path::SharedMemory;
+use crate::data_path::traffic::record_usage;
+use crate::environment::RunEnvironment;
 use crate::error::AgentError;
 use crate::http;
-use crate::membership::ca_rotation::CaFollower;
-use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
 use crate::membership::readmission::rejoin_when_unknown;
 use crate::membership::renewal::{persist_metad_addresses, renew_certificate_forever};
-use crate::network::probe::{Cookies, respond_forever};
-use crate::network::{NetworkMetad, NetworkPeers};
 use crate::show::serve_listing_socket;
-use crate::storage::device::clone_marker;
-use crate::storage::device::data_dir::DataDir;
-use crate::storage::opening;
 use crate::workers::Workers;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use prometheus::{IntGauge, Registry};
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
+use host::HostState;
+use prometheus::Registry;
+use roster::RosterEntry;
+use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
-use ullage_protocol::registration::AgentInstance;
-use ullage_transport::client::{Client, ClientLimits};
-use ullage_transport::credentials::{Credentials, WallClock};
-use ullage_transport::expiry;
-use ullage_transport::health;
-use ullage_transport::network::{Datagrams, Listener, Network};
-use ullage_transport::reverse::{Dialer, DialerParts};
-use ullage_transport::server::{ServerLimits, serve};
+use tracing::Instrument as _;
+use ullage_transport::reverse::Dialer;
+use ullage_transport::server::{Endpoint, ServerLimits, serve};
 use ullage_transport::supervisor::Supervisor;
 
 /// How long in-flight chunks may take to finish during shutdown.
@@ -60,11 +58,11 @@ pub fn run(
     })
 }
 
-/// A running agent with its listeners.
+/// A running agent.
 pub struct Service {
     agent: Arc<Agent>,
-    address: SocketAddr,
-    admin_address: SocketAddr,
+    host: Arc<HostState>,
+    listed: RosterEntry,
     serving: Supervisor,
     running: Supervisor,
     /// The errors with which tasks of `running` have ended.
@@ -76,13 +74,6 @@ pub struct Service {
     stop_agent: watch::Sender<bool>,
 }
 
-/// The service's sockets, which are bound before anything else is done.
-struct Listeners {
-    /// The ports for chunks and for probes. An outbound-only agent has neither.
-    inbound: Option<(Box<dyn Listener>, Box<dyn Datagrams>)>,
-    admin: Box<dyn Listener>,
-}
-
 impl Service {
     /// Binds the listeners, opens the data directory, enrols if necessary, opens the devices and starts
     /// serving. Chunks are rejected until the metadata service has responded.
@@ -90,72 +81,77 @@ impl Service {
     /// # Errors
     /// The same as [`run`], or [`AgentError::Stopped`] if `shutdown` is cancelled during startup.
     pub fn start(
-        mut config: Config,
+        config: Config,
         mut environment: RunEnvironment,
         shutdown: CancellationToken,
     ) -> BoxFuture<'static, Result<Self, AgentError>> {
         Box::pin(async move {
-            let (meter, unmetered) = (Arc::new(Meter::default()), environment.network);
-            environment.network = meter.wrap(Arc::clone(&unmetered));
-            let listeners =
-                Listeners::open(&config, environment.network.as_ref(), unmetered.as_ref()).await?;
-            let admin_address = local_address(&config.admin_listen, listeners.admin.local_address())?;
-            if let Some((services, _)) = &listeners.inbound {
-                config.advertise =
-                    advertised(&config, local_address(&config.listen, services.local_address())?)?;
-            }
-            let listen = config.listen.clone();
-            let stop = CancellationToken::new();
-            let known = Arc::new(OnceLock::new());
-            let running = Supervisor::default();
-            let health = http::admin::health(Arc::clone(&known), environment.registry.clone())
-                .with_metrics_token(config.metrics_token()?);
-            running.spawn(
-                "health endpoint",
-                health::serve(listeners.admin, health, stop.clone()),
-            );
-            let opening = enrol_and_open(config, environment);
-            let enrolled = tokio::select! {
-                biased;
-                enrolled = opening => enrolled?,
-                () = shutdown.cancelled() => return Err(AgentError::Stopped),
-            };
-            let agent = Arc::clone(&enrolled.agent);
-            // This is the only place that sets it, so it cannot fail.
-            let _ = known.set(Arc::clone(&agent));
-            let traffic = Arc::clone(&agent.data_path.traffic);
-            let (storage, wall) = (Arc::clone(&agent.storage), Arc::clone(&enrolled.wall));
-            running.spawn(
-                "traffic meter",
-                record_usage(traffic, storage, meter, wall, stop.clone()),
-            );
-            let cookies = Arc::new(Cookies::new(enrolled.cookie_key, enrolled.clock));
-            let router = http::api(Arc::clone(&agent), Arc::clone(&cookies)).into_router();
-            let limits = ServerLimits {
-                drain: DRAIN_TIMEOUT,
-                stream_window_bytes: agent
-                    .data_path
-                    .traffic
-                    .receive_window(ServerLimits::default().stream_window_bytes),
-                ..ServerLimits::default()
-            };
-            let credentials = enrolled.credentials.clone();
-            let services: Box<dyn Listener> = match listeners.inbound {
-                Some((services, probes)) => {
-                    running.spawn(
-                        "path probes",
-                        run_until(stop.clone(), respond_forever(probes, cookies)),
-                    );
-                    services
+            let new_devices = environment.new_devices.take();
+            let (host, inbound) =
+                HostState::bind(&config, environment, SharedMemory::default(), Agent::is_ready).await?;
+            let mut service = Self::start_on(host, config, new_devices, shutdown).await?;
+            service.host.accept(inbound);
+            // The host stops with its only agent.
+            service.stop = service.host.stop.clone();
+            Ok(service)
+        })
+    }
+
+    fn start_on(
+        host: Arc<HostState>,
+        mut config: Config,
+        new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'static, Result<Self, AgentError>> {
+        Box::pin(async move {
+            config.outbound_only = host.advertise.is_none();
+            config.advertise = host.advertise.clone().unwrap_or_default();
+            let is_default = config.disk.is_none();
+            let stop = host.stop.child_token();
+            let registry = Registry::new();
+            let listed = host.roster.add(config.disk.clone(), registry.clone());
+            let mut opening = startup::enrol_and_open(&host, config, registry, &stop).boxed();
+            let Some(enrolled) = shutdown.run_until_cancelled(&mut opening).await else {
+                stop.cancel();
+                match opening.await.map(|enrolled| enrolled.agent) {
+                    Ok(agent) => agent.release().await,
+                    Err(error) => tracing::debug!(%error, "the vendor was stopped during its start"),
                 }
-                None => Box::new(Dialer::start(enrolled.dialer)),
+                return Err(AgentError::Stopped);
             };
-            let address = local_address(&listen, services.local_address())?;
+            drop(opening);
+            let enrolled = enrolled?;
+            let agent = enrolled.agent;
+            listed.set_opened(Arc::clone(&agent), Arc::clone(&enrolled.cookies));
+            let running = Supervisor::default();
+            let wall = Arc::clone(&host.environment.wall);
+            let traffic = &agent.data_path.traffic;
+            // The traffic of a shared port cannot be attributed to its disks.
+            if is_default {
+                let storage = Arc::clone(&agent.storage);
+                let meter = Arc::clone(&host.meter);
+                let recording = record_usage(
+                    Arc::clone(traffic),
+                    storage,
+                    meter,
+                    Arc::clone(&wall),
+                    stop.clone(),
+                );
+                running.spawn("traffic meter", recording);
+            }
+            let router = http::api(Arc::clone(&agent), enrolled.cookies).into_router();
+            let mut limits = server_limits();
+            limits.stream_window_bytes = traffic.receive_window(limits.stream_window_bytes);
+            let credentials = enrolled.credentials.clone();
+            let server = if agent.config.outbound_only {
+                let dialer = Box::new(Dialer::start(enrolled.dialer));
+                serve(dialer, credentials, router, limits, stop.clone())
+            } else {
+                let endpoint = Endpoint::new(credentials, router, limits, stop.child_token());
+                host.port.serve(endpoint, is_default)
+            };
             let serving = running.sibling();
-            serving.spawn(
-                "chunk server",
-                serve(services, credentials, router, limits, stop.clone()),
-            );
+            serving.spawn("chunk server", server);
             let known = rejoin_when_unknown(
                 Arc::downgrade(&agent.membership),
                 enrolled.enroller.clone(),
@@ -165,13 +161,13 @@ impl Service {
                 enrolled.credentials,
                 enrolled.enroller,
                 Arc::downgrade(&agent.storage),
-                enrolled.wall,
+                wall,
                 stop.clone(),
             );
             running.spawn("certificate renewal", renewing);
             running.spawn("CA rotation", run_until(stop.clone(), enrolled.ca_follower.run()));
             running.spawn("readmission", run_until(stop.clone(), known));
-            if let Some(new_devices) = enrolled.new_devices {
+            if let Some(new_devices) = new_devices {
                 running.spawn(
                     "device settings",
                     run_until(
@@ -207,12 +203,12 @@ impl Service {
             let (stop_agent, ending) = watch::channel(false);
             running.spawn(
                 "heartbeats and maintenance",
-                Arc::clone(&agent).run(ending).map(report),
+                Arc::clone(&agent).run(ending).map(report).in_current_span(),
             );
             Ok(Self {
                 agent,
-                address,
-                admin_address,
+                host,
+                listed,
                 serving,
                 running,
                 errors,
@@ -232,13 +228,13 @@ impl Service {
     /// agent.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.host.address
     }
 
     /// Returns the address of the health and metrics endpoints.
     #[must_use]
     pub fn admin_address(&self) -> SocketAddr {
-        self.admin_address
+        self.host.admin_address
     }
 
     /// Waits until a shutdown is requested or the agent fails, and then shuts everything down in order.
@@ -253,10 +249,10 @@ impl Service {
                     tokio::select! {
                         biased;
                         () = self.agent.heartbeats.request_shutdown_approval() => Ok(()),
-                        error = first_error(&self.running, &mut self.errors) => Err(error),
+                        error = first_error(&self.host, &self.running, &mut self.errors) => Err(error),
                     }
                 }
-                error = first_error(&self.running, &mut self.errors) => Err(error),
+                error = first_error(&self.host, &self.running, &mut self.errors) => Err(error),
             };
             self.agent.stop_accepting();
             self.stop.cancel();
@@ -264,183 +260,22 @@ impl Service {
             self.agent.wait_idle(DRAIN_TIMEOUT).await;
             self.stop_agent.send_replace(true);
             self.running.join().await;
+            // Without this, the block would not capture the entry, and the agent would be unlisted while it runs.
+            drop(self.listed);
+            if self.host.stop.is_cancelled() {
+                self.host.tasks.join().await;
+            }
             let panicked = self.running.failure().cloned().map(AgentError::from);
             failed.and(self.errors.try_recv().ok().or(panicked).map_or(Ok(()), Err))
         })
     }
 }
 
-impl Listeners {
-    /// Health checks and metrics are local traffic, so they use the `unmetered` network.
-    async fn open(
-        config: &Config,
-        network: &dyn Network,
-        unmetered: &dyn Network,
-    ) -> Result<Self, AgentError> {
-        let failed = |address: &str| {
-            let address = address.to_owned();
-            move |source| AgentError::Listen { address, source }
-        };
-        let mut inbound = None;
-        if !config.outbound_only {
-            let services = network
-                .listen(&config.listen)
-                .await
-                .map_err(failed(&config.listen))?;
-            // Use the same port number, even if the operating system chose it.
-            let probed = local_address(&config.listen, services.local_address())?.to_string();
-            let probes = network.datagrams(&probed).await.map_err(failed(&probed))?;
-            inbound = Some((services, probes));
-        }
-        let admin = unmetered
-            .listen(&config.admin_listen)
-            .await
-            .map_err(failed(&config.admin_listen))?;
-        Ok(Self { inbound, admin })
+fn server_limits() -> ServerLimits {
+    ServerLimits {
+        drain: DRAIN_TIMEOUT,
+        ..ServerLimits::default()
     }
-}
-
-fn local_address(address: &str, result: std::io::Result<SocketAddr>) -> Result<SocketAddr, AgentError> {
-    result.map_err(|source| AgentError::Listen {
-        address: address.to_owned(),
-        source,
-    })
-}
-
-/// Returns the address that the agent advertises to other services.
-fn advertised(config: &Config, bound: SocketAddr) -> Result<String, AgentError> {
-    let is_wildcard = match bound.ip() {
-        IpAddr::V4(ip) => ip.is_unspecified(),
-        IpAddr::V6(ip) => ip.is_unspecified(),
-    };
-    match config.advertise.as_str() {
-        "" if is_wildcard => Err(AgentError::Config {
-            key: "advertise",
-            reason: format!(
-                "must be set to the address at which other services reach this agent, because the listen address {} is a wildcard",
-                config.listen
-            ),
-        }),
-        "" => Ok(bound.to_string()),
-        advertise => Ok(advertise.to_owned()),
-    }
-}
-
-/// An opened agent that is enrolled in the cluster.
-struct EnrolledAgent {
-    agent: Arc<Agent>,
-    credentials: Credentials,
-    enroller: Enroller,
-    dialer: DialerParts,
-    ca_follower: CaFollower,
-    cookie_key: [u8; 32],
-    clock: Arc<dyn MonotonicClock>,
-    wall: WallClock,
-    new_devices: Option<mpsc::Receiver<Vec<DeviceConfig>>>,
-}
-
-/// Opens the data directory, obtains credentials and opens the devices.
-async fn enrol_and_open(config: Config, environment: RunEnvironment) -> Result<EnrolledAgent, AgentError> {
-    let workers = environment.workers;
-    let random = Arc::clone(&environment.random);
-    let open_config = config.clone();
-    let mut data_dir = workers
-        .blocking(move || {
-            clone_marker::check(&open_config.data)?;
-            DataDir::open(&open_config.data, |known| {
-                opening::choose_identity(&open_config, known, || random())
-            })
-        })
-        .await??;
-    let network = Arc::clone(&environment.network);
-    let entry = EnrolmentState::read(&config, &data_dir, Arc::clone(&network), &environment.wall).await?;
-    let key = data_dir.key().clone();
-    let enroller = entry.enroller(&config, key, network, &environment.wall, &environment.random)?;
-    let mut addresses = entry.addresses.clone();
-    let (credentials, new) = entry.credentials(&enroller, &environment.wall).await?;
-    if let Some(enrolled) = new {
-        addresses.extend(enrolled.reply.metad.iter().cloned());
-        data_dir = workers
-            .blocking(move || persist_enrolment(data_dir, &enrolled))
-            .await??;
-    }
-    let credentials = credentials.with_wall_clock(Arc::clone(&environment.wall));
-    enroller.trust_cas_of(&credentials)?;
-    expiry::register_credentials_expiry(&environment.registry, "agent", &credentials)?;
-    let client = Client::new(
-        Arc::clone(&environment.network),
-        credentials.clone(),
-        ClientLimits::default(),
-    );
-    let clock = Arc::clone(&environment.clock);
-    let cookie_key = (environment.random)();
-    let random = random_u64(&environment.random);
-    let instance = AgentInstance {
-        lock_id: data_dir.lock_id()?,
-        address: config.characteristics().address,
-    };
-    // Inode numbers would make a simulation irreproducible.
-    let instance = (workers == Workers::Threads).then_some(instance);
-    let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random).with_instance(instance));
-    let enroller = enroller.with_certificate(Arc::clone(&metad));
-    let peers = Arc::new(NetworkPeers::new(client));
-    let jitter = Arc::clone(&environment.random);
-    let dialer = DialerParts {
-        network: Arc::clone(&environment.network),
-        credentials: credentials.clone(),
-        gateways: peers.gateways(),
-        random: Box::new(move || random_u64(&jitter)),
-        open: gateway_connections(&environment.registry)?,
-    };
-    let parts = AgentEnvironment {
-        clock: environment.clock,
-        wall: Arc::clone(&environment.wall),
-        metad: Arc::clone(&metad) as _,
-        peers,
-        index: environment.index,
-        registry: environment.registry,
-        devices: environment.devices,
-        workers,
-    };
-    let opening = move || Agent::open_in(config, data_dir, parts);
-    let agent = workers.blocking(opening).await??;
-    let ca_follower = CaFollower {
-        name: agent.config.name.clone(),
-        metad,
-        enroller: enroller.clone(),
-        credentials: credentials.clone(),
-        storage: Arc::clone(&agent.storage),
-    };
-    Ok(EnrolledAgent {
-        ca_follower,
-        agent,
-        credentials,
-        enroller,
-        dialer,
-        cookie_key,
-        clock,
-        wall: environment.wall,
-        new_devices: environment.new_devices,
-    })
-}
-
-fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
-    let gauge = IntGauge::new(
-        "ullage_agent_gateway_connections",
-        "Open connections from an outbound-only agent to gateways.",
-    )?;
-    registry.register(Box::new(gauge.clone()))?;
-    Ok(gauge)
-}
-
-/// Persists the result of an enrolment. The cluster and vendor ids are bound first, so that a data directory
-/// of another cluster never receives credentials for this one.
-fn persist_enrolment(mut data_dir: DataDir, enrolled: &EnrolmentResult) -> Result<DataDir, AgentError> {
-    let registered = &enrolled.reply.registered;
-    data_dir.bind(registered.cluster, registered.vendor)?;
-    data_dir.update_credentials(enrolled.stored.clone())?;
-    tracing::info!(vendor = %registered.vendor, cluster = %registered.cluster, "enrolled");
-    Ok(data_dir)
 }
 
 async fn watch_removal(agent: Arc<Agent>, stop: CancellationToken) -> Result<(), AgentError> {
@@ -470,10 +305,15 @@ async fn run_until(stop: CancellationToken, work: impl Future<Output = ()>) {
 }
 
 /// Waits until a task returns an error or panics.
-async fn first_error(tasks: &Supervisor, errors: &mut mpsc::UnboundedReceiver<AgentError>) -> AgentError {
+async fn first_error(
+    host: &HostState,
+    tasks: &Supervisor,
+    errors: &mut mpsc::UnboundedReceiver<AgentError>,
+) -> AgentError {
     tokio::select! {
         biased;
         Some(error) = errors.recv() => error,
         failure = tasks.failed() => failure.into(),
+        failure = host.tasks.failed() => failure.into(),
     }
 }

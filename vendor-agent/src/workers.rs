@@ -26,8 +26,9 @@ impl Workers {
         self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, AgentError> {
+        let span = tracing::Span::current();
         match self {
-            Self::Threads => tokio::task::spawn_blocking(work)
+            Self::Threads => tokio::task::spawn_blocking(move || span.in_scope(work))
                 .await
                 .map_err(|error| AgentError::Task(format!("a blocking task did not complete: {error}"))),
             Self::Tasks { .. } => Ok(work()),

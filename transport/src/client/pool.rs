@@ -399,7 +399,7 @@ impl Pool {
         let activity = Activity::new(link);
         let stream = ObservedStream::new(stream, activity.clone());
         let ours = self.credentials.current();
-        let name = tls::placeholder_server_name().map_err(|error| error.to_string())?;
+        let name = tls::server_name(target.expect).map_err(|error| error.to_string())?;
         let stream = TlsConnector::from(ours.client.clone())
             .connect(name, ReadAhead::new(stream))
             .await;

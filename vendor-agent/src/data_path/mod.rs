@@ -20,13 +20,29 @@ use crate::storage::Storage;
 use access::Access;
 use access_tokens::TokenValidator;
 use clients::ClientActivity;
-use ingest::{Ingest, Intake};
+use ingest::{Ingest, Intake, SharedIntake};
 use leases::Leases;
 use proving::Prover;
-use read::Reader;
+use read::{Buffers, Reader};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use traffic::Traffic;
+
+/// The memory that the agents of a node share. The default is for an agent that runs alone.
+#[derive(Clone, Default)]
+pub(crate) struct SharedMemory {
+    intake: Option<SharedIntake>,
+    read_buffers: Arc<Buffers>,
+}
+
+impl SharedMemory {
+    pub(crate) fn new(intake_bytes: u64) -> Self {
+        Self {
+            intake: Some(SharedIntake::new(intake_bytes)),
+            read_buffers: Arc::default(),
+        }
+    }
+}
 
 /// The parts of the data path.
 pub(crate) struct DataPath {
@@ -46,7 +62,7 @@ impl DataPath {
         environment: &AgentEnvironment,
         storage: &Arc<Storage>,
         membership: &Arc<Membership>,
-        leases: Arc<Leases>,
+        memory: SharedMemory,
         metrics: &Arc<Metrics>,
         report: &Arc<Notify>,
     ) -> Result<Self, AgentError> {
@@ -55,7 +71,12 @@ impl DataPath {
             &storage.data_dir.lock(),
             &environment.registry,
         )?);
-        let intake = Arc::new(Intake::new(config.intake_memory, metrics.in_flight_bytes.clone()));
+        let leases = Arc::new(Leases::new(storage.fat.closed()?));
+        let in_flight = metrics.in_flight_bytes.clone();
+        let intake = Arc::new(match memory.intake {
+            Some(shared) => shared.part(in_flight),
+            None => Intake::new(config.intake_memory, in_flight),
+        });
         let clients = Arc::new(ClientActivity::default());
         let access = Arc::new(Access {
             tokens: TokenValidator::default(),
@@ -80,7 +101,7 @@ impl DataPath {
             traffic: Arc::clone(&traffic),
             clients: Arc::clone(&clients),
             metrics: Arc::clone(metrics),
-            buffers: Arc::default(),
+            buffers: memory.read_buffers,
         });
         let prover = Prover {
             access: Arc::clone(&access),

@@ -14,7 +14,7 @@ use crate::storage::Storage;
 use crate::storage::device::record::{FRAME_STRIDE, HEADER_BYTES, PieceHeader, finish, frame_crc, read_u32};
 use crate::storage::device::{Device, Location, Wait};
 use crate::storage::local_fat::CopyEntry;
-use buffers::Buffers;
+pub(super) use buffers::Buffers;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -1,8 +1,6 @@
-//! The agent's HTTP routes for gateways and other vendors, and its health and metrics endpoints. Handlers
-//! only convert between HTTP bodies and the agent's types: chunks are handled in `ingest`, and reads in
-//! `read`.
+//! The agent's HTTP routes for gateways and other vendors. Handlers only convert between HTTP bodies and the
+//! agent's types: chunks are handled in `ingest`, and reads in `read`.
 
-pub(crate) mod admin;
 mod put;
 mod read;
 

@@ -32,6 +32,7 @@ pub(crate) struct CaFollower {
     pub(crate) enroller: Enroller,
     pub(crate) credentials: Credentials,
     pub(crate) storage: Arc<Storage>,
+    pub(crate) mounts: Mounts,
 }
 
 impl CaFollower {
@@ -124,6 +125,7 @@ impl CaFollower {
     /// it is next opened.
     async fn update_key_copies(&self) -> Result<(), AgentError> {
         let name = self.name.clone();
+        let mounts = self.mounts.clone();
         let update = move |storage: &Storage| {
             let data_dir = storage.data_dir.lock();
             let (copy, paths) = (Arc::new(KeyCopy::of(&name, &data_dir)?), data_dir.device_paths());
@@ -131,7 +133,7 @@ impl CaFollower {
             let mut result = Ok(());
             for (_, path) in paths {
                 let (copy, device) = (Arc::clone(&copy), path.clone());
-                result = result.and(Mounts::default().run(&path, move || copy.update(&device)));
+                result = result.and(mounts.run(&path, move || copy.update(&device)));
             }
             result
         };

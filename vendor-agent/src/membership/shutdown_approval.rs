@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
 use ullage_protocol::repair::ShutdownApproval;
 
 /// If no response arrives within this time on a local network, the agent assumes that there is no leader.
@@ -21,6 +22,8 @@ pub(crate) struct ApprovalState {
     /// `Some(None)` if the responding node does not support shutdown approval.
     response: Mutex<Option<Option<ShutdownApproval>>>,
     responded: Notify,
+    /// Cancelled if the agent must stop without approval.
+    pub(crate) skipped: CancellationToken,
 }
 
 impl ApprovalState {

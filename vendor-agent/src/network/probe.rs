@@ -1,11 +1,12 @@
 //! Responds to path probes. Each probe datagram gets a reply of the same length, provided that it carries a
-//! cookie that was issued over an authenticated connection. The gateway scores the path.
+//! cookie that was issued over an authenticated connection. The gateway scores the path. Vendors that share a
+//! port have their own cookies, so the probes for a stopped vendor get no reply.
 
 use crate::environment::MonotonicClock;
+use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-use ullage_model::cluster_time::MonotonicTime;
+use tokio::time::sleep;
 use ullage_protocol::probe::{COOKIE_MS, PROBE_BYTES, Probe, ProbeCookie};
 use ullage_transport::network::{Datagrams, ReceivedDatagram};
 use ullage_transport::rate_limiter::RateLimiter;
@@ -20,12 +21,14 @@ const ERROR_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct Cookies {
     key: [u8; 32],
     clock: Arc<dyn MonotonicClock>,
+    limiter: Mutex<RateLimiter>,
 }
 
 impl Cookies {
     /// `key` must be random and private to this process.
     pub(crate) fn new(key: [u8; 32], clock: Arc<dyn MonotonicClock>) -> Self {
-        Self { key, clock }
+        let limiter = Mutex::new(RateLimiter::full(REPLIES_PER_SECOND, Duration::from_secs(1)));
+        Self { key, clock, limiter }
     }
 
     /// Returns a cookie that is valid for at least [`COOKIE_MS`].
@@ -52,8 +55,8 @@ impl Cookies {
         slots.any(|slot| blake3::hash(&self.for_slot(slot).0) == theirs)
     }
 
-    /// Returns the reply to a datagram, or `None` if it is not a valid probe.
-    fn reply(&self, bytes: &[u8], ttl_left: Option<u8>) -> Option<[u8; PROBE_BYTES]> {
+    /// Returns the reply to a datagram, or `None` if it is not a valid probe or exceeds the rate limit.
+    pub(crate) fn reply(&self, bytes: &[u8], ttl_left: Option<u8>) -> Option<[u8; PROBE_BYTES]> {
         let probe = Probe::decode(bytes).filter(|probe| !probe.reply && self.is_valid(probe.cookie))?;
         let reply = Probe {
             reply: true,
@@ -61,16 +64,19 @@ impl Cookies {
             nonce: probe.nonce,
             cookie: ProbeCookie([0; 16]),
         };
-        Some(reply.encode())
+        let mut limiter = self.limiter.lock();
+        limiter.refill(self.clock.now());
+        limiter.try_charge(1).then(|| reply.encode())
     }
 }
 
 /// Responds to probes until the future is dropped.
-pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<Cookies>) {
+pub(crate) async fn respond_forever(
+    datagrams: Box<dyn Datagrams>,
+    reply_to: impl Fn(&[u8], Option<u8>) -> Option<[u8; PROBE_BYTES]>,
+) {
     // One byte longer than a probe, so that oversized datagrams are detected.
     let mut buffer = [0; PROBE_BYTES + 1];
-    let mut limiter = RateLimiter::full(REPLIES_PER_SECOND, Duration::from_secs(1));
-    let started = Instant::now();
     let mut healthy = true;
     loop {
         let ReceivedDatagram { bytes, from, ttl } = match datagrams.receive(&mut buffer).await {
@@ -86,13 +92,10 @@ pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<
             }
         };
         healthy = true;
-        let Some(reply) = cookies.reply(&buffer[..bytes], ttl) else {
+        let Some(reply) = reply_to(&buffer[..bytes], ttl) else {
             continue;
         };
-        limiter.refill(MonotonicTime::after_origin(started.elapsed()));
-        if limiter.try_charge(1)
-            && let Err(error) = datagrams.send(&reply, from).await
-        {
+        if let Err(error) = datagrams.send(&reply, from).await {
             tracing::debug!(%error, %from, "cannot respond to a path probe");
         }
     }
@@ -102,6 +105,7 @@ pub(crate) async fn respond_forever(datagrams: Box<dyn Datagrams>, cookies: Arc<
 mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU64, Ordering};
+    use ullage_model::cluster_time::MonotonicTime;
 
     #[derive(Default)]
     struct ManualClock(AtomicU64);

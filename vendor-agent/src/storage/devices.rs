@@ -2,7 +2,7 @@
 //! workers. The local FAT tracks their contents, and `configured_devices` detects when they are added or
 //! removed.
 
-use crate::error::{AgentError, DeviceError};
+use crate::error::{AgentError, DeviceError, DeviceFailure};
 use crate::metrics::Metrics;
 use crate::storage::capacity;
 use crate::storage::capacity::SpaceUsage;
@@ -181,7 +181,7 @@ impl Devices {
         // Compactors query each other's devices. The segments of a device that is not linked yet are assumed
         // to exist.
         for start in devices {
-            started.put(start)?;
+            started.put(start).inspect_err(|_| drop(started.stop()))?;
         }
         started.poll();
         Ok(started)
@@ -552,6 +552,24 @@ impl Devices {
             }
             None => opened.writer.index_failure(),
         }
+    }
+
+    /// See [`crate::Agent::device_failure`].
+    pub(crate) fn first_failure(&self) -> Option<DeviceFailure> {
+        self.slots().iter().find_map(|slot| {
+            if self.is_hung(slot.id) || self.is_blocked(slot.id) {
+                return Some(DeviceFailure::Hung);
+            }
+            let Some(opened) = &slot.opened else {
+                return self.fault_cause(slot.id).map(DeviceFailure::Gone);
+            };
+            let fault = self.spaces.lock().get(&slot.id)?.fault.clone();
+            match fault {
+                Some(Fault::Gone(cause)) => Some(DeviceFailure::Gone(cause)),
+                Some(Fault::Poisoned(cause)) => Some(DeviceFailure::ReadOnly(cause)),
+                Some(Fault::Full) | None => opened.writer.index_failure().map(DeviceFailure::ReadOnly),
+            }
+        })
     }
 
     /// See [`Device::recent_shortage`].

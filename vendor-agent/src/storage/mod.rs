@@ -12,6 +12,7 @@ pub(crate) mod damage;
 pub(crate) mod delete;
 pub mod device;
 pub(crate) mod devices;
+pub(crate) mod disk_opening;
 pub(crate) mod listing;
 pub mod local_fat;
 pub(crate) mod opening;
@@ -71,10 +72,11 @@ impl Storage {
         report: Arc<Notify>,
         metrics: Arc<Metrics>,
     ) -> Result<Self, AgentError> {
+        let identity = data_dir.identity()?;
         let supervisor = Supervisor::default();
         let (signer, signer_worker) =
             Signer::start(data_dir.key().clone(), Arc::clone(&metrics), workers, &supervisor)?;
-        if let Some((cluster, vendor)) = data_dir.identity()? {
+        if let Some((cluster, vendor)) = identity {
             signer.set_identity(cluster, vendor);
         }
         let epoch = Arc::new(AtomicU16::new(data_dir.incarnation().epoch.0));
@@ -89,7 +91,7 @@ impl Storage {
             workers,
         };
         Ok(Self {
-            devices: Devices::start(devices, parts)?,
+            devices: Devices::start(devices, parts).inspect_err(|_| signer.stop())?,
             data_dir: Mutex::new(data_dir),
             fat,
             signer,

@@ -40,11 +40,13 @@ pub(crate) fn choose_identity(
             return Err(error);
         }
     }
+    // The name of a disk contains its machine and path, which may have changed.
+    let name = config.disk.is_none().then_some(config.name.as_str());
     match known {
         Some(key) if !key_copy::belongs_to_other_vendor(&key.verifying_key(), paths()) => {
             Ok(Identity::from(key))
         }
-        _ => Ok(key_copy::recover_identity(&config.name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
+        _ => Ok(key_copy::recover_identity(name, paths())?.unwrap_or_else(|| Identity::new(&seed()))),
     }
 }
 
@@ -215,7 +217,10 @@ pub(crate) fn replay_at(
     }
     let (id, class) = (start.id, start.class.clone());
     let (fat, metrics) = (Arc::clone(fat), Arc::clone(metrics));
-    let replayed = mounts.run(path, move || Ok(replay(&fat, start, &metrics)));
+    let watched = mounts.clone();
+    let replayed = mounts.run(path, move || {
+        Ok(replay_until(&fat, start, &metrics, &|| watched.is_stopping()))
+    });
     replayed.unwrap_or_else(|error| {
         tracing::error!(device = %id, %error, "cannot replay device");
         DeviceToStart {
@@ -227,9 +232,18 @@ pub(crate) fn replay_at(
 }
 
 /// Brings the index up to date with a device. A device that cannot be read counts as offline.
-pub(crate) fn replay(fat: &LocalFat, mut start: DeviceToStart, metrics: &Metrics) -> DeviceToStart {
+pub(crate) fn replay(fat: &LocalFat, start: DeviceToStart, metrics: &Metrics) -> DeviceToStart {
+    replay_until(fat, start, metrics, &|| false)
+}
+
+fn replay_until(
+    fat: &LocalFat,
+    mut start: DeviceToStart,
+    metrics: &Metrics,
+    is_stopping: &dyn Fn() -> bool,
+) -> DeviceToStart {
     let Some(device) = &start.device else { return start };
-    match fat.replay(device.as_ref()) {
+    match fat.replay(device.as_ref(), is_stopping) {
         Ok(summary) => {
             tracing::info!(device = %start.id, records = summary.records, "replayed device");
             if summary.damaged_bytes > 0 {
@@ -237,6 +251,7 @@ pub(crate) fn replay(fat: &LocalFat, mut start: DeviceToStart, metrics: &Metrics
                 tracing::error!(device = %start.id, bytes = summary.damaged_bytes, "replay found damaged bytes between records");
             }
         }
+        Err(AgentError::Stopped) => start.device = None,
         Err(error) => {
             tracing::error!(device = %start.id, %error, "cannot replay device");
             start.device = None;

@@ -6,6 +6,7 @@ use crate::workers::Workers;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+use tracing::Instrument as _;
 use ullage_transport::supervisor::Supervisor;
 
 /// How often a device's thread is checked while it is being joined.
@@ -29,7 +30,7 @@ impl Worker {
         name: String,
         work: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Self, AgentError> {
-        let work = supervisor.supervise(&name, Box::pin(work));
+        let work = supervisor.supervise(&name, Box::pin(work.in_current_span()));
         if matches!(workers, Workers::Tasks { .. }) {
             return Ok(Self::Task(tokio::spawn(work)));
         }
@@ -60,11 +61,15 @@ impl Worker {
     pub(crate) fn join(self) {
         match self {
             Self::Thread(thread, monitor) => {
-                while let Some(monitor) = monitor.as_ref().filter(|_| !thread.is_finished()) {
-                    if monitor.is_hung() {
-                        return;
+                if let Some(monitor) = monitor {
+                    monitor.set_joining(true);
+                    while !thread.is_finished() {
+                        if monitor.is_hung() {
+                            return;
+                        }
+                        std::thread::sleep(JOIN_POLL_INTERVAL);
                     }
-                    std::thread::sleep(JOIN_POLL_INTERVAL);
+                    monitor.set_joining(false);
                 }
                 // The supervisor has already caught any panic.
                 drop(thread.join());

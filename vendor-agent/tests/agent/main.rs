@@ -13,6 +13,7 @@ mod damaged_files;
 mod device_faults;
 mod devices;
 mod full_devices;
+mod host;
 mod intake;
 mod keys;
 mod maintenance;

@@ -647,7 +647,7 @@ async fn probe_with_valid_cookie_gets_a_reply_with_its_remaining_ttl() {
     assert_eq!(reply.ttl_left, DATAGRAM_TTL, "loopback has no routers");
 }
 
-async fn get(address: std::net::SocketAddr, path: &str) -> String {
+pub async fn get(address: std::net::SocketAddr, path: &str) -> String {
     let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
     let request = format!("GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await.unwrap();

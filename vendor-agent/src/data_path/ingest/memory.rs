@@ -1,11 +1,18 @@
 //! Limits the memory for chunks in flight, and queues the chunks that wait for it. This module only does the
 //! accounting; it does not hold the data.
+//!
+//! The agents of a node share one budget, and each may use only a part of it. Several hung disks could still
+//! hold all of it, and so could chunks that wait to be forwarded to another agent of the node. Each agent
+//! therefore has one spare slot outside the budget for every length of the remaining route. A chunk waits only
+//! for hops with a shorter route, so a working disk always makes progress.
 
+use futures::FutureExt as _;
 use prometheus::IntGauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError};
+use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
+use ullage_model::limits::COPIES_MAX;
 use ullage_protocol::chunk::ChunkRejection;
 
 /// How long a chunk waits for memory before it is rejected. This is well below its sender's timeout. The wait
@@ -15,11 +22,48 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 const WAITERS_MAX: usize = 1024;
 /// Bytes per semaphore permit, because permit counts are 32-bit.
 const BYTES_PER_PERMIT: u64 = 1024;
+/// One agent may use a shared budget divided by this.
+const AGENT_SHARE: u64 = 4;
+
+/// The budget of several agents.
+#[derive(Clone)]
+pub(crate) struct SharedIntake {
+    permits: Arc<Semaphore>,
+    bytes: u64,
+}
+
+impl SharedIntake {
+    pub(crate) fn new(bytes: u64) -> Self {
+        Self {
+            permits: Arc::new(Semaphore::new(permits_in(bytes) as usize)),
+            bytes,
+        }
+    }
+
+    /// Returns the budget of one agent, whose usage is exported in `gauge`.
+    pub(crate) fn part(&self, gauge: IntGauge) -> Intake {
+        Intake {
+            shared: Some(Arc::clone(&self.permits)),
+            spare_slots: (0..=COPIES_MAX).map(|_| Arc::new(Semaphore::new(1))).collect(),
+            ..Intake::new(self.bytes / AGENT_SHARE, gauge)
+        }
+    }
+}
+
+fn permits_in(bytes: u64) -> u32 {
+    u32::try_from(bytes / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1)
+}
+
+/// Either a spare slot, or permits of the agent's budget and of the shared one, if there is one.
+type Permits = (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>);
 
 /// The agent's memory budget for chunks that are being received or written.
 pub(crate) struct Intake {
     permits: Arc<Semaphore>,
     total: u32,
+    shared: Option<Arc<Semaphore>>,
+    /// Indexed by the length of the remaining route. Empty without a shared budget.
+    spare_slots: Vec<Arc<Semaphore>>,
     waiters: Arc<Semaphore>,
     gauge: IntGauge,
     /// Bytes that have arrived for all chunks together.
@@ -31,7 +75,7 @@ pub(crate) struct Intake {
 pub(crate) struct MemoryPermit {
     bytes: u64,
     gauge: IntGauge,
-    _permits: OwnedSemaphorePermit,
+    _permits: Permits,
 }
 
 impl MemoryPermit {
@@ -49,10 +93,12 @@ impl Drop for MemoryPermit {
 impl Intake {
     /// Creates a budget of `bytes`, whose usage is exported in `gauge`.
     pub(crate) fn new(bytes: u64, gauge: IntGauge) -> Self {
-        let total = u32::try_from(bytes / BYTES_PER_PERMIT).unwrap_or(u32::MAX).max(1);
+        let total = permits_in(bytes);
         Self {
             permits: Arc::new(Semaphore::new(total as usize)),
             total,
+            shared: None,
+            spare_slots: Vec::new(),
             waiters: Arc::new(Semaphore::new(WAITERS_MAX)),
             gauge,
             arrived: AtomicU64::new(0),
@@ -70,17 +116,24 @@ impl Intake {
     }
 
     /// Reserves `bytes` of memory, in order of arrival. A request larger than the whole budget gets the whole
-    /// budget.
-    pub(crate) async fn reserve(&self, bytes: u64) -> Result<MemoryPermit, ChunkRejection> {
+    /// budget. `hops` is the length of the remaining route, or 0 for the sources of a rebuild.
+    pub(crate) async fn reserve(&self, bytes: u64, hops: usize) -> Result<MemoryPermit, ChunkRejection> {
         let permits = u32::try_from(bytes.div_ceil(BYTES_PER_PERMIT))
             .unwrap_or(u32::MAX)
             .min(self.total);
-        let now = Arc::clone(&self.permits).try_acquire_many_owned(permits);
-        let taken = match now {
-            Ok(taken) => taken,
-            Err(TryAcquireError::Closed) => return Err(ChunkRejection::NotReady),
-            Err(TryAcquireError::NoPermits) => self.wait(permits).await?,
+        let mut acquiring = std::pin::pin!(self.acquire(permits, hops));
+        let taken = match acquiring.as_mut().now_or_never() {
+            Some(taken) => taken,
+            None => {
+                let _waiting = self
+                    .waiters
+                    .try_acquire()
+                    .map_err(|_| ChunkRejection::Overloaded)?;
+                let waited = tokio::time::timeout(WAIT_TIMEOUT, acquiring).await;
+                waited.map_err(|_| ChunkRejection::Overloaded)?
+            }
         };
+        let taken = taken.map_err(|_| ChunkRejection::NotReady)?;
         self.gauge.add(bytes.cast_signed());
         Ok(MemoryPermit {
             bytes,
@@ -89,40 +142,64 @@ impl Intake {
         })
     }
 
-    async fn wait(&self, permits: u32) -> Result<OwnedSemaphorePermit, ChunkRejection> {
-        let _waiting = self
-            .waiters
-            .try_acquire()
-            .map_err(|_| ChunkRejection::Overloaded)?;
-        let taken = Arc::clone(&self.permits).acquire_many_owned(permits);
-        match tokio::time::timeout(WAIT_TIMEOUT, taken).await {
-            Ok(Ok(taken)) => Ok(taken),
-            Ok(Err(_)) => Err(ChunkRejection::NotReady),
-            Err(_) => Err(ChunkRejection::Overloaded),
+    async fn acquire(&self, permits: u32, hops: usize) -> Result<Permits, AcquireError> {
+        let budgeted = async {
+            let own = Arc::clone(&self.permits).acquire_many_owned(permits).await?;
+            match self.shared.clone() {
+                Some(shared) => Ok((own, Some(shared.acquire_many_owned(permits).await?))),
+                None => Ok((own, None)),
+            }
+        };
+        let Some(spare_slot) = self.spare_slots.get(hops) else {
+            return budgeted.await;
+        };
+        tokio::select! {
+            biased;
+            taken = budgeted => taken,
+            slot = Arc::clone(spare_slot).acquire_owned() => Ok((slot?, None)),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{Intake, WAIT_TIMEOUT};
+    use super::{Intake, SharedIntake, WAIT_TIMEOUT};
     use prometheus::IntGauge;
     use std::time::Duration;
     use tokio::time::Instant;
     use ullage_protocol::chunk::ChunkRejection;
 
     #[tokio::test(start_paused = true)]
+    async fn agents_that_never_release_memory_cannot_block_another() {
+        let shared = SharedIntake::new(16 * 1024);
+        let mut held = Vec::new();
+        for expected_chunks in [5, 5, 5, 5, 1] {
+            let intake = shared.part(IntGauge::new("in_flight_bytes", "x").unwrap());
+            while let Ok(permit) = intake.reserve(1024, 2).await {
+                held.push(permit);
+            }
+            assert_eq!(intake.in_use(), expected_chunks * 1024);
+            assert!(
+                intake.reserve(1024, 1).await.is_ok(),
+                "a last hop must not wait for earlier ones"
+            );
+        }
+        drop(held);
+        assert_eq!(shared.permits.available_permits(), 16);
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn chunk_waits_for_memory_and_is_rejected_after_timeout() {
         let intake = Intake::new(4096, IntGauge::new("in_flight_bytes", "x").unwrap());
-        let first = intake.reserve(3000).await.unwrap();
+        let first = intake.reserve(3000, 1).await.unwrap();
         assert_eq!(intake.in_use(), 3000);
         let began = Instant::now();
         assert_eq!(
-            intake.reserve(2000).await.unwrap_err(),
+            intake.reserve(2000, 1).await.unwrap_err(),
             ChunkRejection::Overloaded
         );
         assert_eq!(began.elapsed(), WAIT_TIMEOUT);
-        let (second, ()) = tokio::join!(intake.reserve(2000), async {
+        let (second, ()) = tokio::join!(intake.reserve(2000, 1), async {
             tokio::time::sleep(Duration::from_secs(1)).await;
             drop(first);
         });
@@ -130,7 +207,7 @@ mod tests {
         drop(second.unwrap());
         assert_eq!(intake.in_use(), 0);
         assert!(
-            intake.reserve(1 << 30).await.is_ok(),
+            intake.reserve(1 << 30, 1).await.is_ok(),
             "a chunk larger than the budget must get the whole budget"
         );
     }

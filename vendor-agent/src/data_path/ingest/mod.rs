@@ -20,8 +20,8 @@ use crate::storage::local_fat::CopyEntry;
 use crate::storage::signer::{CopyWriteOutcome, PendingReceipt};
 use bytes::Bytes;
 use futures::StreamExt as _;
-pub(crate) use memory::Intake;
 use memory::MemoryPermit;
+pub(crate) use memory::{Intake, SharedIntake};
 use reports::Reports;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -32,6 +32,14 @@ use ullage_protocol::chunk::{
     ChunkHeader, ChunkPart, ChunkRejection, HopReport, PieceReceipt, Receipt, SignedReceipts, TokenAction,
 };
 
+/// Whether the agent computes a chunk's digest to compare it with the sender's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DigestCheck {
+    Verify,
+    /// The sender is in this process, and has just computed the digest from the same buffer.
+    Skip,
+}
+
 /// A chunk that has passed admission: its copy ID, lease space and memory are reserved.
 struct AdmittedChunk {
     header: ChunkHeader,
@@ -41,6 +49,7 @@ struct AdmittedChunk {
     device_class: String,
     /// The number of pieces that it will be split into.
     pieces: u32,
+    digest_check: DigestCheck,
     admission: Admission,
     /// Shared with the task that forwards the chunk.
     memory: Arc<MemoryPermit>,
@@ -105,11 +114,19 @@ pub(crate) struct Ingest {
 
 impl Ingest {
     /// See [`crate::Agent::put_chunk`]. Spawns its work, so it needs a runtime.
-    pub(crate) fn put_chunk(self: &Arc<Self>, header: ChunkHeader, parts: ChunkParts) -> HopReports {
+    pub(crate) fn put_chunk(
+        self: &Arc<Self>,
+        header: ChunkHeader,
+        parts: ChunkParts,
+        digest_check: DigestCheck,
+    ) -> HopReports {
         let ingest = Arc::clone(self);
         let pending = async move {
             match ingest.begin_chunk(header).await {
-                Ok(pending) => pending.receive(parts, true),
+                Ok(mut pending) => {
+                    pending.admitted.digest_check = digest_check;
+                    pending.receive(parts, true)
+                }
                 Err(refusal) => {
                     let vendor = ingest.membership.vendor().unwrap_or_default();
                     let failed = HopReport::Failed {
@@ -240,7 +257,7 @@ impl Ingest {
         let admission = self.leases.admit(copy, space, cap)?;
         let memory = self
             .intake
-            .reserve(units::stored_bytes(header.plaintext_bytes))
+            .reserve(units::stored_bytes(header.plaintext_bytes), header.route.len())
             .await?;
         let memory = Arc::new(memory);
         // Copies that the leader moves have no request ID.
@@ -252,6 +269,7 @@ impl Ingest {
             copy,
             device_class,
             pieces,
+            digest_check: DigestCheck::Verify,
             admission,
             memory,
             header,

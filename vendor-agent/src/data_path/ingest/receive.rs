@@ -6,7 +6,7 @@
 
 use super::forward::NextHopSender;
 use super::reports::Reports;
-use super::{AdmittedChunk, Ingest};
+use super::{AdmittedChunk, DigestCheck, Ingest};
 use crate::environment::ChunkParts;
 use bytes::Bytes;
 use futures::StreamExt as _;
@@ -82,7 +82,7 @@ async fn receive_parts(
     reports: &Reports,
 ) -> Result<ReceivedChunk, ChunkRejection> {
     let expected = units::stored_bytes(admitted.header.plaintext_bytes);
-    let mut hasher = blake3::Hasher::new();
+    let mut hasher = (admitted.digest_check == DigestCheck::Verify).then(blake3::Hasher::new);
     let mut received = Vec::new();
     let mut length = 0u64;
     let mut reported_at = Instant::now();
@@ -104,7 +104,9 @@ async fn receive_parts(
                 }
                 let now = Instant::now();
                 window.check(now, ingest.intake.count_arrived(bytes.len() as u64))?;
-                hasher.update(&bytes);
+                if let Some(hasher) = &mut hasher {
+                    hasher.update(&bytes);
+                }
                 if !bytes.is_empty() {
                     received.push(bytes);
                     if now >= reported_at + PROGRESS_INTERVAL {
@@ -114,7 +116,7 @@ async fn receive_parts(
                 }
             }
             ChunkPart::End(digest) => {
-                if length != expected || *hasher.finalize().as_bytes() != digest.0 {
+                if length != expected || hasher.is_some_and(|it| *it.finalize().as_bytes() != digest.0) {
                     return Err(ChunkRejection::Damaged);
                 }
                 ingest.metrics.bytes_received.inc_by(length);

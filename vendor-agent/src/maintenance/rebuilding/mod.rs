@@ -124,7 +124,7 @@ impl Rebuilder {
         self.traffic
             .check_write(&header)
             .map_err(RebuildFailure::NotStored)?;
-        let memory = self.intake.reserve(memory_needed(&order)?).await;
+        let memory = self.intake.reserve(memory_needed(&order)?, 0).await;
         let memory = memory.map_err(RebuildFailure::NotStored)?;
         let shards = self
             .read_sources(copy, &order, reads.num_permits(), faults)

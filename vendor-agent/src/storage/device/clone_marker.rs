@@ -7,7 +7,7 @@ use super::files::replace;
 use crate::error::AgentError;
 use std::path::Path;
 
-const FILE: &str = "cloned";
+pub(super) const FILE: &str = "cloned";
 
 /// Fails if an agent with the data directory `data` was rejected earlier.
 pub(crate) fn check(data: &Path) -> Result<(), AgentError> {

@@ -114,14 +114,14 @@ pub(crate) fn belongs_to_other_vendor<'a>(
 }
 
 /// Recovers the identity of the vendor called `name` from its devices at `paths`. Returns `None` if none of
-/// the paths holds a device yet.
+/// the paths holds a device yet. Without `name`, the vendor may have had any name.
 ///
 /// # Errors
 /// Fails if the devices belong to several vendors or to a vendor with a different name, or if none of them
 /// has a copy of the key. Also fails if only some of the paths hold a device, because a new device created at
 /// an empty path would take the id of the missing one.
 pub(crate) fn recover_identity<'a>(
-    name: &str,
+    name: Option<&str>,
     paths: impl Iterator<Item = &'a Path>,
 ) -> Result<Option<Identity>, AgentError> {
     let mut empty = None;
@@ -165,7 +165,7 @@ pub(crate) fn recover_identity<'a>(
             ),
         ));
     };
-    if copy.name != name {
+    if let Some(name) = name.filter(|name| *name != copy.name) {
         return Err(foreign(
             device,
             format!(

@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument as _;
 use ullage_model::ids::DeviceId;
 use ullage_transport::supervisor::Supervisor;
 
@@ -34,6 +35,8 @@ pub(crate) const HUNG_TICKS: u32 = 12;
 /// A group of writes that takes this many ticks is hung even if space queries succeed, as they do on a local
 /// file system whose block device is stuck. The kernel reports a hung task after the same time.
 const WRITE_TICKS: u32 = 120;
+/// A device is also hung if a worker that must stop neither does so nor completes a write for this many ticks.
+const JOIN_TICKS: u32 = 30;
 /// New pieces avoid a device whose current write has taken this many ticks, so that few of them tie up ingest
 /// memory while they wait for it.
 const STALLED_TICKS: u32 = 2;
@@ -70,6 +73,8 @@ struct State {
     ticks_without_progress: u32,
     /// Ticks since the running write began.
     write_ticks: Option<u32>,
+    /// Ticks without a completed write while a worker is being joined.
+    join_ticks: Option<u32>,
 }
 
 impl State {
@@ -79,7 +84,10 @@ impl State {
             self.ticks_without_progress += 1;
         }
         self.write_ticks = self.write_ticks.map(|ticks| ticks + 1);
-        self.ticks_without_progress >= HUNG_TICKS || self.write_ticks >= Some(WRITE_TICKS)
+        self.join_ticks = self.join_ticks.map(|ticks| ticks + 1);
+        self.ticks_without_progress >= HUNG_TICKS
+            || self.write_ticks >= Some(WRITE_TICKS)
+            || self.join_ticks >= Some(JOIN_TICKS)
     }
 }
 
@@ -139,7 +147,7 @@ impl Monitor {
             }
         };
         let name = format!("watchdog-{}", self.device.id().0);
-        let watchdog = supervisor.supervise(&name, Box::pin(watchdog));
+        let watchdog = supervisor.supervise(&name, Box::pin(watchdog.in_current_span()));
         // The loop blocks instead of awaiting, so one poll runs it to its end.
         let started = std::thread::Builder::new()
             .name(name.clone())
@@ -151,6 +159,11 @@ impl Monitor {
 
     pub(crate) fn is_hung(&self) -> bool {
         self.hung.is_cancelled()
+    }
+
+    /// Limits the wait for a worker, because the watchdog does not time the calls of a compactor.
+    pub(crate) fn set_joining(&self, is_joining: bool) {
+        self.state.lock().join_ticks = is_joining.then_some(0);
     }
 
     /// Returns whether the current write is taking unusually long.
@@ -216,6 +229,7 @@ impl Monitor {
         state.write_ticks = None;
         if written.is_ok() {
             state.ticks_without_progress = 0;
+            state.join_ticks = state.join_ticks.and(Some(0));
         }
         written
     }
@@ -292,14 +306,14 @@ impl RetiredDevice {
 
 #[cfg(test)]
 mod tests {
-    use super::{HUNG_TICKS, Instant, State, WRITE_TICKS};
+    use super::{HUNG_TICKS, Instant, JOIN_TICKS, State, WRITE_TICKS};
 
     fn ticks_until_hung(state: &mut State) -> Option<u32> {
         (1..=10 * WRITE_TICKS).find(|_| state.tick())
     }
 
     #[test]
-    fn only_unfinished_query_or_write_counts_towards_hang() {
+    fn only_unfinished_query_write_or_join_counts_towards_hang() {
         assert_eq!(ticks_until_hung(&mut State::default()), None);
         let mut querying = State {
             query: Some(Instant::now()),
@@ -311,5 +325,10 @@ mod tests {
             ..State::default()
         };
         assert_eq!(ticks_until_hung(&mut writing), Some(WRITE_TICKS));
+        let mut joining = State {
+            join_ticks: Some(0),
+            ..State::default()
+        };
+        assert_eq!(ticks_until_hung(&mut joining), Some(JOIN_TICKS));
     }
 }

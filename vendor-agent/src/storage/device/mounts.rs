@@ -3,7 +3,8 @@
 //!
 //! The work runs on a dedicated thread and may take arbitrarily long, as a replay can, provided that the file
 //! system keeps responding to `statvfs`. Otherwise the thread is abandoned, and no other work starts on that
-//! path until it has finished.
+//! path until it has finished. A local file system responds even while its disk is stuck, so once the agent is
+//! stopping, responses no longer extend the wait.
 
 use crate::error::AgentError;
 use crate::storage::device::monitor::{HUNG_TICKS, TICK};
@@ -13,21 +14,37 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread::JoinHandle;
+use tokio_util::sync::CancellationToken;
 
 /// The paths on which work is running. Clones share the set.
 #[derive(Clone, Default)]
-pub(crate) struct Mounts(Arc<Mutex<BTreeSet<PathBuf>>>);
+pub(crate) struct Mounts {
+    busy: Arc<Mutex<BTreeSet<PathBuf>>>,
+    stop: CancellationToken,
+}
 
 /// Marks a path as busy until it is dropped.
 struct BusyGuard(Mounts, PathBuf);
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+        self.0.busy.lock().remove(&self.1);
     }
 }
 
 impl Mounts {
+    /// Returns a clone for an agent that stops with `stop`.
+    pub(crate) fn until(&self, stop: CancellationToken) -> Self {
+        Self {
+            busy: Arc::clone(&self.busy),
+            stop,
+        }
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.stop.is_cancelled()
+    }
+
     /// Runs `work`, which accesses `path`, and blocks until it finishes or the file system is found to be
     /// hung.
     ///
@@ -39,7 +56,7 @@ impl Mounts {
         work: impl FnOnce() -> Result<T, AgentError> + Send + 'static,
     ) -> Result<T, AgentError> {
         let unresponsive = || AgentError::Unresponsive(path.to_owned());
-        if !self.0.lock().insert(path.to_owned()) {
+        if !self.busy.lock().insert(path.to_owned()) {
             return Err(unresponsive());
         }
         let busy = BusyGuard(self.clone(), path.to_owned());
@@ -64,7 +81,7 @@ impl Mounts {
                 }
                 Err(RecvTimeoutError::Timeout) => ticks_without_progress += 1,
             }
-            if probing.as_ref().is_none_or(JoinHandle::is_finished) {
+            if !self.is_stopping() && probing.as_ref().is_none_or(JoinHandle::is_finished) {
                 ticks_without_progress = 1;
                 let path = path.to_owned();
                 probing = Some(spawn(move || probe(&path))?);
@@ -81,6 +98,9 @@ fn probe(path: &Path) {
 
 fn spawn(work: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, AgentError> {
     let name = "open-device".to_owned();
-    let thread = std::thread::Builder::new().name(name.clone()).spawn(work);
+    let span = tracing::Span::current();
+    let thread = std::thread::Builder::new()
+        .name(name.clone())
+        .spawn(move || span.in_scope(work));
     thread.map_err(|source| AgentError::Thread { name, source })
 }

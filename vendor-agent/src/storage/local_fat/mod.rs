@@ -150,6 +150,7 @@ impl LocalFat {
         let rows = match backend {
             IndexBackend::OnDisk => Store::on_disk(path, &IndexMemory::new(memory))?,
             IndexBackend::SharedMemory(shared) => Store::on_disk(path, shared)?,
+            IndexBackend::SharedCache(cache) => Store::with_shared_cache(path, cache)?,
             IndexBackend::InMemory(memory) => Store::Memory(memory.clone()),
         };
         let fat = Self {
@@ -207,8 +208,13 @@ impl LocalFat {
     /// Replays the records of `device` that are not in the index yet.
     ///
     /// # Errors
-    /// Fails if the device or the index fails.
-    pub fn replay(&self, device: &dyn Device) -> Result<ScanSummary, AgentError> {
+    /// Fails if the device or the index fails, and with [`AgentError::Stopped`] once `is_stopping`. The next replay continues from
+    /// there.
+    pub fn replay(
+        &self,
+        device: &dyn Device,
+        is_stopping: &dyn Fn() -> bool,
+    ) -> Result<ScanSummary, AgentError> {
         let id = device.id();
         let from = self.position(id)?;
         if let Some(indexed) = from {
@@ -219,7 +225,13 @@ impl LocalFat {
             let location = found.location;
             let end = found.end;
             self.apply(id, &[(location, IndexUpdate::from_scan(found.body))], end)
-                .map(drop)
+                .and_then(|_| {
+                    if is_stopping() {
+                        Err(AgentError::Stopped)
+                    } else {
+                        Ok(())
+                    }
+                })
                 .map_err(|error| {
                     let reason = error.to_string();
                     failed = Some(error);

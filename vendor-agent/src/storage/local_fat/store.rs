@@ -7,12 +7,17 @@ use crate::error::AgentError;
 use crate::storage::device::Wait;
 use crate::storage::local_fat::rows::COPY_PREFIX;
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedOptions, Options, ReadOptions, ReadTier, SliceTransform};
+use rocksdb::{BlockBasedOptions, Cache, Options, ReadOptions, ReadTier, SliceTransform, WriteBufferManager};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use ullage_transport::file_system;
+
+/// The write buffer of each index with [`IndexBackend::SharedCache`].
+const SMALL_WRITE_BUFFER_BYTES: usize = 2 * 1024 * 1024;
+/// Its first level is smaller in proportion, because every few flushes rewrite that level.
+const SMALL_BASE_LEVEL_BYTES: u64 = 32 * 1024 * 1024;
 
 type Rows = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -24,7 +29,19 @@ pub enum IndexBackend {
     OnDisk,
     /// A RocksDB in the agent's data directory, with a memory budget that the whole process shares.
     SharedMemory(IndexMemory),
+    /// The same for any number of agents, whose small write buffers are charged to one cache.
+    SharedCache(Cache),
     InMemory(MemoryIndex),
+}
+
+impl IndexBackend {
+    /// Returns the backend for agents that have `bytes` together.
+    pub(crate) fn shared(self, bytes: usize) -> Self {
+        match self {
+            Self::OnDisk => Self::SharedCache(Cache::new_lru_cache(bytes)),
+            other => other,
+        }
+    }
 }
 
 /// An in-memory index that outlives the agent that uses it, as a disk would. Clones share the same rows.
@@ -88,6 +105,19 @@ impl Store {
     /// rebuilt from the segments.
     pub(super) fn on_disk(path: &Path, memory: &IndexMemory) -> Result<Self, AgentError> {
         Ok(Self::Rocks(Box::new(Disk::open(path, options(memory, path)?)?)))
+    }
+
+    /// Like [`Store::on_disk`]. The write buffers have no common limit, because RocksDB flushes only the database that is being
+    /// written: once a dozen idle ones had used up that limit, it would flush after every write.
+    pub(super) fn with_shared_cache(path: &Path, cache: &Cache) -> Result<Self, AgentError> {
+        let memory = IndexMemory {
+            cache: cache.clone(),
+            write_buffers: WriteBufferManager::new_write_buffer_manager_with_cache(0, false, cache.clone()),
+        };
+        let mut options = options(&memory, path)?;
+        options.set_write_buffer_size(SMALL_WRITE_BUFFER_BYTES);
+        options.set_max_bytes_for_level_base(SMALL_BASE_LEVEL_BYTES);
+        Ok(Self::Rocks(Box::new(Disk::open(path, options)?)))
     }
 
     /// Returns the RocksDB, or `None` if the rows are in memory.

@@ -204,7 +204,7 @@ fn initialize_identity(path: &Path, vendor: &Identity) -> Result<(), AgentError>
 }
 
 /// Treats deleting a missing file as success.
-fn ignore_not_found(deleted: io::Result<()>) -> io::Result<()> {
+pub(super) fn ignore_not_found(deleted: io::Result<()>) -> io::Result<()> {
     match deleted {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         deleted => deleted,

@@ -24,6 +24,12 @@ impl DataDir {
         Ok(read > 0 && u64::from_be_bytes(saved) != self.lock_id()?)
     }
 
+    /// Makes [`DataDir::may_be_clone`] return true.
+    pub(super) fn invalidate_lock_id(&self) -> Result<(), AgentError> {
+        let written = self.lock.0.write_all_at(&[0; 8], 0);
+        written.map_err(AgentError::file("write", self.path.join("lock")))
+    }
+
     /// The ID is not synced, because losing it only changes the time of the first comparison with the FAT.
     pub(crate) fn save_lock_id(&self) -> Result<(), AgentError> {
         let written = self.lock.0.write_all_at(&self.lock_id()?.to_be_bytes(), 0);

@@ -13,6 +13,7 @@
 //! | `scrubs` | JSON: each device's unfinished scrub and the date of its last one, and the result of the last one that the operator requested |
 //! | `traffic` | JSON: the bytes sent and received in the current calendar month |
 //! | `witness` | JSON: the last position in the metadata's history that a leader has signed |
+//! | `generation` | only for a disk: the [`generation`]s of its device that the index matches |
 //! | `cloned` | text: why the agent was rejected as a clone; it does not start while this file exists |
 //! | `show` | socket, mode 0600, on which a running agent lists its local FAT |
 //! | `lock` | locked (flock) while an agent is running; contains the lock's ID |
@@ -21,6 +22,7 @@
 //! Every file is replaced atomically and durably ([`super::files`]).
 
 mod device_list;
+pub(crate) mod generation;
 pub(super) mod identity;
 mod lock;
 mod lost_list;

@@ -619,10 +619,11 @@ impl Device for DirectoryDevice {
 
 impl Drop for DirectoryDevice {
     fn drop(&mut self) {
-        if !self.file_system.is_remote() {
+        if !self.file_system.is_remote() && !matches!(*self.fault.lock(), Some(Fault::Gone(_))) {
             return;
         }
-        // Closing a file contacts the server, and the last reference may be dropped by any thread.
+        // Closing a file contacts the server, or completes the lazy unmount of a failed disk. Either may hang, and the last
+        // reference may be dropped by any thread.
         let files = (
             self.pinned_marker.take(),
             self.active.lock().take(),

@@ -1,0 +1,187 @@
+//! Opens an agent's data directory, obtains its credentials and opens its devices.
+//!
+//! A stop cancels the steps that wait for the network, but waits for those that access files. A start that fails or is stopped has
+//! therefore released its lock and its files when it returns, except for those that a hung call holds.
+
+use super::host::HostState;
+use super::local_peers::LocalPeers;
+use crate::agent::{Agent, OpenFiles};
+use crate::config::Config;
+use crate::environment::{AgentEnvironment, Randomness, random_u64};
+use crate::error::AgentError;
+use crate::membership::ca_rotation::CaFollower;
+use crate::membership::enrol::{Enroller, EnrolmentResult, EnrolmentState};
+use crate::network::probe::Cookies;
+use crate::network::{NetworkMetad, NetworkPeers};
+use crate::storage::device::clone_marker;
+use crate::storage::device::data_dir::DataDir;
+use crate::storage::device::mounts::Mounts;
+use crate::storage::{disk_opening, opening};
+use crate::workers::Workers;
+use prometheus::{IntGauge, Registry};
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+use ullage_protocol::registration::AgentInstance;
+use ullage_transport::client::{Client, ClientLimits};
+use ullage_transport::credentials::Credentials;
+use ullage_transport::expiry;
+use ullage_transport::reverse::DialerParts;
+
+/// An opened agent that is enrolled in the cluster.
+pub(super) struct EnrolledAgent {
+    pub(super) agent: Arc<Agent>,
+    pub(super) credentials: Credentials,
+    pub(super) enroller: Enroller,
+    pub(super) dialer: DialerParts,
+    pub(super) ca_follower: CaFollower,
+    pub(super) cookies: Arc<Cookies>,
+}
+
+pub(super) async fn enrol_and_open(
+    host: &HostState,
+    config: Config,
+    registry: Registry,
+    stop: &CancellationToken,
+) -> Result<EnrolledAgent, AgentError> {
+    let environment = &host.environment;
+    let workers = environment.workers;
+    let mut files = host
+        .open_files
+        .lock()
+        .entry(config.data.clone())
+        .or_default()
+        .clone();
+    files.mounts = files.mounts.until(stop.clone());
+    let opening = {
+        let config = config.clone();
+        let files = files.clone();
+        let random = Arc::clone(&environment.random);
+        move || open_data_dir(&config, &files, &random)
+    };
+    let mut data_dir = workers.blocking(opening).await??;
+    let network = Arc::clone(&environment.network);
+    let reading = Box::pin(EnrolmentState::read(
+        &config,
+        &data_dir,
+        Arc::clone(&network),
+        &environment.wall,
+    ));
+    let entry = stop
+        .run_until_cancelled(reading)
+        .await
+        .ok_or(AgentError::Stopped)??;
+    let key = data_dir.key().clone();
+    let enroller = entry.enroller(&config, key, network, &environment.wall, &environment.random)?;
+    let mut addresses = entry.addresses.clone();
+    let enrolling = Box::pin(entry.credentials(&enroller, &environment.wall));
+    let (credentials, new) = stop
+        .run_until_cancelled(enrolling)
+        .await
+        .ok_or(AgentError::Stopped)??;
+    if let Some(enrolled) = new {
+        addresses.extend(enrolled.reply.metad.iter().cloned());
+        data_dir = workers
+            .blocking(move || persist_enrolment(data_dir, &enrolled))
+            .await??;
+    }
+    let credentials = credentials.with_wall_clock(Arc::clone(&environment.wall));
+    enroller.trust_cas_of(&credentials)?;
+    expiry::register_credentials_expiry(&registry, "agent", &credentials)?;
+    let client = Client::new(
+        Arc::clone(&environment.network),
+        credentials.clone(),
+        ClientLimits::default(),
+    );
+    let cookies = Arc::new(Cookies::new(
+        (environment.random)(),
+        Arc::clone(&environment.clock),
+    ));
+    let random = random_u64(&environment.random);
+    let instance = AgentInstance {
+        lock_id: data_dir.lock_id()?,
+        address: config.characteristics().address,
+    };
+    // Inode numbers would make a simulation irreproducible.
+    let instance = (workers == Workers::Threads).then_some(instance);
+    let metad = Arc::new(NetworkMetad::new(client.clone(), addresses, random).with_instance(instance));
+    let enroller = enroller.with_certificate(Arc::clone(&metad));
+    let peers = NetworkPeers::new(client);
+    let jitter = Arc::clone(&environment.random);
+    let dialer = DialerParts {
+        network: Arc::clone(&environment.network),
+        credentials: credentials.clone(),
+        gateways: peers.gateways(),
+        random: Box::new(move || random_u64(&jitter)),
+        open: gateway_connections(&registry)?,
+    };
+    let parts = AgentEnvironment {
+        clock: Arc::clone(&environment.clock),
+        wall: Arc::clone(&environment.wall),
+        metad: Arc::clone(&metad) as _,
+        peers: Arc::new(LocalPeers {
+            roster: host.roster.clone(),
+            network: peers,
+        }),
+        index: environment.index.clone(),
+        registry,
+        devices: environment.devices.clone(),
+        workers,
+    };
+    let memory = host.memory.clone();
+    let random = Arc::clone(&environment.random);
+    let opening = move || {
+        if let Some(device) = config.disk_device() {
+            disk_opening::start_generation(&data_dir, device, &files.mounts, random())?;
+        }
+        Agent::open_in(config, data_dir, parts, memory, files)
+    };
+    let agent = workers.blocking(opening).await??;
+    let ca_follower = CaFollower {
+        name: agent.config.name.clone(),
+        metad,
+        enroller: enroller.clone(),
+        credentials: credentials.clone(),
+        storage: Arc::clone(&agent.storage),
+        mounts: Mounts::default().until(stop.clone()),
+    };
+    Ok(EnrolledAgent {
+        ca_follower,
+        agent,
+        credentials,
+        enroller,
+        dialer,
+        cookies,
+    })
+}
+
+fn open_data_dir(config: &Config, files: &OpenFiles, random: &Randomness) -> Result<DataDir, AgentError> {
+    match config.disk_device() {
+        Some(device) if files.is_index_open() => Err(AgentError::Unresponsive(device.to_owned())),
+        Some(device) => disk_opening::open_data_dir(config, device, &files.mounts, random()),
+        None => {
+            clone_marker::check(&config.data)?;
+            DataDir::open(&config.data, |known| {
+                opening::choose_identity(config, known, || random())
+            })
+        }
+    }
+}
+
+fn gateway_connections(registry: &Registry) -> prometheus::Result<IntGauge> {
+    let gauge = IntGauge::new(
+        "ullage_agent_gateway_connections",
+        "Open connections from an outbound-only agent to gateways.",
+    )?;
+    registry.register(Box::new(gauge.clone()))?;
+    Ok(gauge)
+}
+
+/// Persists the result of an enrolment. The cluster and vendor ids are bound first, so that a data directory
+/// of another cluster never receives credentials for this one.
+fn persist_enrolment(mut data_dir: DataDir, enrolled: &EnrolmentResult) -> Result<DataDir, AgentError> {
+    let registered = &enrolled.reply.registered;
+    data_dir.bind(registered.cluster, registered.vendor)?;
+    data_dir.update_credentials(enrolled.stored.clone())?;
+    tracing::info!(vendor = %registered.vendor, cluster = %registered.cluster, "enrolled");
+    Ok(data_dir)
+}
