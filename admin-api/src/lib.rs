@@ -14,6 +14,7 @@ pub mod buckets;
 pub mod classes;
 #[cfg(test)]
 mod contract_tests;
+pub mod disks;
 pub mod encryption;
 mod error;
 pub mod explain;
@@ -28,6 +29,7 @@ pub mod members;
 pub mod moves;
 mod parse;
 pub mod prices;
+pub mod protection;
 pub mod redundancy;
 pub mod repair;
 pub mod reservations;

@@ -8,6 +8,7 @@ pub(crate) const FAMILIES: &[(&str, &[Route])] = &[
     ("status", crate::status::ROUTES),
     ("gateway", crate::gateway::ROUTES),
     ("vendors", crate::vendors::ROUTES),
+    ("disks", crate::disks::ROUTES),
     ("repair", crate::repair::ROUTES),
     ("scrubs", crate::scrubs::ROUTES),
     ("secret", crate::secret::ROUTES),

@@ -64,6 +64,12 @@ pub struct Vendor {
     pub zone: String,
     /// Its rack.
     pub rack: String,
+    /// The name of its node. Present only if the vendor is a disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// Its `--disk` path. Present only if the vendor is a disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
     /// Its price, in millionths of the cluster's currency per GiB-month.
     pub price: u64,
     /// A higher price that is awaiting the operator's approval.
@@ -260,13 +266,15 @@ impl Vendor {
             plan: plan_label(&plan, row.state, lost_in_ms, reports.now).to_owned(),
             version: report.map_or_else(String::new, |it| it.release.clone()),
             leaving: describe_shutdown(report.and_then(|it| it.leaving.as_ref())),
+            machine: row.characteristics.disk().map(|disk| disk.machine.to_owned()),
+            path: row.characteristics.disk().map(|disk| disk.path.to_owned()),
+            rack: row.characteristics.rack_name().to_owned(),
             address: row.characteristics.address,
             owner: row.characteristics.owner,
             owner_assigned: trust.owner_assigned,
             probation: Probation::of(&trust),
             region: row.characteristics.region,
             zone: row.characteristics.zone,
-            rack: row.characteristics.rack,
             price: row.characteristics.price,
             requested_price,
             previous_price,

@@ -271,6 +271,8 @@ export interface Class {
   regions: string[];
   /** A number that increases with each change of the class. */
   settings_version: number;
+  /** The narrower layout that large objects get because there are too few vendors or zones. Present only in the list of classes, and only for such an erasure-coded class. */
+  written_as?: WrittenLayout | null;
   /** The minimum number of zones that the copies span. */
   zones: number;
 }
@@ -455,6 +457,34 @@ export interface DeviceClassSpace {
   used: number;
 }
 
+/** A disk of a node, or a `--disk` path without one. */
+export interface Disk {
+  /** Its capacity in bytes. */
+  capacity: number;
+  /** Why it is not working or why its drain is blocked, or empty. */
+  cause: string;
+  /** Whether it is being drained, also if `state` shows a fault. */
+  draining: boolean;
+  /** I/O errors and damaged copies since its node started, or null if the node does not report it. */
+  errors: number | null;
+  /** The name of the node. */
+  machine: string;
+  /** Whether it holds a current mirror of the metadata. */
+  metadata_mirror: boolean;
+  /** The name of that vendor, or empty. */
+  name: string;
+  /** The path that was given to `--disk`. */
+  path: string;
+  /** Seconds since its last complete scrub, or null if none is known. */
+  scrubbed_ago_s: number | null;
+  /** `online`, `starting`, `draining`, `read-only`, `offline`, `missing`, `empty`, `hung`, `failed`, `replaced` or `removed`. */
+  state: string;
+  /** Bytes that copies and shards occupy. */
+  used: number;
+  /** The ID of its vendor, or null if the path has none. */
+  vendor: Id | null;
+}
+
 /** The result of ending the quarantine. */
 export interface EndedQuarantine {
   /** Always true: vendors may now delete the quarantined copies. */
@@ -573,6 +603,14 @@ export interface EstimatedVendor {
 export interface Extension {
   /** How long the reservation lasts from now, in seconds. */
   seconds: Quantity;
+}
+
+/** How many more disks, or else machines, may fail at the same time. Both are lower bounds. */
+export interface FailuresTolerated {
+  /** The number of disks. Paths on one drive count as one disk. */
+  disks: number;
+  /** The number of machines. */
+  machines: number;
 }
 
 /** A chunk of an object. */
@@ -1312,6 +1350,30 @@ export interface ProofPage {
   proved: Record<string, unknown>;
 }
 
+/** What a store with disks can still store, and what may still fail. */
+export interface Protection {
+  /** Disks are starting or chunks are being counted, so the figures may be far too low. */
+  checking: boolean;
+  /** The further failures that every stored chunk survives, in any class. */
+  data: FailuresTolerated;
+  /** The number of disks. Any other vendor counts as one disk. */
+  disks: number;
+  /** The number of disks that are online. */
+  disks_online: number;
+  /** The layout of `STANDARD`, such as `4+2 shards`. */
+  layout: string;
+  /** The number of machines that have disks. */
+  machines: number;
+  /** The number of machines with an online disk. */
+  machines_online: number;
+  /** The further failures that the metadata survives. The disk of `--data` counts as a disk. */
+  metadata: FailuresTolerated;
+  /** The bytes of large objects that still fit in that layout. */
+  usable_bytes: number;
+  /** The layout that the online disks can hold, or null if they are too few for a write. */
+  written_as: string | null;
+}
+
 /** A size or duration in a request: an integer, or a string with a unit such as `2TiB` or `1h30m`. */
 export type Quantity = number | string;
 
@@ -1341,6 +1403,8 @@ export interface RepairOverview {
   moves: MoveTotals[];
   /** The age of the oldest under-replicated chunk, in milliseconds. */
   oldest_ms: number | null;
+  /** The usable space and the failures that the store survives. Absent in a store without `--disk`. */
+  protection?: Protection | null;
   /** The bytes that those copies occupy. */
   quarantined_bytes?: number | null;
   /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
@@ -1674,6 +1738,8 @@ export interface Status {
   oldest_ms?: number | null;
   /** The notification and replication queues. Absent if there are no targets. */
   outbox?: OutboxStatus | null;
+  /** The usable space and the failures that the store survives. Absent in a store without `--disk`. */
+  protection?: Protection | null;
   /** The bytes that those copies occupy. */
   quarantined_bytes?: number | null;
   /** Copies from earlier epochs that are not in the metadata. Absent if there are none. */
@@ -1813,12 +1879,16 @@ export interface Vendor {
   lost_after_ms?: number | null;
   /** The remainder of that timeout in milliseconds. Present only while the vendor is dead. */
   lost_in_ms?: number | null;
+  /** The name of its node. Present only if the vendor is a disk. */
+  machine?: string | null;
   /** The vendor's name. */
   name: string;
   /** Its owner. */
   owner: string;
   /** Whether the operator assigned `owner`. Otherwise it is the vendor's own claim, which placement ignores. */
   owner_assigned: boolean;
+  /** Its `--disk` path. Present only if the vendor is a disk. */
+  path?: string | null;
   /** `stay`, `drain`, `maintenance`, `given up` (declared lost) or `removed`. */
   plan: string;
   /** The price before a recent increase that was accepted automatically. */
@@ -1990,6 +2060,14 @@ export interface WaitingChunks {
   reason: string;
 }
 
+/** The layout in which chunks are really stored. */
+export interface WrittenLayout {
+  /** The number of data shards. 1 means whole copies. */
+  data_shards: number;
+  /** The number of parity shards, or of further copies. */
+  parity_shards: number;
+}
+
 /** The query, request body and response of each route. */
 export interface Routes {
   /** Deletes an account that has no buckets, with its users, groups, roles and policies */
@@ -2099,6 +2177,14 @@ export interface Routes {
   "PUT /v1/conversion": {
     body: MoveChange;
     response: ConversionState;
+  };
+  /** Lists the disks of all nodes, and the `--disk` paths that have no working disk */
+  "GET /v1/disks": {
+    response: Disk[];
+  };
+  /** Starts moving all data off a disk, which is removed from the store when it is empty */
+  "POST /v1/disks/{vendor}/drain": {
+    response: Disk;
   };
   /** Lists the events that affected an object's copies since it was stored, oldest first */
   "GET /v1/fat/history": {

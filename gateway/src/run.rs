@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::net::TcpListener;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use ullage_gateway_core::cluster::agent_client::AgentClient;
@@ -26,7 +27,9 @@ use ullage_gateway_core::limits::{
     CONNECT_TIMEOUT, END_SESSION_TIMEOUT, STARTUP_LOG_INTERVAL, STARTUP_RETRY_DELAY,
 };
 use ullage_gateway_core::metrics::Metrics;
+use ullage_model::levels::DISKS_LEVEL;
 use ullage_model::rejection::Rejection;
+use ullage_protocol::machine::MachineReport;
 use ullage_transport::ca_probe::{CaProbe, PROBE_INTERVAL};
 use ullage_transport::client::{Client, ClientLimits};
 use ullage_transport::cluster_cas::{ClusterCas, WrongSecret};
@@ -34,6 +37,9 @@ use ullage_transport::credentials::{Credentials, WallClock, keep_issued};
 use ullage_transport::expiry;
 use ullage_transport::identity::Identity;
 use ullage_transport::network::{Network, TokioNetwork, bind};
+
+/// Short enough that a new leader has the report before the end of its warm-up.
+const MACHINE_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The gateway's external dependencies, which a simulator can replace.
 #[derive(Clone, Debug)]
@@ -47,6 +53,8 @@ pub struct Environment {
     pub root_keys: Option<CurrentRootKeys>,
     /// The vendor agents in this process, if there are any.
     pub local_agents: Option<Arc<dyn AgentClient>>,
+    /// The state of the `--disk` paths, if this process is a node that has any.
+    pub machine: Option<watch::Receiver<MachineReport>>,
 }
 
 impl Environment {
@@ -60,6 +68,7 @@ impl Environment {
             registry: Registry::new(),
             root_keys: None,
             local_agents: None,
+            machine: None,
         }
     }
 }
@@ -141,7 +150,11 @@ pub fn run(
         let store_task = run_store(store, secret_check, &slot, &ready, &stop, &stop_serving);
         // Keep the connections to the other services alive until all requests have finished.
         let background = connections.run_background(served.clone());
-        let (served, store_result, ()) = tokio::join!(serving, store_task, background);
+        let reporting =
+            OptionFuture::from(environment.machine.clone().map(|reports| {
+                served.run_until_cancelled(report_machine(&connections.metad, &slot, reports))
+            }));
+        let (served, store_result, (), _) = tokio::join!(serving, store_task, background, reporting);
         // All requests have finished, so the session can be closed.
         if let Some(store) = slot.get() {
             match tokio::time::timeout(END_SESSION_TIMEOUT, store.shutdown()).await {
@@ -158,6 +171,26 @@ pub fn run(
         }
         served.and(store_result)
     })
+}
+
+/// Sends the node's report to the leader after each change, and periodically. Never returns.
+async fn report_machine(metad: &NetworkMetad, slot: &StoreSlot, mut reports: watch::Receiver<MachineReport>) {
+    loop {
+        let report = reports.borrow_and_update().clone();
+        // The level is unknown without a session, and a new store opens none until it has the reports.
+        if slot
+            .get()
+            .is_none_or(|store| store.view().format_level >= DISKS_LEVEL)
+            && let Err(error) = metad.report_machine(report).await
+        {
+            tracing::debug!(%error, "cannot report this node's disks to the metadata service; retrying");
+        }
+        tokio::select! {
+            biased;
+            Ok(()) = reports.changed() => {}
+            () = tokio::time::sleep(MACHINE_REPORT_INTERVAL) => {}
+        }
+    }
 }
 
 /// Opens the store, marks the gateway as ready and waits for `stop`. Then signals the listeners to shut down.

@@ -26,7 +26,7 @@ pub(crate) fn s3_error(error: Error) -> S3Error {
             S3Error::new(
                 ErrorCode::InsufficientStorage,
                 format!(
-                    "There is not enough space to store this object: {reason}. Reads and deletes still work. The operator can add vendors or free up space."
+                    "There is not enough space to store this object: {reason}. Reads and deletes still work. The operator can add capacity or free up space."
                 ),
             )
         }

@@ -14,6 +14,7 @@ use crate::fat::adopt::OfferedCopy;
 use crate::fat::backup_progress::BackupProgressRow;
 use crate::fat::copies::AddCopy;
 use crate::fat::damage::DamagedCopy;
+use crate::fat::departure::DepartureChange;
 use crate::fat::legacy::{ClassRow1, ClassRow2, ClassRow3};
 use crate::fat::move_controls::{ControlChange, MoveKind};
 use crate::fat::query::DeletionPermit;
@@ -24,7 +25,7 @@ use crate::fat::vendor::RegisterRequest;
 use crate::ids::{ClusterId, CopyId, Digest, Epoch, KekId, LeaseId, ReservationId, SessionId, VendorId};
 use crate::levels::{
     ADMIN_LEVEL, AUDITS_LEVEL, BACKUP_LEVEL, BACKUP_PROGRESS_LEVEL, BOUNDS_LEVEL, CA_LEVEL, CHECKOUT_LEVEL,
-    DEPARTURE_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, HISTORY_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
+    DEPARTURE_LEVEL, DISKS_LEVEL, ERASURE_LEVEL, FEATURES_LEVEL, HISTORY_LEVEL, LEDGER_LEVEL, LINEAGE_LEVEL,
     LOST_AFTER_LEVEL, MEMBERS_LEVEL, MOVE_CONTROLS_LEVEL, NAMES_LEVEL, NOTES_LEVEL, REPAIR_LEVEL,
     RESERVATION_LEVEL,
 };
@@ -291,7 +292,7 @@ pub enum Command {
     /// Changes a vendor's departure at its owner's request. Requires format level 7.
     ChangeDeparture {
         vendor: VendorId,
-        change: crate::fat::departure::DepartureChange,
+        change: DepartureChange,
     },
     /// Sets how long a vendor may be offline before it is declared lost. Requires format level 7.
     SetLostAfter {
@@ -313,6 +314,8 @@ pub enum Command {
     SetBackupProgress(Option<BackupProgressRow>),
     /// Records a new leadership or a proven rollback. Requires format level 8.
     ChangeLineage(crate::fat::lineage::LineageChange),
+    /// Sets `STANDARD`, unless a gateway has ever opened a session. Requires format level 8.
+    SetFirstLayout(crate::fat::rows::ClassRow),
 }
 
 impl Command {
@@ -348,7 +351,12 @@ impl Command {
             Self::PlaceReserved { .. } => RESERVATION_LEVEL,
             Self::SetBackupProgress(_) => BACKUP_PROGRESS_LEVEL,
             Self::ChangeLineage(_) => LINEAGE_LEVEL,
+            Self::SetFirstLayout(_) => DISKS_LEVEL,
             Self::Lifecycle(_) => FEATURES_LEVEL,
+            Self::ChangeDeparture {
+                change: DepartureChange::Replace,
+                ..
+            } => crate::levels::DISKS_LEVEL,
             Self::ChangeDeparture { .. } => DEPARTURE_LEVEL,
             Self::ReadmitVendor(_) => ADMIN_LEVEL,
             Self::ChangeCa(_) => CA_LEVEL,
@@ -375,6 +383,10 @@ impl Command {
             | Self::EndQuarantine { .. }
             | Self::SetClassBounds(_)
             | Self::ControlMoves { .. }
+            | Self::ChangeDeparture {
+                change: DepartureChange::Request,
+                ..
+            }
             | Self::SetLostAfter { .. } => true,
             Self::Initialise { .. }
             | Self::Tick { .. }
@@ -420,6 +432,7 @@ impl Command {
             | Self::ReadmitVendor(_)
             | Self::ChangeCa(_)
             | Self::ChangeLineage(_)
+            | Self::SetFirstLayout(_)
             | Self::AddRebuiltShard { .. }
             | Self::ChangeDeparture { .. } => false,
         }

@@ -97,6 +97,12 @@ codes! {
     ClassUnwritable = "class_unwritable", Critical, unhealthy: true;
     /// New objects of a class in use get fewer copies or zones than it requires.
     ClassDegraded = "class_degraded", Warning, unhealthy: true;
+    /// A store with disks keeps only one copy of its data.
+    LayoutUnprotected = "layout_unprotected", Warning, unhealthy: false;
+    /// The disks allow a layout that survives more failures.
+    LayoutSaferAvailable = "layout_safer_available", Warning, unhealthy: false;
+    /// The disks allow a layout that is as safe and stores more.
+    LayoutSmallerAvailable = "layout_smaller_available", Info, unhealthy: false;
     /// Little free space is left.
     SpaceLow = "space_low", Warning, unhealthy: false;
     /// The old cluster secret is still accepted, or services are still configured with two secrets.
@@ -148,6 +154,21 @@ codes! {
     /// A cluster still has a vendor of the standalone store that it was created from, so copies may share a machine.
     StandaloneVendorRemains = "standalone_vendor_remains", Warning, unhealthy: true;
 
+    /// No disk of a machine sends heartbeats.
+    MachineOffline = "machine_offline", Warning, unhealthy: true;
+    /// Two running nodes have the same name, so their disks count as one machine's.
+    MachineNameConflict = "machine_name_conflict", Warning, unhealthy: false;
+    /// A disk of the store is missing, hung, failed, read-only or offline.
+    DiskFailed = "disk_failed", Warning, unhealthy: true;
+    /// A `--disk` path has not become a disk of the store.
+    DiskUnused = "disk_unused", Warning, unhealthy: false;
+    /// A disk was replaced, and its data is being rebuilt.
+    DiskRebuilding = "disk_rebuilding", Info, unhealthy: true;
+    /// A disk is being emptied, or is empty and has not been removed yet.
+    DiskDraining = "disk_draining", Info, unhealthy: false;
+    /// Several `--disk` paths are on one drive or file system, so they fail together.
+    DisksShareDrive = "disks_share_drive", Warning, unhealthy: false;
+
     /// A device is missing, unresponsive or read-only.
     DeviceFailed = "device_failed", Warning, unhealthy: true;
     /// Damaged copies were found on a device, and its urgent scrub has not ended.
@@ -171,6 +192,10 @@ codes! {
     MetadataNodeRebuilt = "metadata_node_rebuilt", Warning, unhealthy: false;
     /// A metadata node cannot scrub its replica, so damage in it may go unnoticed.
     MetadataScrubFailing = "metadata_scrub_failing", Warning, unhealthy: false;
+    /// Fewer disks hold a current mirror of the only voter's metadata than the classes in use require.
+    MetadataMirrorDegraded = "metadata_mirror_degraded", Warning, unhealthy: true;
+    /// Too few disks are reachable to record that a mirror of the metadata is out of date, so changes are refused.
+    MetadataMirrorUnreachable = "metadata_mirror_unreachable", Critical, unhealthy: true;
     /// A metadata node that does not vote yet is receiving the metadata.
     MetadataNodeJoining = "metadata_node_joining", Info, unhealthy: false;
     /// The space for inline objects is used up, so new small objects are stored on vendors.

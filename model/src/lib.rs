@@ -18,6 +18,7 @@ pub mod codec;
 pub mod command;
 pub mod decide;
 pub mod digest_tree;
+pub mod disk_wording;
 pub mod fair_share;
 pub mod fat;
 pub mod health;

@@ -79,6 +79,7 @@ impl RetryPolicy {
             | routes::OWN_STATUS
             | routes::OWN_EARNINGS
             | routes::OBSERVED_ADDRESS
+            | routes::LIST_DISKS
             | routes::REPAIR_STATUS => Self::ReadOnly,
             routes::SESSION_OPEN
             | routes::SESSION_RENEW
@@ -86,6 +87,7 @@ impl RetryPolicy {
             | routes::RESOLVE
             | routes::REPORT_DAMAGED
             | routes::REACHABILITY
+            | routes::MACHINE_REPORT
             | routes::INVITE
             | routes::CA_ROTATION
             | routes::ADDRESS_CHECKS

@@ -5,6 +5,9 @@ use serde::{Deserialize, Serialize};
 use ullage_model::codec::versioned;
 use ullage_model::ids::VendorId;
 
+/// The maximum number of `--disk` paths of one node.
+pub const DISKS_MAX: usize = 256;
+
 /// The disks of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MachineReport {
@@ -51,4 +54,72 @@ pub enum PathState {
     Failed,
     /// The disk was drained and removed from the store.
     Removed,
+}
+
+/// The leader's view of all disks, sorted by machine and path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskList {
+    pub disks: Vec<DiskStatus>,
+}
+
+versioned!(DiskList);
+
+/// A disk of the store, or a `--disk` path without one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DiskStatus {
+    pub machine: String,
+    pub path: String,
+    pub state: DiskState,
+    /// Why it is not working or why its drain is blocked, if that is known.
+    pub cause: String,
+    pub vendor: Option<VendorId>,
+    /// The vendor's name, or empty.
+    pub name: String,
+    /// Also set while a fault determines `state`.
+    pub is_draining: bool,
+    pub capacity_bytes: u64,
+    pub used_bytes: u64,
+    /// `None` without a report from its node.
+    pub errors: Option<u64>,
+    pub scrubbed_ago_s: Option<u64>,
+    pub has_mirror: bool,
+}
+
+/// Combines a [`PathState`] with the state of the vendor.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskState {
+    Online,
+    Starting,
+    Draining,
+    ReadOnly,
+    /// Its vendor is out of service, and no node reports why.
+    #[default]
+    Offline,
+    Missing,
+    Empty,
+    Hung,
+    Failed,
+    /// A new disk runs at its path.
+    Replaced,
+    Removed,
+}
+
+impl DiskState {
+    /// The value of the JSON field and of the metric's label.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Online => "online",
+            Self::Starting => "starting",
+            Self::Draining => "draining",
+            Self::ReadOnly => "read-only",
+            Self::Offline => "offline",
+            Self::Missing => "missing",
+            Self::Empty => "empty",
+            Self::Hung => "hung",
+            Self::Failed => "failed",
+            Self::Replaced => "replaced",
+            Self::Removed => "removed",
+        }
+    }
 }

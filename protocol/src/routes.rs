@@ -55,6 +55,10 @@ pub const CA_REPORT: &str = "/v1/ca/report";
 pub const SCRUB: &str = "/v1/scrub";
 /// `ReachabilityReport` → `EmptyMessage`.
 pub const REACHABILITY: &str = "/v1/reachability";
+/// `MachineReport` → `EmptyMessage`.
+pub const MACHINE_REPORT: &str = "/v1/machine";
+/// `EmptyMessage` → `DiskList`.
+pub const LIST_DISKS: &str = "/v1/disks";
 /// `AddressCheckReport` → `AddressCheckOrders`.
 pub const ADDRESS_CHECKS: &str = "/v1/address-checks";
 /// `EmptyMessage` → a streamed backup of the metadata, in the format described in docs/internals/formats.md.

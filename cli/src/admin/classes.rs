@@ -82,7 +82,8 @@ struct Settings {
     /// of M, rounded up].
     #[arg(long, alias = "least", value_name = "COPIES")]
     write_quorum: Option<u32>,
-    /// Minimum number of distinct zones that the copies must span [default: 0].
+    /// Minimum number of distinct zones that the copies must span [default: 0, or 1 for shards on disks that are
+    /// all in one zone].
     #[arg(long)]
     zones: Option<u32>,
     /// Device class on which the copies must be stored [default: any].
@@ -157,9 +158,14 @@ pub(super) async fn list(client: &Client, out: Printer) -> anyhow::Result<()> {
         &classes.typed,
         &[
             ("CLASS", |it| it.name.cell()),
-            ("LAYOUT", |it| it.redundancy().to_string().cell()),
-            ("OVERHEAD", |it| it.redundancy().overhead().cell()),
-            ("LOSSES SURVIVED", |it| it.redundancy().losses_survived().cell()),
+            ("LAYOUT", |it| match it.written_as {
+                Some(_) => format!("{} (written as {})", it.redundancy(), it.written_redundancy()).cell(),
+                None => it.redundancy().to_string().cell(),
+            }),
+            ("OVERHEAD", |it| it.written_redundancy().overhead().cell()),
+            ("LOSSES SURVIVED", |it| {
+                it.written_redundancy().losses_survived().cell()
+            }),
             ("WRITE QUORUM", |it| it.least.cell()),
             ("ZONES", |it| it.zones.cell()),
             ("DEVICE CLASS", |it| it.device_class.cell()),
@@ -201,12 +207,17 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
     // it.
     let send_owner_limit = constraints.max_copies_per_owner.is_some()
         || classes.iter().any(|class| class.max_copies_per_owner.is_some());
+    let zones = match settings.zones {
+        Some(zones) => zones,
+        None if settings.data_shards.is_some() => default_zones_for_shards(client).await?,
+        None => 0,
+    };
     let body = api::ClassRule {
         copies: settings.copies,
         data_shards: settings.data_shards,
         parity_shards: settings.parity_shards,
         least: settings.write_quorum,
-        zones: settings.zones.unwrap_or(0),
+        zones,
         device_class: settings.device_class.clone(),
         max_price: settings.max_price,
         pieces: settings.pieces.unwrap_or(1),
@@ -228,6 +239,20 @@ pub(super) async fn set(client: &Client, rule: &ClassRule, out: Printer) -> anyh
     announce_conversion(&classes, &class.typed);
     warn_if_unsatisfiable(client, &class.typed).await;
     print_class(&class, out)
+}
+
+/// Lifts the limit of shards per zone in a store whose disks are all in one zone, where it would reject every write.
+async fn default_zones_for_shards(client: &Client) -> anyhow::Result<u32> {
+    let mut vendors = client.call(&LIST_WITHOUT_PATHS).await?;
+    vendors.retain(|vendor| vendor.state != "revoked");
+    let zones: BTreeSet<_> = vendors.iter().map(|it| (&it.region, &it.zone)).collect();
+    if zones.len() > 1 || vendors.iter().all(|vendor| vendor.machine.is_none()) {
+        return Ok(0);
+    }
+    eprintln!(
+        "Note: all disks are in one zone, so the class gets `--zones 1`. Shards are still spread over machines."
+    );
+    Ok(1)
 }
 
 /// Changes only the settings that were given.
@@ -362,9 +387,17 @@ async fn warn_if_unsatisfiable(client: &Client, class: &Class) {
     if let Some(warning) = unknown_device_class(class, &vendors) {
         eprintln!("Note: {warning}");
     } else if let Some(Fault { problem, remedy }) = capacity_shortfall(class, &vendors) {
-        eprintln!(
+        let mut note = format!(
             "Note: {problem}. Writes to this class may be rejected until that changes.\nWhat to do: {remedy}"
         );
+        let mut members = vendors
+            .iter()
+            .filter(|vendor| vendor.state != "revoked")
+            .peekable();
+        if members.peek().is_some() && members.all(|vendor| vendor.machine.is_some()) {
+            note = ullage_model::disk_wording::reword(&note);
+        }
+        eprintln!("{note}");
     }
 }
 
@@ -398,8 +431,11 @@ fn print_class(class: &Raw<Class>, out: Printer) -> anyhow::Result<()> {
         }
     }
     if let Some(facts) = facts.as_object_mut() {
-        let redundancy = class.typed.redundancy();
-        if redundancy.copies().is_none() {
+        let redundancy = class.typed.written_redundancy();
+        if let Some(fact) = facts.get_mut("written_as") {
+            *fact = redundancy.to_string().into();
+        }
+        if class.typed.data_shards.is_some() {
             facts.retain(|field, _| field != "copies");
         }
         facts.insert("storage_overhead".to_owned(), redundancy.overhead().into());

@@ -12,6 +12,7 @@ mod classes;
 mod client;
 pub(crate) mod credentials;
 mod csv;
+mod disks;
 mod doctor;
 mod drain;
 mod encryption;
@@ -121,6 +122,9 @@ enum Command {
     /// Back up the metadata. A full restore needs this backup, the vendors, the key-encryption key and, in a
     /// cluster, the cluster secret.
     Backup(Backup),
+    /// Manage the disks of nodes that run with --disk.
+    #[command(subcommand)]
+    Disk(disks::DiskCommand),
     /// Manage vendors (storage nodes), the servers that offer disk space.
     #[command(subcommand)]
     Vendor(VendorCommand),
@@ -246,6 +250,10 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     {
         return result;
     }
+    if let Some(Command::Disk(disks::DiskCommand::Init(init))) = &options.command {
+        // It needs neither a store nor credentials.
+        return crate::disk::init::run(init);
+    }
     if let (Some(data), None) = (&options.data, &options.endpoint) {
         endpoint::check_data_directory(data)?;
     }
@@ -302,6 +310,7 @@ async fn dispatch(client: &Client, command: &Command, out: Printer) -> anyhow::R
         Command::Doctor(options) => doctor::run(client, options, out).await,
         Command::Checkout(options) => checkout::run(client, options, out).await,
         Command::Release(command) => checkout::status(client, command, out).await,
+        Command::Disk(command) => disks::run(client, command, out).await,
         Command::Vendor(command) => vendors::run(client, command, out).await,
         Command::Class(ClassCommand::List) => classes::list(client, out).await,
         Command::Class(ClassCommand::Show { name }) => classes::show(client, name, out).await,

@@ -157,7 +157,7 @@ pub(super) enum VendorCommand {
     /// Check that the highest-numbered vendors are empty before scaling down. Exits with status 1, and shows
     /// how to drain them, if any vendor named PREFIX followed by a number of at least N stores data.
     CheckEmpty {
-        /// The prefix of the vendors' names: `store-` for store-0, store-1 and so on.
+        /// The prefix of the vendors' or machines' names: `store-` for store-0, store-1 and so on.
         prefix: String,
         /// The lowest number that will be removed.
         #[arg(long, value_name = "N")]
@@ -298,7 +298,12 @@ fn check_empty(vendors: &[Vendor], prefix: &str, from: u64) -> anyhow::Result<Va
     let (mut empty, mut not_empty) = (Vec::new(), Vec::new());
     for row in vendors.iter().filter(|row| !is_removed(row)) {
         let name = row.name.as_str();
-        let digits = name.strip_prefix(prefix).unwrap_or_default();
+        let digits = row
+            .machine
+            .as_deref()
+            .unwrap_or(name)
+            .strip_prefix(prefix)
+            .unwrap_or_default();
         let is_selected = digits.bytes().all(|digit| digit.is_ascii_digit())
             && digits.parse::<u64>().is_ok_and(|number| number >= from);
         if !is_selected {
@@ -472,6 +477,12 @@ mod tests {
         assert!(
             result.contains("vendor drain v-1") && !result.contains("v-0"),
             "{result}"
+        );
+        vendors[2] = vendor(3, "v-2:/a@12ab", "alive", 7, 0);
+        vendors[2].machine = Some("v-2".to_owned());
+        assert!(
+            check_empty(&vendors, "v-", 2)
+                .is_err_and(|error| error.to_string().contains("drain v-2:/a@12ab"))
         );
         vendors[2] = vendor(3, "v-2", "alive", 0, 5);
         let result = check_empty(&vendors, "v-", 2);

@@ -101,6 +101,7 @@ pub async fn run(host: GatewayHost) -> anyhow::Result<()> {
         registry: Registry::new(),
         root_keys: None,
         local_agents: None,
+        machine: None,
     };
     let instance = Instance::ephemeral(&*environment.random);
     let secret = ClusterSecret::new([0x5e; 32]);

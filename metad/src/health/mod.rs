@@ -15,12 +15,17 @@ mod conversion;
 mod data;
 mod departures;
 pub(crate) mod devices;
+mod disks;
 mod imports;
+mod layout;
+mod machines;
 mod membership;
 mod metadata;
 mod metric;
+mod mirror;
 mod monitor;
 mod nodes;
+mod protection;
 mod reachability;
 mod replicas;
 mod rollback;
@@ -44,6 +49,7 @@ use tokio::sync::watch;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::health::{Finding, HealthReport, Subject};
 use ullage_model::store::{Read, StoreError};
+use ullage_protocol::machine::MachineReport;
 
 /// The maximum number of findings per code in a status response.
 const FINDINGS_PER_CODE: usize = 20;
@@ -57,6 +63,7 @@ pub(crate) struct Inputs<'a, R> {
     /// One consistent state of the tables.
     pub(crate) rows: &'a R,
     pub(crate) vendors: &'a [VendorWithSpace],
+    pub(crate) machines: &'a [Arc<MachineReport>],
 }
 
 impl<R> Inputs<'_, R> {
@@ -80,6 +87,7 @@ impl Metad {
             leadership,
             rows,
             vendors: &vendors,
+            machines: &leadership.soft.machines.current(self.clock().now()),
         };
         let unreadable = leadership
             .health
@@ -93,8 +101,10 @@ impl Metad {
         rollback::check(&inputs, &mut findings)?;
         data::check(&inputs, &mut findings)?;
         classes::check(&inputs, &mut findings)?;
+        layout::check(&inputs, &mut findings)?;
         metadata::check(&inputs, &mut findings)?;
         replicas::check(&inputs, &mut findings);
+        mirror::check(&inputs, &mut findings);
         connections::check(&inputs, &mut findings);
         vendors::check(&inputs, &mut findings)?;
         membership::check(&inputs, &mut findings);
@@ -112,6 +122,9 @@ impl Metad {
         secret_rotation::check(&inputs, &mut findings)?;
         prices::check(&inputs, &mut findings)?;
         probation::check(&inputs, &mut findings)?;
+        machines::check(&inputs, &mut findings);
+        // Last, because it replaces and rewords the findings about vendors.
+        disks::check(&inputs, &mut findings)?;
         findings.sort_by_key(|finding| Reverse((finding.severity, finding.unhealthy)));
         Ok(HealthReport { findings, unreadable })
     }

@@ -3,7 +3,7 @@
 use super::caller::{CallContext, invalid_call};
 use super::forward::HandlerFuture;
 use super::{State, route_of};
-use crate::member_routes::{DISK, PUBLISH};
+use crate::member_routes::{DISK, HAS_DISKS, PUBLISH};
 use crate::node::Metad;
 use crate::service::unavailable;
 use futures::future::FutureExt;
@@ -17,6 +17,7 @@ use ullage_model::limits::{COMMANDS_PER_BATCH, QUERIES_PER_BATCH};
 use ullage_model::query::Query;
 use ullage_model::rejection::Rejection;
 use ullage_protocol::enrol::InviteRequest;
+use ullage_protocol::machine::MachineReport;
 use ullage_protocol::members::MembersRequest;
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError,
@@ -145,7 +146,22 @@ pub(super) fn add(api: Api<State>) -> Api<State> {
         routes::REPAIR_STATUS,
         |metad, _context, _request: EmptyMessage| async move { metad.repair_status().await }.boxed(),
     );
-    local_routes(members(vendor_checks(api)))
+    local_routes(members(vendor_checks(disks(api))))
+}
+
+fn disks(api: Api<State>) -> Api<State> {
+    let api = leader_route(
+        api,
+        routes::MACHINE_REPORT,
+        |metad, context, report: MachineReport| {
+            async move { metad.report_machine(context.gateway()?, report).await }.boxed()
+        },
+    );
+    leader_route(
+        api,
+        routes::LIST_DISKS,
+        |metad, _context, _request: EmptyMessage| async move { metad.list_disks().await }.boxed(),
+    )
 }
 
 /// Adds the routes for scrubs that the operator requests, and for the gateways' reachability reports.
@@ -237,6 +253,12 @@ fn members(api: Api<State>) -> Api<State> {
     let api = api.call(route_of(DISK), |state: State, _peer, _request: EmptyMessage| {
         async move { state.metad.check_own_disk().map(|()| EmptyMessage) }.boxed()
     });
+    let api = api.call(
+        route_of(HAS_DISKS),
+        |state: State, _peer, _request: EmptyMessage| {
+            async move { Ok::<_, MetadError>(state.metad.has_disks()) }.boxed()
+        },
+    );
     // On this route, a metadata node calls on its own behalf.
     api.call(route_of(PUBLISH), |state: State, peer, command: Command| {
         async move {

@@ -15,7 +15,7 @@ mod owner_api;
 pub use metrics::CallMetrics;
 pub use ullage_transport::health::PUBLIC_ROUTES;
 
-use crate::member_routes::{DISK, MEMBER_CAS, PUBLISH};
+use crate::member_routes::{DISK, HAS_DISKS, MEMBER_CAS, PUBLISH};
 use crate::node::Metad;
 use crate::raft::{self, peer_api};
 use admission::Admission;
@@ -63,6 +63,8 @@ pub const ROUTES: &[Route] = &[
     route(routes::REPAIR_STATUS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::SCRUB, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::REACHABILITY, GATEWAYS, COMMAND_CALL_BYTES),
+    route(routes::MACHINE_REPORT, GATEWAYS, VENDOR_LIST_CALL_BYTES),
+    route(routes::LIST_DISKS, GATEWAYS, SMALL_CALL_BYTES),
     route(routes::BACKUP, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::BACKUP_LOG, Callers::GATEWAY, SMALL_CALL_BYTES),
     route(routes::ENROL, Callers::ANYONE, VENDOR_CALL_BYTES),
@@ -82,6 +84,7 @@ pub const ROUTES: &[Route] = &[
     route(routes::CA_REPORT, GATEWAYS.and(VENDORS), SMALL_CALL_BYTES),
     route(MEMBER_CAS, Callers::METAD, SMALL_CALL_BYTES),
     route(PUBLISH, Callers::METAD, SMALL_CALL_BYTES),
+    route(HAS_DISKS, Callers::METAD, SMALL_CALL_BYTES),
     route(DISK, Callers::METAD, SMALL_CALL_BYTES),
 ];
 

@@ -109,6 +109,8 @@ pub struct SoftState {
     pub(crate) reachability: Reachability,
     /// The vendors' effective capacity and free space.
     pub(crate) space: FreeSpace,
+    /// What nodes report about their `--disk` paths.
+    pub(crate) machines: super::machines::Machines,
 }
 
 /// Marks a registration as in progress until it is dropped.

@@ -181,9 +181,13 @@ impl Metad {
             .ok()
             .flatten()
             .map_or(0, |row| row.format_level);
+        let reason = match self.in_operators_terms(shortage.to_string()) {
+            Ok(reason) => reason,
+            Err(error) => return unavailable(error),
+        };
         match shortage.is_caused_by_offline_vendors() && level >= REPAIR_LEVEL {
-            true => MetadError::VendorsOffline(shortage.to_string()),
-            false => MetadError::NoSpace(shortage.to_string()),
+            true => MetadError::VendorsOffline(reason),
+            false => MetadError::NoSpace(reason),
         }
     }
 

@@ -91,6 +91,7 @@ pub(super) fn register(metad: &Arc<Metad>, registry: &Registry) -> Result<(), Er
         .register(Box::new(collector))
         .map_err(registration_error)?;
     lifecycle_metrics::register(metad, registry).map_err(registration_error)?;
+    super::disk_metrics::register(metad, registry).map_err(registration_error)?;
     super::traffic_metrics::register(metad, registry).map_err(registration_error)?;
     ledger_metrics::register(metad, registry).map_err(registration_error)
 }

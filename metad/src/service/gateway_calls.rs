@@ -72,6 +72,7 @@ impl Metad {
                 "the KEK has the same id as the cluster's KEK, but the key is different".to_owned(),
             )));
         }
+        Box::pin(self.set_first_layout(&leadership)).await?;
         let session = self.execute(command::OpenSession { gateway, instance }).await?;
         Ok(OpenSessionReply {
             cluster: self.cluster(),
@@ -204,6 +205,7 @@ impl Metad {
         }
         self.leading().await?;
         self.check_history().await?;
+        self.check_mirror(MetadError::Unavailable)?;
         let (index, reply) = self
             .proposer
             .propose_indexed(&Command::InSession {
@@ -212,6 +214,7 @@ impl Metad {
                 command,
             })
             .await?;
+        self.check_mirror(MetadError::Unknown)?;
         if may_create_garbage(&reply) {
             self.wake();
         }
@@ -235,7 +238,9 @@ impl Metad {
     ) -> Result<Vec<Result<SubmitResult, MetadError>>, MetadError> {
         self.leading().await?;
         self.wait_for_witnesses().await?;
-        let history = self.reject_if_rolled_back();
+        let history = self
+            .reject_if_rolled_back()
+            .and(self.check_mirror(MetadError::Unavailable));
         let SubmitManyRequest { commands } = request;
         let check = |command: &Bytes| match decode(command) {
             Ok(Command::InSession { session, command, .. }) => {
@@ -268,10 +273,12 @@ impl Metad {
         if decided.iter().flatten().any(creates_garbage) {
             self.wake();
         }
+        let mirrored = self.check_mirror(MetadError::Unknown);
         let mut decided = decided.into_iter();
         let to_result = |checked: Result<(), MetadError>| {
             checked?;
             let (index, reply) = decided.next().ok_or(MetadError::Overloaded)??;
+            mirrored.clone()?;
             Ok(SubmitResult { index, reply })
         };
         Ok(checked.into_iter().map(to_result).collect())
@@ -285,6 +292,7 @@ impl Metad {
             .proposer
             .propose_indexed(&Command::Resolve { session, sequence })
             .await?;
+        self.check_mirror(MetadError::Unknown)?;
         Ok(SubmitReply {
             index,
             reply,
@@ -301,8 +309,10 @@ impl Metad {
             return Err(invalid("this is not an operator command"));
         }
         let leadership = self.leading().await?;
+        self.check_mirror(MetadError::Unavailable)?;
         let Command::EndQuarantine { forced } = command else {
-            return Ok(self.propose(&command).await?);
+            let reply = self.propose(&command).await?;
+            return self.check_mirror(MetadError::Unknown).map(|()| reply);
         };
         if self.rollback().map_err(unavailable)?.is_some() {
             return Err(invalid(
@@ -508,6 +518,6 @@ fn may_create_garbage(reply: &Reply) -> bool {
     matches!(reply, Reply::Stored { .. } | Reply::Deleted { .. } | Reply::Done)
 }
 
-fn invalid(message: &str) -> MetadError {
+pub(super) fn invalid(message: &str) -> MetadError {
     MetadError::Refused(Rejection::Invalid(message.to_owned()))
 }

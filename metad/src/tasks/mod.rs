@@ -19,6 +19,7 @@ mod lifecycle;
 mod lineage;
 mod members;
 mod moves;
+mod replaced_disks;
 mod reservations;
 mod scans;
 mod sessions;
@@ -100,6 +101,7 @@ fn all() -> Vec<(&'static str, Box<dyn Task>)> {
         ("silent_vendors", Box::<vendors::UnresponsiveVendors>::default()),
         ("drained_vendors", Box::new(drained::DrainedVendors)),
         ("departures", Box::<departures::Departures>::default()),
+        ("replaced_disks", Box::<replaced_disks::ReplacedDisks>::default()),
         ("ended_sessions", Box::<sessions::EndedSessions>::default()),
         ("releases", Box::new(garbage_collection::GarbageCollector)),
         ("checkouts", Box::new(checkouts::CheckoutExpiry)),

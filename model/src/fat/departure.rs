@@ -7,7 +7,7 @@
 
 use crate::codec::versioned;
 use crate::fat::rows::{LeaseState, VendorRow, VendorState};
-use crate::fat::{keys, plan, query, vendor};
+use crate::fat::{keys, plan, query, replacement, vendor};
 use crate::ids::VendorId;
 use crate::levels::DEPARTURE_LEVEL;
 use crate::rejection::check_level;
@@ -36,12 +36,14 @@ versioned!(DepartureRow);
 /// A change to a vendor's departure. Each is idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DepartureChange {
-    /// The owner requests to leave.
+    /// The owner requests to leave, or the operator drains a disk.
     Request,
     /// The owner withdraws the request.
     Cancel,
     /// The leader starts the drain or removes the vendor, if [`can_advance`] still holds.
     Advance,
+    /// The leader rebuilds or removes a replaced disk, if [`replacement::due`] still calls for it.
+    Replace,
 }
 
 fn key(vendor: VendorId) -> Bytes {
@@ -80,7 +82,7 @@ pub fn can_advance(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError>
 
 /// Returns whether the vendor holds no copies and cannot receive any. A dead vendor confirms neither
 /// deletions nor closed leases, so those are not waited for.
-fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
+pub(super) fn is_empty(rows: &dyn Read, row: &VendorRow) -> Result<bool, StoreError> {
     let spaces = query::spaces(rows, row.vendor)?;
     if spaces.iter().any(|(_, space)| space.used > 0) {
         return Ok(false);
@@ -117,6 +119,7 @@ pub fn change(step: &mut Step<'_>, id: VendorId, change: DepartureChange) -> Res
             }
         }
         (DepartureChange::Advance, Some(departure)) => advance(step, &row, departure)?,
+        (DepartureChange::Replace, _) => replacement::advance(step, &row)?,
         (DepartureChange::Cancel, Some(departure)) => {
             step.delete(Column::Vendors, key(id));
             if departure.owns_drain && query::standing(step, id)?.distrusted.is_none() {

@@ -31,8 +31,12 @@ pub const INCARNATION_START: &[u8] = b"founded";
 pub const QUARANTINE_ENDS: &[u8] = b"quarantine";
 /// `Column::System`: chunk counts by health.
 pub const CHUNK_COUNTS: &[u8] = b"chunks";
+/// `Column::System`: chunk counts by the losses that they survive.
+pub const MARGINS: &[u8] = b"margins";
 /// `Column::System`: the placement scan in progress.
 pub const PLACEMENT_SCAN: &[u8] = b"survey";
+/// `Column::System`: the spread over machines that the vendors allow.
+pub const MACHINE_SPREAD: &[u8] = b"machine-spread";
 /// `Column::System`: the pause and the rate limit of repair and of rebalancing.
 pub const MOVE_CONTROLS: &[u8] = b"move-controls";
 /// `Column::System`: the length of the conversion queue, and the gateway that works on it.
@@ -106,6 +110,12 @@ pub fn vendor_by_key(key: &PublicKey) -> Bytes {
 #[must_use]
 pub fn vendor_by_name(name: &str) -> Bytes {
     join(&[b"n", name.as_bytes()])
+}
+
+/// `Column::Vendors`: an empty value that marks a disk as replaced.
+#[must_use]
+pub fn replaced_disk(vendor: VendorId) -> Bytes {
+    join(&[b"R", &vendor.0.to_be_bytes()])
 }
 
 /// `Column::Vendors`: `p` then the id.

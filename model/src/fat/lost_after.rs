@@ -83,6 +83,10 @@ pub fn get(
     }))
 }
 
+pub(super) fn is_set(rows: &dyn Read, vendor: VendorId) -> Result<bool, StoreError> {
+    Ok(rows.get(Column::Vendors, &key(vendor))?.is_some())
+}
+
 /// Sets the vendor's timeout. 0 reverts to the cluster's timeout. Idempotent.
 pub(crate) fn set(step: &mut Step<'_>, id: VendorId, offline_ms: u64) -> Result<Reply, TransitionError> {
     check_level(step.level, LOST_AFTER_LEVEL)?;

@@ -29,15 +29,17 @@ pub fn argument(vendor: VendorId, name: &str) -> String {
 /// Whether a shell and the CLI both read `name` as nothing but a name.
 #[must_use]
 pub fn is_plain(name: &str) -> bool {
+    // The slash in the name of a disk rules out `id:NUMBER`.
+    let punctuation = if name.contains(":/") { "._-:/@" } else { "._-" };
     name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name
             .chars()
-            .all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
+            .all(|it| it.is_ascii_alphanumeric() || punctuation.contains(it))
         && name.parse::<u64>().is_err()
 }
 
 /// Returns the vendor that currently has the name, or else the vendor with that number, or else the last
-/// vendor that had the name.
+/// vendor that had the name, or else the only disk at that `MACHINE:PATH`.
 pub fn find<'a>(
     vendors: impl Iterator<Item = VendorIdentifiers<'a>> + Clone,
     name_or_number: &str,
@@ -51,6 +53,16 @@ pub fn find<'a>(
     in_use
         .or_else(|| by_number(vendors.clone(), name_or_number))
         .or_else(|| named().map(|it| it.vendor).max())
+        .or_else(|| {
+            let mut disks = vendors.clone().filter(|it| {
+                let location = it.name.rsplit_once('@').map(|(location, _)| location);
+                !it.is_removed && name_or_number.contains(":/") && location == Some(name_or_number)
+            });
+            disks
+                .next()
+                .filter(|_| disks.next().is_none())
+                .map(|it| it.vendor)
+        })
 }
 
 /// Returns the vendor with the given number.
@@ -78,6 +90,7 @@ mod tests {
             "+1",
             "id:1",
             "`a`",
+            "m:/a b@12ab",
             "v\u{43e}",
         ];
         let vendors = (1..).zip(names).map(|(number, name)| VendorIdentifiers {
@@ -103,6 +116,10 @@ mod tests {
             (3, "ash", true),
             (4, "ash", true),
             (5, "3", false),
+            (6, "m:/a@0001", true),
+            (7, "m:/a@0002", false),
+            (8, "m:/b@0003", false),
+            (10, "m:/b@0004", false),
         ];
         let vendors = vendors.map(|(number, name, is_removed)| VendorIdentifiers {
             vendor: VendorId(number),
@@ -115,6 +132,9 @@ mod tests {
             ("ash", Some(4)),
             ("3", Some(5)),
             ("elm", None),
+            ("m:/a", Some(7)),
+            ("m:/b", None),
+            ("m:/b@0003", Some(8)),
             ("9", None),
         ] {
             let found = find(vendors.iter().copied(), input);

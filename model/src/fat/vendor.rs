@@ -4,9 +4,9 @@ use crate::codec::versioned;
 use crate::fat::rows::{
     Characteristics, DeviceReport, DeviceState, SpaceRow, VendorReleaseRow, VendorRow, VendorState,
 };
-use crate::fat::{cluster, keys, ledger, plan, prices, query};
+use crate::fat::{cluster, keys, ledger, machines, plan, prices, query, replacement};
 use crate::ids::VendorId;
-use crate::levels::{ADMIN_LEVEL, NAMES_LEVEL};
+use crate::levels::{ADMIN_LEVEL, DISKS_LEVEL, NAMES_LEVEL};
 use crate::limits::{DEVICE_BYTES_MAX, DEVICES_PER_VENDOR, VENDORS_MAX, VENDORS_MAX_BEFORE_LEVEL_7};
 use crate::rejection::{ClusterReason, Field, Rejection, VendorReason, check_level};
 use crate::reply::Reply;
@@ -54,7 +54,7 @@ pub fn readmit(step: &mut Step<'_>, request: &RegisterRequest) -> Result<Reply, 
 
 /// `first_price` is the most that a vendor with an unknown key may charge without approval.
 fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Result<Reply, TransitionError> {
-    check_request(request)?;
+    check_request(request, step.level)?;
     let known = id_at(step, &keys::vendor_by_key(&request.public_key))?;
     let before = known.map(|vendor| require_admitted(step, vendor)).transpose()?;
     let name_holder = id_at(step, &keys::vendor_by_name(&request.name))?;
@@ -104,7 +104,10 @@ fn admit(step: &mut Step<'_>, request: &RegisterRequest, first_price: u64) -> Re
     step.put(Column::Vendors, keys::vendor(row.vendor), &row);
     set_capacities(step, row.vendor, &row.devices)?;
     ledger::on_vendor_change(step, before.as_ref(), &row)?;
+    replacement::on_vendor_change(step, before.as_ref(), &row)?;
     plan::on_vendor_change(step, before.as_ref(), &row)?;
+    machines::on_report(step, before.as_ref(), &row)?;
+    super::margin::on_registration(step, before.as_ref(), &row)?;
     Ok(Reply::Vendor(row.vendor))
 }
 
@@ -143,10 +146,14 @@ pub fn update_devices(
     devices: &[DeviceReport],
 ) -> Result<Reply, TransitionError> {
     check_devices(devices)?;
-    let mut row = require_admitted(step, vendor)?;
-    row.devices = devices.to_vec();
+    let before = require_admitted(step, vendor)?;
+    let row = VendorRow {
+        devices: devices.to_vec(),
+        ..before.clone()
+    };
     step.put(Column::Vendors, keys::vendor(vendor), &row);
     set_capacities(step, vendor, devices)?;
+    machines::on_report(step, Some(&before), &row)?;
     Ok(Reply::Done)
 }
 
@@ -187,6 +194,7 @@ fn change_state(step: &mut Step<'_>, before: VendorRow, state: VendorState) -> R
     };
     step.put(Column::Vendors, keys::vendor(row.vendor), &row);
     ledger::on_vendor_change(step, Some(&before), &row)?;
+    replacement::on_vendor_change(step, Some(&before), &row)?;
     plan::on_vendor_change(step, Some(&before), &row)
 }
 
@@ -270,14 +278,22 @@ fn id_at(rows: &dyn Read, key: &[u8]) -> Result<Option<VendorId>, StoreError> {
     }
 }
 
-fn check_request(request: &RegisterRequest) -> Result<(), Rejection> {
+fn check_request(request: &RegisterRequest, level: u32) -> Result<(), Rejection> {
     cluster::check_name(Field::VendorName, &request.name)?;
     let characteristics = &request.characteristics;
+    let rack = match characteristics.disk().filter(|_| level >= DISKS_LEVEL) {
+        Some(disk) => {
+            cluster::check_name(Field::VendorCharacteristic, disk.machine)?;
+            cluster::check_name(Field::VendorCharacteristic, disk.path)?;
+            characteristics.rack_name()
+        }
+        None => &characteristics.rack,
+    };
     for text in [
-        &characteristics.owner,
+        characteristics.owner.as_str(),
         &characteristics.region,
         &characteristics.zone,
-        &characteristics.rack,
+        rack,
         &characteristics.address,
     ] {
         cluster::check_text(Field::VendorCharacteristic, text)?;

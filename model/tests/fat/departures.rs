@@ -7,11 +7,13 @@ use crate::support::{HDD, class, device, registration};
 use ullage_model::cluster_time::WallTime;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::departure;
-use ullage_model::fat::departure::DepartureChange::{self, Advance, Cancel, Request};
+use ullage_model::fat::departure::DepartureChange::{self, Advance, Cancel, Replace, Request};
 use ullage_model::fat::ledger::{DAY_MS, amount};
-use ullage_model::fat::rows::{AuditOutcome, ChunkLocation, ClosedPeriodRow, Health, VendorState};
+use ullage_model::fat::rows::{
+    AuditOutcome, ChunkLocation, ClosedPeriodRow, DiskLocation, Health, VendorState,
+};
 use ullage_model::fat::{ledger, query};
-use ullage_model::levels::DEPARTURE_LEVEL;
+use ullage_model::levels::{DEPARTURE_LEVEL, DISKS_LEVEL};
 use ullage_model::reply::Reply;
 
 fn fixture(vendors: usize) -> ClusterFixture {
@@ -95,6 +97,48 @@ fn vendor_is_removed_only_when_its_copies_are_replaced_and_deleted() {
     assert!(is_removed(&mut fixture));
     assert_eq!(fixture.health(place), Health::Full);
     assert!(departure::pending(&fixture.world.rows).unwrap().is_empty());
+}
+
+#[test]
+fn only_a_new_disk_replaces_an_offline_one_which_stays_while_it_has_a_copy() {
+    let mount = |fixture: &mut ClusterFixture, name: &str, path: &str| {
+        let mut request = registration(name, "", vec![device(1, HDD, 64 << 20)]);
+        request.characteristics.rack = DiskLocation { machine: "m", path }.in_rack("");
+        let Reply::Vendor(vendor) = fixture.world.decide(&Command::RegisterVendor(request)) else {
+            panic!("{name} was rejected");
+        };
+        if !fixture.vendors.contains(&vendor) {
+            fixture.vendors.push(vendor);
+        }
+        fixture.run_scans();
+    };
+    let advance = |fixture: &mut ClusterFixture| {
+        change(fixture, Replace);
+        query::vendor(&fixture.world.rows, fixture.vendors[0])
+            .unwrap()
+            .unwrap()
+            .state
+    };
+    let fixture = &mut fixture(0);
+    raise_to(&mut fixture.world, DISKS_LEVEL);
+    mount(fixture, "old", "/a");
+    mount(fixture, "other", "/b");
+    let place = fixture.store(&[0, 1]);
+    return_leases(fixture);
+
+    fixture.set_vendor_state(0, VendorState::Stale);
+    mount(fixture, "other", "/a");
+    assert_eq!(advance(fixture), VendorState::Stale, "half of a swap");
+    mount(fixture, "other", "/b");
+    mount(fixture, "new", "/a");
+    mount(fixture, "old", "/c");
+    fixture.set_vendor_state(0, VendorState::Stale);
+    assert_eq!(advance(fixture), VendorState::Stale, "it has returned since");
+
+    mount(fixture, "newer", "/c");
+    assert_eq!([advance(fixture), advance(fixture)], [VendorState::Dead; 2]);
+    assert!(fixture.replicate(place).is_some());
+    assert_eq!(advance(fixture), VendorState::Revoked);
 }
 
 #[test]

@@ -1,8 +1,9 @@
-//! Scrub requests and reachability reports.
+//! Scrub requests and the reports of gateways on reachability and disks.
 
 use crate::check;
 use ullage_model::ids::{DeviceId, VendorId};
 use ullage_protocol::agent::Heartbeat;
+use ullage_protocol::machine::{DiskList, DiskState, DiskStatus, MachineReport, PathReport, PathState};
 use ullage_protocol::reachability::{FailedChecks, ReachabilityReport};
 use ullage_protocol::scrub::{ScrubAge, ScrubAges, ScrubRequest, ScrubResponse};
 
@@ -43,4 +44,38 @@ fn heartbeat_with_scrub_ages() {
         ..Heartbeat::new(VendorId(7), Vec::new())
     };
     check("scrub-ages", &heartbeat);
+}
+
+#[test]
+fn disks_of_machines() {
+    let path = PathReport {
+        path: "/a".to_owned(),
+        state: PathState::Removed,
+        cause: "c".to_owned(),
+        vendor: Some(VendorId(3)),
+        drive: Some("d".to_owned()),
+        errors: 4,
+    };
+    let report = MachineReport {
+        machine: "m".to_owned(),
+        metad: Some("e".to_owned()),
+        data_drive: None,
+        disks: vec![path],
+    };
+    check("sample", &report);
+    let disk = DiskStatus {
+        machine: "m".to_owned(),
+        path: "/a".to_owned(),
+        state: DiskState::Removed,
+        cause: "c".to_owned(),
+        vendor: Some(VendorId(3)),
+        name: "n".to_owned(),
+        is_draining: false,
+        capacity_bytes: 9,
+        used_bytes: 8,
+        errors: Some(4),
+        scrubbed_ago_s: Some(5),
+        has_mirror: true,
+    };
+    check("sample", &DiskList { disks: vec![disk] });
 }

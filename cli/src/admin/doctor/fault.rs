@@ -45,7 +45,7 @@ impl Fault {
             ),
             "InsufficientStorage" => (
                 message.to_owned(),
-                "check free space with `ullage admin vendor list`, then add capacity, delete objects, or relax the storage class (`ullage admin class update`)",
+                "check free space with `ullage admin disk list` or `vendor list`, then add capacity, delete objects, or relax the storage class (`ullage admin class update`)",
             ),
             "Unavailable" | "ServiceUnavailable" | "SlowDown" => (message.to_owned(), UNAVAILABLE_REMEDY),
             _ => (

@@ -147,12 +147,23 @@ fn health(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
 fn free_space(status: &Raw<Status>, report: &mut Report) -> anyhow::Result<()> {
     let (free, capacity) = (status.typed.room.free, status.typed.room.capacity);
     if capacity == 0 {
+        if status
+            .typed
+            .upkeep
+            .as_ref()
+            .is_some_and(|it| it.protection.is_some())
+        {
+            return report.fail(&Fault::new(
+                "no disk offers space",
+                "`ullage admin disk list` shows why",
+            ));
+        }
         let remedy = "start some vendors; `ullage admin invite vendor` prints a join token for one";
         return report.fail(&Fault::new("no vendor offers space", remedy));
     }
     let percent = u128::from(free) * 100 / u128::from(capacity);
     if percent < u128::from(FREE_PERCENT_MIN) {
-        let remedy = "add vendors or devices, or delete objects";
+        let remedy = "add capacity, or delete objects";
         return report.fail(&Fault::new(
             format!("only {percent} % of the capacity is free"),
             remedy,

@@ -16,6 +16,7 @@ use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
+use ullage_protocol::machine::DiskList;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, MetadError, OpenSessionReply, OpenSessionRequest,
@@ -66,6 +67,10 @@ pub trait MetadClient: Send + Sync + fmt::Debug {
     fn rotate_secret(&self, _request: RotationRequest) -> MetadFuture<'_, RotationStatus> {
         let rejection = Rejection::Invalid("a standalone store has no cluster secret".to_owned());
         Box::pin(std::future::ready(Err(MetadError::Refused(rejection))))
+    }
+    /// Lists the disks of all nodes. A standalone store has none.
+    fn list_disks(&self) -> MetadFuture<'_, DiskList> {
+        Box::pin(std::future::ready(Ok(DiskList::default())))
     }
     /// Starts a scrub of all devices of a vendor.
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse>;

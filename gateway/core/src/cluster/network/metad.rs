@@ -20,6 +20,7 @@ use ullage_model::reply::Reply;
 use ullage_protocol::address_check::{AddressCheckOrders, AddressCheckReport};
 use ullage_protocol::cluster_ca::{REPORT_INTERVAL_MS, RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteReply, InviteRequest};
+use ullage_protocol::machine::{DiskList, MachineReport};
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::{
     AllocateRequest, AllocateReservedRequest, EmptyMessage, EndSessionRequest, MetadError, OpenSessionReply,
@@ -106,6 +107,11 @@ impl NetworkMetad {
             }
             tokio::time::sleep(Duration::from_millis(REPORT_INTERVAL_MS)).await;
         }
+    }
+
+    /// Reports the disks of this gateway's node to the leader. It needs no session.
+    pub fn report_machine(&self, report: MachineReport) -> MetadFuture<'_, EmptyMessage> {
+        async move { self.call(routes::MACHINE_REPORT, &report, METAD_TIMEOUT).await }.boxed()
     }
 
     async fn call<Req, Resp>(
@@ -337,6 +343,10 @@ impl MetadClient for NetworkMetad {
 
     fn rotate_secret(&self, request: RotationRequest) -> MetadFuture<'_, RotationStatus> {
         async move { self.call(routes::CA_ROTATION, &request, METAD_TIMEOUT).await }.boxed()
+    }
+
+    fn list_disks(&self) -> MetadFuture<'_, DiskList> {
+        async move { self.call(routes::LIST_DISKS, &EmptyMessage, METAD_TIMEOUT).await }.boxed()
     }
 
     fn request_scrub(&self, request: ScrubRequest) -> MetadFuture<'_, ScrubResponse> {

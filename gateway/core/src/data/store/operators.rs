@@ -8,6 +8,7 @@ use ullage_model::cluster_time::WallTime;
 use ullage_model::codec::Versioned as _;
 use ullage_model::command::Command;
 use ullage_model::fat::backup_progress::BackupProgressRow;
+use ullage_model::fat::departure::DepartureChange;
 use ullage_model::fat::legacy::{ClassRow1, ClassRow2, ClassRow3, SpaceRow1, WhatIf1};
 use ullage_model::fat::rows::{
     ChunkLocation, ClassRow, LeaseRow, LeaseVendorRow, MoveRecord, PlacementConstraints, Selection, SpaceRow,
@@ -15,7 +16,7 @@ use ullage_model::fat::rows::{
 };
 use ullage_model::fat::what_if::{LayoutEffects, WhatIf, WhatIfResult};
 use ullage_model::ids::{CopyId, UserId, VendorId};
-use ullage_model::levels::{BOUNDS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
+use ullage_model::levels::{BOUNDS_LEVEL, DISKS_LEVEL, TRUST_LEVEL, UNREADABLE_LEVEL};
 use ullage_model::limits::LIST_PAGE_KEYS_MAX;
 use ullage_model::namespace::lookup::UserObjectsCursor;
 use ullage_model::namespace::objects::UnreadableObject;
@@ -25,6 +26,7 @@ use ullage_model::reply::Reply;
 use ullage_model::typed::{query, session_command, trust_query};
 use ullage_protocol::cluster_ca::{RotationRequest, RotationStatus};
 use ullage_protocol::enrol::{InviteRequest, JoinToken};
+use ullage_protocol::machine::DiskStatus;
 use ullage_protocol::members::{MembersReply, MembersRequest};
 use ullage_protocol::metad::StatusReply;
 use ullage_protocol::repair::RepairStatusReply;
@@ -333,6 +335,25 @@ impl Store {
             forced,
         };
         self.operate(command, "drain vendor").await
+    }
+
+    /// Has the leader remove a draining vendor as soon as it is empty. Ending the drain cancels this.
+    pub async fn remove_when_empty(&self, vendor: VendorId) -> Result<(), Error> {
+        let change = DepartureChange::Request;
+        self.operate(Command::ChangeDeparture { vendor, change }, "drain disk")
+            .await
+    }
+
+    /// Lists the disks of all nodes.
+    pub async fn disks(&self) -> Result<Vec<DiskStatus>, Error> {
+        // Another gateway may have just raised the level.
+        if self.view().format_level < DISKS_LEVEL {
+            self.refresh().await?;
+        }
+        if self.view().format_level < DISKS_LEVEL {
+            return Ok(Vec::new());
+        }
+        Ok(self.engine.context.metad.list_disks().await?.disks)
     }
 
     /// Puts a vendor into maintenance for `duration_ms`. A duration of 0 ends the maintenance.

@@ -4,6 +4,7 @@ mod accounts;
 mod backups;
 mod buckets;
 mod classes;
+mod disks;
 mod encryption;
 mod explain;
 mod fat;
@@ -43,6 +44,7 @@ const FAMILIES: &[&[Handler]] = &[
     backups::HANDLERS,
     buckets::HANDLERS,
     classes::HANDLERS,
+    disks::HANDLERS,
     encryption::HANDLERS,
     fat::HANDLERS,
     gateway::HANDLERS,

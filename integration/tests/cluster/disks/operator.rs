@@ -1,0 +1,154 @@
+//! What the operator sees and does: the findings about disks and machines, and `ullage admin disk`.
+
+use anyhow::{Context as _, ensure};
+use ullage_admin_api::disks::Disk;
+use ullage_integration::disks::{DiskStore, Ledger, Medium};
+use ullage_integration::{seed, settle};
+
+/// Runs `disk VERB PATH` for a disk of the first machine.
+fn disk(store: &DiskStore, verb: &str, index: usize) -> anyhow::Result<String> {
+    store
+        .admin(0)
+        .run(&["disk", verb, &store.path(0, index).to_string_lossy()])
+}
+
+fn expect_error(result: anyhow::Result<String>, text: &str) -> anyhow::Result<()> {
+    let error = format!(
+        "{:#}",
+        result
+            .err()
+            .with_context(|| format!("expected the error {text:?}"))?
+    );
+    ensure!(error.contains(text), "{error}");
+    Ok(())
+}
+
+async fn wait_for_states(store: &DiskStore, expected: &[&str]) -> anyhow::Result<Vec<Disk>> {
+    settle::until(settle::deadline(), async || {
+        let disks: Vec<Disk> = store.admin(0).get("/v1/disks")?;
+        ensure!(
+            disks.iter().map(|disk| &disk.state).eq(expected),
+            "expected {expected:?}: {disks:?}"
+        );
+        Ok(disks)
+    })
+    .await
+}
+
+async fn wait_until_stale(store: &DiskStore, index: usize) -> anyhow::Result<()> {
+    settle::until(settle::deadline(), async || {
+        ensure!(store.vendor(0, index)?.state != "alive");
+        Ok(())
+    })
+    .await
+}
+
+/// Checks the findings about single disks and machines, and that no finding speaks of vendors.
+fn expect_findings(store: &DiskStore, expected: &[&str]) -> anyhow::Result<()> {
+    let findings = store.admin(0).findings()?;
+    let codes = findings.iter().map(|finding| &finding.code);
+    let codes = codes.filter(|code| {
+        ["disk_", "machine_", "vendor_", "device_"]
+            .iter()
+            .any(|it| code.starts_with(it))
+    });
+    ensure!(codes.eq(expected), "expected {expected:?}: {findings:?}");
+    for finding in findings.iter().filter(|finding| finding.code != "leftovers_held") {
+        ensure!(
+            !finding.cause.contains("vendor") && !finding.next_step.contains("vendor"),
+            "{finding:?}"
+        );
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn disks_are_replaced_drained_and_forgotten_without_lasting_findings() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(1, &[Medium::Directory; 3])? else {
+        return Ok(());
+    };
+    store.start().await?;
+    let (admin, s3) = (store.admin(0), store.s3(0));
+    admin.run(&["class", "set", "STANDARD", "--data-shards=2", "--parity-shards=1"])?;
+    let mut ledger = Ledger::create(&s3, seed::announce("operator")).await?;
+    ledger.put(&s3, 1 << 20).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+    store.wait_for_finding(0, "disks_share_drive").await?;
+    expect_findings(&store, &[])?;
+    expect_error(disk(&store, "drain", 0), "Add another disk")?;
+    expect_error(disk(&store, "forget", 0), "is working")?;
+    expect_error(disk(&store, "drain", 9), "there is no disk")?;
+    let table = admin.run(&["disk", "list"])?;
+    ensure!(
+        table.matches(" online ").count() == 3 && table.contains("mirror"),
+        "{table}"
+    );
+
+    let before: Vec<Disk> = admin.json(&["disk", "list"])?;
+    store.stop(0).await?;
+    store.swap((0, 0), (0, 1))?;
+    store.add_disk(0, Medium::Directory)?;
+    store.start_machine(0).await?;
+    let swapped = wait_for_states(&store, &["online", "online", "online", "empty"]).await?;
+    ensure!(
+        swapped[0].vendor == before[1].vendor && swapped[3].vendor.is_none(),
+        "{swapped:?}"
+    );
+    let unused = store.wait_for_finding(0, "disk_unused").await?;
+    ensure!(unused.next_step.contains("admin disk init"), "{unused:?}");
+
+    admin.run(&["repair", "pause"])?;
+    store.disk(0, 0).replace(Medium::Directory)?;
+    wait_until_stale(&store, 0).await?;
+    let failed = store.wait_for_finding(0, "disk_failed").await?;
+    ensure!(failed.cause.contains(&store.name(0, 0)), "{failed:?}");
+    expect_findings(&store, &["disk_failed", "disk_unused"])?;
+    disk(&store, "init", 0)?;
+    store.wait_for_finding(0, "data_on_last_copy").await?;
+    wait_for_states(&store, &["replaced", "online", "online", "online", "empty"]).await?;
+    expect_findings(&store, &["disk_unused", "disk_rebuilding"])?;
+    expect_error(disk(&store, "forget", 0), "matches several disks")?;
+    admin.run(&["repair", "resume"])?;
+    wait_for_states(&store, &["online", "online", "online", "empty"]).await?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    admin.run(&["repair", "pause"])?;
+    admin.run(&["rebalance", "pause"])?;
+    disk(&store, "init", 3)?;
+    store.wait_for_disks(4).await?;
+    admin.run(&["disk", "drain", "--no-wait", &store.name(0, 1)])?;
+    expect_findings(&store, &["disk_draining"])?;
+    disk(&store, "cancel", 1)?;
+    expect_findings(&store, &[])?;
+    admin.run(&["repair", "resume"])?;
+    ensure!(disk(&store, "drain", 1)?.contains("safe to unmount"));
+    store.disk(0, 1).unmount()?;
+    admin.wait_until_healthy(settle::deadline()).await?;
+
+    store.disk(0, 2).unmount()?;
+    // The leader rejects this until it has missed the disk's heartbeats.
+    wait_until_stale(&store, 2).await?;
+    disk(&store, "forget", 2)?;
+    wait_for_states(&store, &["online", "removed", "removed", "online"]).await?;
+    expect_findings(&store, &[])?;
+    ledger.check(&s3).await?;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn offline_machine_and_duplicate_name_are_one_finding_each() -> anyhow::Result<()> {
+    let Some(mut store) = DiskStore::plan(2, &[Medium::Directory; 2])? else {
+        return Ok(());
+    };
+    let first = format!("{}:{}", store.nodes.ip(1), ullage_integration::nodes::NODE_PORT);
+    store.set_flag_on_all("--peers", first);
+    store.start().await?;
+    store.kill(1)?;
+    wait_for_states(&store, &["online", "online", "offline", "offline"]).await?;
+    expect_findings(&store, &["machine_offline"])?;
+
+    store.set_flag(1, "--name", "node-1");
+    store.start().await?;
+    store.wait_for_finding(0, "machine_name_conflict").await?;
+    expect_findings(&store, &["machine_name_conflict"])
+}

@@ -1,0 +1,253 @@
+//! Findings about disks, by machine and path.
+//!
+//! The other checks treat a disk like any vendor. A finding of this check replaces theirs about the same fault, so a fault that it
+//! does not recognise is still reported. The findings that remain are reworded in terms of disks.
+
+use super::Inputs;
+use super::text::duration;
+use crate::leader::disks::{self, Disk};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use ullage_model::disk_wording::reword;
+use ullage_model::fat::rows::{VendorRow, VendorState};
+use ullage_model::fat::{departure, names, query};
+use ullage_model::health::{Code, Finding, Subject};
+use ullage_model::ids::VendorId;
+use ullage_model::shell;
+use ullage_model::store::{Read, StoreError};
+use ullage_model::units::{count, format_bytes};
+use ullage_protocol::machine::{DiskState, DiskStatus};
+
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// The findings about a vendor that an unhealthy finding about its disk or machine replaces.
+const FAULTS: [Code; 6] = [
+    Code::VendorOffline,
+    Code::VendorLost,
+    Code::VendorUnreachable,
+    Code::VendorInMaintenance,
+    Code::DeviceFailed,
+    Code::DataUnderReplicated,
+];
+
+pub(super) fn check(inputs: &Inputs<'_, impl Read>, findings: &mut Vec<Finding>) -> Result<(), StoreError> {
+    let disks = disks::list(inputs.leadership, inputs.rows, inputs.vendors, inputs.machines)?;
+    if disks.is_empty() {
+        return Ok(());
+    }
+    let with_code = |code| -> BTreeSet<VendorId> {
+        findings
+            .iter()
+            .filter(|it| it.is(code))
+            .filter_map(|it| it.subject.vendor())
+            .collect()
+    };
+    let (in_maintenance, unreachable) = (
+        with_code(Code::VendorInMaintenance),
+        with_code(Code::VendorUnreachable),
+    );
+    let (mut added, mut covered) = (Vec::new(), BTreeSet::new());
+    for machine in disks.chunk_by(|a, b| a.status.machine == b.status.machine) {
+        let is_down = is_down(inputs, machine);
+        let (mut offline, mut has_unreachable) = (0u64, false);
+        for Disk { status, row } in machine {
+            let Some(row) = row else {
+                added.extend(unused(inputs, status));
+                continue;
+            };
+            if in_maintenance.contains(&row.vendor) {
+                continue;
+            }
+            if status.state == DiskState::Offline && unreachable.contains(&row.vendor) {
+                // The disks of a machine share one address.
+                covered.extend(has_unreachable.then_some(row.vendor));
+                has_unreachable = true;
+            } else if is_down
+                && matches!(
+                    status.state,
+                    DiskState::Offline | DiskState::Online | DiskState::Starting
+                )
+            {
+                covered.insert(row.vendor);
+                offline += 1;
+            } else if let Some(finding) = member(inputs, status, row)? {
+                covered.extend((finding.unhealthy || status.used_bytes == 0).then_some(row.vendor));
+                added.push(finding);
+            }
+        }
+        if offline > 0 {
+            added.push(Finding::new(
+                Code::MachineOffline,
+                Subject::Cluster,
+                format!("machine {} is offline with {}", machine[0].status.machine, count(offline, "disk")),
+                "Start its node, or check its log and its network. If the machine is broken, move its disks to another one. \
+                 If they are lost too, run `ullage admin disk forget` for each.",
+            ));
+        }
+    }
+    let by_vendor: BTreeMap<_, _> = disks
+        .iter()
+        .filter_map(|disk| Some((disk.row?.vendor, &disk.status)))
+        .collect();
+    let has_only_disks = disks::has_only_disks(inputs.vendors.iter().map(|(row, _)| row), inputs.machines);
+    findings.retain_mut(|finding| {
+        let disk = finding
+            .subject
+            .vendor()
+            .and_then(|vendor| by_vendor.get_key_value(&vendor));
+        if disk.is_some()
+            || (has_only_disks && matches!(finding.subject, Subject::Cluster | Subject::Class(_)))
+        {
+            reword_finding(finding);
+        }
+        !disk.is_some_and(|(vendor, status)| {
+            (covered.contains(vendor) && FAULTS.iter().any(|code| finding.is(*code)))
+                || (status.is_draining
+                    && (finding.is(Code::VendorDrained) || finding.is(Code::VendorLeaving)))
+        })
+    });
+    findings.append(&mut added);
+    Ok(())
+}
+
+fn reword_finding(finding: &mut Finding) {
+    if let Subject::Device(_, _, device) = finding.subject {
+        finding.cause = finding
+            .cause
+            .replace(&format!("device {} of vendor", device.0), "vendor");
+    }
+    finding.cause = reword(&finding.cause);
+    finding.next_step = reword(&finding.next_step);
+}
+
+/// The disks of a stopped machine become stale up to one heartbeat apart, which is at most half of `stale_ms`.
+fn is_down(inputs: &Inputs<'_, impl Read>, machine: &[Disk<'_>]) -> bool {
+    let now = inputs.metad.clock().now();
+    let recent = Duration::from_millis(inputs.metad.config().stale_ms / 2);
+    let responds = |row: &VendorRow| {
+        let contact = inputs.leadership.soft.last_contact(row.vendor);
+        row.state == VendorState::Healthy
+            && now < contact.map_or(inputs.leadership.since, |(at, allowance)| at + allowance) + recent
+    };
+    machine.iter().any(|disk| disk.status.state == DiskState::Offline)
+        && !machine.iter().filter_map(|disk| disk.row).any(responds)
+}
+
+/// Returns the finding about a disk of the store.
+fn member(
+    inputs: &Inputs<'_, impl Read>,
+    disk: &DiskStatus,
+    row: &VendorRow,
+) -> Result<Option<Finding>, StoreError> {
+    let argument = names::argument(row.vendor, &row.name);
+    let left = format_bytes(disk.used_bytes);
+    let is_empty = disk.used_bytes == 0;
+    let (code, predicate, next_step) = match disk.state {
+        DiskState::Replaced if is_empty && disks::may_hold_unlisted(inputs.leadership, inputs.rows, row)? => (
+            Code::DiskDraining,
+            "was replaced and rebuilt, but the old disk may hold data that the restored metadata does not list".to_owned(),
+            "It is removed when you complete the restore with `ullage admin vendor delete-quarantined`.".to_owned(),
+        ),
+        DiskState::Replaced => (
+            Code::DiskRebuilding,
+            format!("was replaced, and {left} remain to be rebuilt"),
+            "No action is needed. Keep the other disks online, and do not erase the old disk until this finding has cleared.".to_owned(),
+        ),
+        state if disk.is_draining && (state == DiskState::Draining || is_empty) => (
+            Code::DiskDraining,
+            format!("is being drained, with {left} left"),
+            match departure::get(inputs.rows, row.vendor)? {
+                Some(_) => format!("It is removed when it is empty. `ullage admin disk cancel {argument}` keeps it."),
+                None => format!("Run `ullage admin disk drain {argument}` to have it removed when it is empty."),
+            },
+        ),
+        DiskState::Online => return Ok(None),
+        DiskState::Starting if row.state == VendorState::Healthy && !is_overdue(inputs, disk) => return Ok(None),
+        DiskState::Starting => {
+            let (predicate, check) = describe_fault(disk);
+            (Code::DiskFailed, predicate, check)
+        }
+        state => {
+            let (predicate, check) = describe_fault(disk);
+            let verb = if state == DiskState::ReadOnly { "drain" } else { "forget" };
+            let rebuild = match query::vendor_plan(inputs.rows, row.vendor)?.declared_lost {
+                true if is_empty => " Its data has been rebuilt on the other disks.",
+                _ => "",
+            };
+            let next_step = format!(
+                "{check} If the disk is broken, mount a new one at its path. To do without it, run \
+                 `ullage admin disk {verb} {argument}`.{rebuild}"
+            );
+            (Code::DiskFailed, predicate, next_step)
+        }
+    };
+    let cause = format!("disk {}:{} {predicate}", disk.machine, disk.path);
+    Ok(Some(Finding::new(
+        code,
+        Subject::Vendor(row.vendor, row.name.clone()),
+        cause,
+        next_step,
+    )))
+}
+
+/// Returns the finding about a path on which the store has no data.
+fn unused(inputs: &Inputs<'_, impl Read>, disk: &DiskStatus) -> Option<Finding> {
+    let (mut predicate, check) = describe_fault(disk);
+    match disk.state {
+        DiskState::Removed | DiskState::Draining => return None,
+        DiskState::Starting if !is_overdue(inputs, disk) => return None,
+        DiskState::Starting => {
+            predicate += &format!(" (for more than {})", duration(START_TIMEOUT.as_secs()))
+        }
+        _ => {}
+    }
+    Some(Finding::new(
+        Code::DiskUnused,
+        Subject::Cluster,
+        format!(
+            "disk {}:{} is not in use, because it {predicate}",
+            disk.machine, disk.path
+        ),
+        format!("{check} If the path is not needed, remove it from `--disk`."),
+    ))
+}
+
+fn is_overdue(inputs: &Inputs<'_, impl Read>, disk: &DiskStatus) -> bool {
+    let machines = &inputs.leadership.soft.machines;
+    machines.starting_for(&disk.machine, &disk.path, inputs.metad.clock().now()) >= START_TIMEOUT
+}
+
+/// Returns the predicate of the cause, and what to check. The node's own advice follows the first sentence of its report, and
+/// takes precedence.
+fn describe_fault(disk: &DiskStatus) -> (String, String) {
+    let (predicate, check) = match disk.state {
+        DiskState::Starting => (
+            "is still starting",
+            "Read the node's log, which may show that the disk's index is being rebuilt",
+        ),
+        DiskState::Missing => ("is missing", "Mount the disk"),
+        DiskState::Empty => (
+            "is empty",
+            "Mount the disk, or run `ullage admin disk init PATH` to use the path as it is",
+        ),
+        DiskState::Hung => (
+            "does not respond",
+            "Check the kernel log, the cable and the controller",
+        ),
+        DiskState::ReadOnly => (
+            "accepts no writes",
+            "Check the kernel log and the disk's free space",
+        ),
+        DiskState::Failed => ("has failed", "Check the kernel log and the node's log"),
+        _ => (
+            "is offline",
+            "Check that the disk is mounted at a `--disk` path, and read the node's log",
+        ),
+    };
+    let check = check.replace("PATH", &shell::word(&disk.path));
+    let (cause, check) = disk.cause.split_once(". ").unwrap_or((&disk.cause, &check));
+    let separator = if cause.is_empty() { "" } else { ": " };
+    (
+        format!("{predicate}{separator}{cause}"),
+        format!("On {}: {}.", disk.machine, check.trim_end_matches('.')),
+    )
+}

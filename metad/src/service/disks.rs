@@ -1,0 +1,85 @@
+//! Receives the nodes' reports on their disks, and lists the disks for operators.
+
+use super::gateway_calls::invalid;
+use super::unavailable;
+use crate::leader::disks;
+use crate::leader::leadership::Leadership;
+use crate::node::Metad;
+use std::sync::Arc;
+use ullage_model::disk_wording::reword;
+use ullage_model::fat::{move_controls, query};
+use ullage_model::store::StoreError;
+use ullage_protocol::machine::{DISKS_MAX, DiskList, DiskState, MachineReport};
+use ullage_protocol::metad::{EmptyMessage, MetadError};
+
+impl Metad {
+    pub(crate) async fn report_machine(
+        &self,
+        gateway: u64,
+        report: MachineReport,
+    ) -> Result<EmptyMessage, MetadError> {
+        if report.disks.len() > DISKS_MAX {
+            return Err(invalid("the node reports too many disks"));
+        }
+        let leadership = self.leading().await?;
+        if !leadership
+            .soft
+            .machines
+            .record(gateway, report, self.clock().now())
+        {
+            return Err(invalid("too many nodes report their disks"));
+        }
+        Ok(EmptyMessage)
+    }
+
+    pub(crate) async fn list_disks(self: &Arc<Self>) -> Result<DiskList, MetadError> {
+        let leadership = self.leading().await?;
+        leadership.health.warmed_up().await;
+        let (metad, permit) = (Arc::clone(self), self.long_query()?);
+        let read = move || {
+            let _permit = permit;
+            metad.read_disks(&leadership)
+        };
+        self.run_blocking(read).await?.map_err(unavailable)
+    }
+
+    pub(super) fn read_disks(&self, leadership: &Leadership) -> Result<DiskList, StoreError> {
+        let state = self.stale();
+        let rows = state.snapshot();
+        let vendors = query::vendors(&rows)?;
+        let machines = leadership.soft.machines.current(self.clock().now());
+        let mirrors = self.group.mirror_status().current;
+        let mut list = DiskList::default();
+        for disks::Disk { mut status, row } in disks::list(leadership, &rows, &vendors, &machines)? {
+            if let Some(row) = row.filter(|_| status.state == DiskState::Draining) {
+                status.cause = if move_controls::get(&rows)?.repair.paused {
+                    "waiting for `ullage admin repair resume`".to_owned()
+                } else if status.used_bytes == 0 && leadership.may_hold_quarantined(&rows, row)? {
+                    "waiting for `ullage admin vendor delete-quarantined`".to_owned()
+                } else {
+                    let moves = leadership.moves.lock();
+                    Vec::from_iter(moves.waiting.keys().map(|reason| reword(reason))).join("; ")
+                };
+            }
+            status.has_mirror = status.vendor.is_some_and(|vendor| mirrors.contains(&vendor));
+            if status.has_mirror && status.state == DiskState::Removed {
+                status.state = DiskState::Draining;
+                status.is_draining = true;
+                status.cause = "waiting for the metadata mirror to move".to_owned();
+            }
+            list.disks.push(status);
+        }
+        Ok(list)
+    }
+
+    /// Rewords a message about vendors if all of them are disks.
+    pub(super) fn in_operators_terms(&self, message: String) -> Result<String, StoreError> {
+        let machines = self
+            .active_leadership()
+            .map(|it| it.soft.machines.current(self.clock().now()));
+        let machines = machines.unwrap_or_default();
+        let has_only_disks = !machines.is_empty()
+            && disks::has_only_disks(query::vendor_rows(&**self.stale())?.iter(), &machines);
+        Ok(if has_only_disks { reword(&message) } else { message })
+    }
+}

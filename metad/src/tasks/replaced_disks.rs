@@ -1,0 +1,60 @@
+//! Starts the rebuild of a disk that a new one has replaced, and removes it when nothing depends on it.
+
+use super::{Task, TaskAction, TaskContext};
+use crate::error::Error;
+use crate::leader::{disks, pacing};
+use std::time::Duration;
+use ullage_model::cluster_time::MonotonicTime;
+use ullage_model::command::Command;
+use ullage_model::fat::departure::DepartureChange;
+use ullage_model::fat::query;
+use ullage_model::fat::replacement::{self, Stage};
+use ullage_protocol::machine::DiskState;
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Default)]
+pub(super) struct ReplacedDisks {
+    next_poll: MonotonicTime,
+}
+
+impl Task for ReplacedDisks {
+    fn next(&mut self, context: &TaskContext<'_>) -> Result<TaskAction, Error> {
+        let TaskContext { metad, leadership } = *context;
+        let now = metad.clock().now();
+        if now < self.next_poll {
+            return Ok(TaskAction::Idle);
+        }
+        let machines = leadership.soft.machines.current(now);
+        // After a rollback, the FAT does not show which disks are needed.
+        if machines.is_empty() || metad.rollback()?.is_some() {
+            return Ok(TaskAction::Idle);
+        }
+        let state = metad.stale();
+        let rows = state.snapshot();
+        let vendors = query::vendors(&rows)?;
+        for disk in disks::list(leadership, &rows, &vendors, &machines)? {
+            let Some(row) = disk.row.filter(|_| disk.status.state == DiskState::Replaced) else {
+                continue;
+            };
+            let vendor = row.vendor;
+            match replacement::due(&rows, row)? {
+                Some(Stage::Rebuild) => tracing::info!(%vendor, "disk was replaced; rebuilding its data"),
+                Some(Stage::Remove) if disks::may_hold_unlisted(leadership, &rows, row)? => continue,
+                Some(Stage::Remove) => {
+                    tracing::info!(%vendor, "replaced disk is no longer needed; removing it")
+                }
+                None => match query::lease_to_recall(&rows, &[vendor].into())? {
+                    Some(lease) if query::vendor_plan(&rows, vendor)?.declared_lost => {
+                        return Ok(TaskAction::Propose(Command::RecallLease { lease }));
+                    }
+                    _ => continue,
+                },
+            }
+            let change = DepartureChange::Replace;
+            return Ok(TaskAction::Propose(Command::ChangeDeparture { vendor, change }));
+        }
+        self.next_poll = now + pacing::health_interval(leadership.roster_size()).max(POLL_INTERVAL);
+        Ok(TaskAction::Idle)
+    }
+}
