@@ -5,6 +5,7 @@ mod fat;
 mod namespace;
 
 use crate::admin;
+use crate::fat::machines;
 use crate::namespace::identity::key_use;
 use crate::namespace::{lifecycle, tenant_limits};
 use crate::store::{Read, StoreError};
@@ -15,6 +16,7 @@ use crate::store::{Read, StoreError};
 /// Returns [`StoreError::Inconsistent`] with the violated invariant, or the error of the store.
 pub fn check(rows: &dyn Read) -> Result<(), StoreError> {
     fat::check(rows)?;
+    machines::check_invariants(rows)?;
     admin::check_invariants(rows)?;
     lifecycle::invariants::check(rows)?;
     tenant_limits::check_invariants(rows)?;

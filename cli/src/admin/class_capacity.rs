@@ -70,6 +70,7 @@ fn exceeds_limits(class: &Class, vendors: &[&Vendor]) -> Option<Fault> {
             zone: (!vendor.zone.is_empty()).then_some((vendor.region.as_str(), vendor.zone.as_str())),
             owner: vendor.owner_assigned.then_some(vendor.owner.as_str()),
             on_probation: vendor.probation.is_some(),
+            ..Site::default()
         });
     }
     let per_zone = class.parity_shards.filter(|_| class.zones != 1);

@@ -5,6 +5,9 @@
 //! its last copy or has no spare shard. The only vendor of a cluster, or a vendor in a cluster without
 //! gateways, is approved immediately.
 //!
+//! The disks of one machine stop together, so they never wait for each other, and the only machine is approved
+//! immediately. Machines stop one at a time, also within a zone.
+//!
 //! This state is not replicated and is lost when the leader changes. An approval expires if the vendor does
 //! not shut down.
 
@@ -47,7 +50,12 @@ pub struct Neighbour {
 #[derive(Clone, Debug)]
 pub struct ShutdownRequest {
     pub requester: Neighbour,
+    /// The vendors on other machines.
     pub others: Vec<Neighbour>,
+    /// The other vendors on the requester's machine.
+    pub siblings: Vec<VendorId>,
+    /// Whether chunks that are being repaired or moved may be unreadable without that machine.
+    pub is_machine_needed: bool,
     /// Whether any gateway is connected, and so needs the vendors.
     pub has_gateways: bool,
     /// The number of chunks that are down to their last copy, or to as many shards as a read needs.
@@ -108,17 +116,25 @@ impl ShutdownApprovals {
             .others
             .iter()
             .find(|other| other.has_unreadable_copies && !is_same_zone(other));
+        // The first disk that stops changes the chunk counts, which must not hold up the rest of its machine.
+        let is_machine_stopping = (request.siblings.iter()).any(
+            |sibling| matches!(states.get(sibling), Some(ShutdownState::Approved(since)) if is_valid(*since)),
+        );
         let reason = if request.others.is_empty() || !request.has_gateways {
             None
         } else if let Some(offline) = offline {
             Some(format!("{} is offline", offline.name))
         } else if let Some(impaired) = impaired {
             Some(format!("{} cannot read some of its copies", impaired.name))
+        } else if is_machine_stopping {
+            None
         } else if request.last_copies > 0 {
             Some(format!(
                 "{} chunks have no spare copy or shard and are being repaired",
                 request.last_copies
             ))
+        } else if request.is_machine_needed {
+            Some("chunks that await repair or a move may be unreadable without this machine".to_owned())
         } else {
             None
         };
@@ -171,6 +187,8 @@ mod tests {
         ShutdownRequest {
             requester: others.remove(usize::try_from(requester).unwrap_or_default() - 1),
             others,
+            siblings: Vec::new(),
+            is_machine_needed: false,
             has_gateways: true,
             last_copies: 0,
             approval_ttl: Duration::from_secs(60),
@@ -217,6 +235,20 @@ mod tests {
         assert_eq!(approvals.decide(&of(2), at(0)), ShutdownApproval::Now);
         assert_waits(&approvals.decide(&of(3), at(0)), "v1 is offline");
         assert_waits(&approvals.decide(&of(4), at(0)), "v1 is offline");
+    }
+
+    #[test]
+    fn machine_waits_for_repair_unless_one_of_its_disks_was_approved() {
+        let approvals = ShutdownApprovals::default();
+        let disk = |number, is_machine_needed| ShutdownRequest {
+            others: vec![neighbour(3, "")],
+            siblings: vec![VendorId(3 - number)],
+            is_machine_needed,
+            ..shutdown_request([""; 4], number)
+        };
+        assert_ne!(approvals.decide(&disk(1, true), at(0)), ShutdownApproval::Now);
+        assert_eq!(approvals.decide(&disk(1, false), at(1)), ShutdownApproval::Now);
+        assert_eq!(approvals.decide(&disk(2, true), at(1)), ShutdownApproval::Now);
     }
 
     #[test]

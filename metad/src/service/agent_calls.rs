@@ -90,7 +90,7 @@ impl Metad {
         if is_invited {
             self.wait_for_first_level(&leadership).await?;
         }
-        self.check_outbound_only(command)?;
+        self.check_registration_level(command)?;
         let _registering = leadership.soft.registering(key);
         let increase = self.price_increase(&key)?;
         // A clone that renews its certificate must not replace the registration of the running agent.

@@ -7,7 +7,8 @@ use crate::node::Metad;
 use std::time::Duration;
 use ullage_model::fat::rows::{ClassRow, SessionState, VendorRow, VendorState};
 use ullage_model::fat::tolerance::{self, Tolerance};
-use ullage_model::fat::{placement, query};
+use ullage_model::fat::{machines, placement, query};
+use ullage_model::ids::VendorId;
 use ullage_model::limits::MOVER_INSTANCE;
 use ullage_model::store::{Read, StoreError};
 use ullage_protocol::metad::MetadError;
@@ -51,7 +52,7 @@ impl Metad {
             + leadership.soft.heartbeat_stretch();
         let neighbour = |row: &VendorRow| {
             let last_seen = leadership.soft.vendor(row.vendor);
-            let zone = placement::zone(row).filter(|_| by_zone);
+            let zone = placement::zone(row).filter(|_| by_zone && row.characteristics.disk().is_none());
             let faults = leadership.soft.faults(row.vendor);
             Neighbour {
                 has_unreadable_copies: faults.offline_copies > 0 || faults.index_damage.is_some(),
@@ -63,12 +64,12 @@ impl Metad {
                     || leadership.soft.reachability.verdict(row).is_some(),
             }
         };
+        let siblings = siblings(&rows, row)?;
+        let is_beside = |vendor: &VendorId| *vendor == row.vendor || siblings.contains(vendor);
         let mut others = Vec::new();
+        let mut lost_with_data = Vec::new();
         let plans: std::collections::BTreeMap<_, _> = query::vendor_plans(&rows)?.into_iter().collect();
         for (other, used) in query::vendors(&rows)? {
-            if other.vendor == row.vendor {
-                continue;
-            }
             // Ignore vendors that were removed, declared lost or fully drained, because nothing relies on
             // their copies.
             let plan = plans.get(&other.vendor).copied().unwrap_or_default();
@@ -77,22 +78,47 @@ impl Metad {
             let is_lost = plan.declared_lost || other.state == VendorState::Revoked;
             // Until the scan of a lost vendor has ended, the chunk counts treat some of its shards as readable.
             let is_still_counted = has_shards && plan.scan.is_some() && !is_empty;
-            if (!is_lost || is_still_counted) && !is_drained {
+            if (is_lost || placement::is_failed_disk(&other)) && !is_empty {
+                lost_with_data.push(other.vendor);
+            }
+            if (!is_lost || is_still_counted) && !is_drained && !is_beside(&other.vendor) {
                 let mut other_vendor = neighbour(&other);
                 other_vendor.is_unresponsive |= is_lost;
                 others.push(other_vendor);
             }
         }
+        // A machine may stop to have its own dead disks replaced, because what they held was part of its share.
+        let lacks_only_own = !lost_with_data.is_empty() && lost_with_data.iter().all(is_beside);
+        let is_machine_needed = !siblings.is_empty()
+            && (chunks.misplaced > 0
+                || (chunks.degraded > 0 && !lacks_only_own)
+                || query::placement_scan(&rows)?.is_some()
+                || is_scanning_vendor(&rows)?);
         let mut sessions = query::sessions(&rows)?.into_iter();
         Ok(ShutdownRequest {
             requester: neighbour(row),
             others,
+            siblings,
+            is_machine_needed,
             has_gateways: sessions
                 .any(|row| row.state == SessionState::Live && row.instance != MOVER_INSTANCE),
             last_copies: chunks.last,
             approval_ttl: Duration::from_millis(self.config().dead_ms),
         })
     }
+}
+
+/// Returns the other vendors on the machine of `row`, if that machine has disks.
+fn siblings(rows: &dyn Read, row: &VendorRow) -> Result<Vec<VendorId>, StoreError> {
+    let trust = query::trust_rules(rows)?;
+    let machine = trust.site(row).machine_id();
+    let mut beside = query::vendor_rows(rows)?;
+    beside.retain(|other| trust.site(other).machine_id() == machine);
+    let has_disks = machines::has_disks(&query::sites(rows, &beside)?);
+    let vendors = beside.iter().map(|other| other.vendor);
+    Ok(vendors
+        .filter(|vendor| has_disks && *vendor != row.vendor)
+        .collect())
 }
 
 /// Whether every class with redundancy survives the loss of a zone. If so, the vendors of one zone may be

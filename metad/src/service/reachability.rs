@@ -12,7 +12,7 @@ use ullage_model::fat::prices::IncreaseState;
 use ullage_model::fat::query::{self, VendorWithSpace};
 use ullage_model::fat::rows::{VendorRow, VendorState};
 use ullage_model::ids::VendorId;
-use ullage_model::levels::OUTBOUND_ONLY_LEVEL;
+use ullage_model::levels::{DISKS_LEVEL, OUTBOUND_ONLY_LEVEL};
 use ullage_model::rejection::Rejection;
 use ullage_protocol::metad::MetadError;
 use ullage_protocol::reachability::ReachabilityReport;
@@ -100,25 +100,27 @@ impl Metad {
         Ok((is_same && self.awaits_check(leadership, &row)?).then_some(row.vendor))
     }
 
-    /// Rejects the registration of an outbound-only vendor while the cluster may have gateways that cannot
-    /// reach it.
-    pub(super) fn check_outbound_only(&self, command: &Command) -> Result<(), MetadError> {
+    /// Rejects the registration of a disk or an outbound-only vendor while the cluster may have services that do not
+    /// support it.
+    pub(super) fn check_registration_level(&self, command: &Command) -> Result<(), MetadError> {
         let (Command::RegisterVendor(register)
         | Command::ReadmitVendor(register)
         | Command::EnrolVendor { register, .. }) = command
         else {
             return Ok(());
         };
-        if !register.characteristics.is_outbound_only() {
-            return Ok(());
-        }
+        let (setting, needed) = match &register.characteristics {
+            it if it.disk().is_some() => ("--disk", DISKS_LEVEL),
+            it if it.is_outbound_only() => ("outbound_only", OUTBOUND_ONLY_LEVEL),
+            _ => return Ok(()),
+        };
         if self.awaits_first_level()? {
             return Err(MetadError::Unavailable(
                 "the cluster is still being created".to_owned(),
             ));
         }
         let cluster = query::cluster(&**self.stale()).map_err(unavailable)?;
-        allows_outbound_only(cluster.map_or(0, |row| row.format_level))
+        allows(setting, needed, cluster.map_or(0, |row| row.format_level))
     }
 
     /// Removes the unreachable vendors from `vendors`. Only the leader knows which they are, so other nodes
@@ -131,22 +133,23 @@ impl Metad {
     }
 }
 
-fn allows_outbound_only(level: u32) -> Result<(), MetadError> {
-    if level >= OUTBOUND_ONLY_LEVEL {
+fn allows(setting: &str, needed: u32, level: u32) -> Result<(), MetadError> {
+    if level >= needed {
         return Ok(());
     }
     Err(MetadError::Refused(Rejection::Invalid(format!(
-        "outbound_only needs format level {OUTBOUND_ONLY_LEVEL}, but the cluster is at level {level}. Its operator must \
+        "{setting} needs format level {needed}, but the cluster is at level {level}. Its operator must \
          upgrade all services and run `ullage admin upgrade finalize`"
     ))))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::allows_outbound_only;
+    use super::{OUTBOUND_ONLY_LEVEL, allows};
 
     #[test]
     fn rejects_outbound_only_vendors_below_level_7() {
+        let allows_outbound_only = |level| allows("outbound_only", OUTBOUND_ONLY_LEVEL, level);
         assert!(allows_outbound_only(7).is_ok());
         assert!(allows_outbound_only(6).is_err_and(|error| error.to_string().contains("upgrade finalize")));
     }

@@ -11,7 +11,7 @@ use crate::cluster_time::ClusterTime;
 use crate::codec::{encode_at, versioned};
 use crate::fat::cluster::STANDARD;
 use crate::fat::rows::{CopyState, LeaseRow, LeaseState, ReservationRow, StoredChunk};
-use crate::fat::{keys, query};
+use crate::fat::{keys, machines, query};
 use crate::ids::{BucketId, ReservationId};
 use crate::levels::ADMIN_LEVEL;
 use crate::namespace;
@@ -192,7 +192,10 @@ pub(super) fn advance(step: &mut Step<'_>, name: &str) -> Result<Reply, Transiti
             after,
             advanced: step.at.cluster_time,
         }),
-        None => step.delete(Column::Classes, keys::class(name)),
+        None => {
+            step.delete(Column::Classes, keys::class(name));
+            machines::refresh(step)?;
+        }
     }
     match encoded(scans, step.level) {
         Some(row) => step.put_bytes(Column::System, Bytes::from_static(SCANS), row),

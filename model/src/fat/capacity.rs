@@ -10,11 +10,11 @@
 //! 1/K of the data. Every shard is counted with the length of the first. Smaller chunks have fewer data
 //! shards and take more space per byte, so the result holds for large objects.
 
-use crate::fat::placement;
 use crate::fat::rows::ClassRow;
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::fat::trust::flow::{self, Link, index_of};
+use crate::fat::{machines, placement};
 use crate::units::max_disk_space;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -192,7 +192,7 @@ pub fn space_per_copy<'a>(class: &ClassRow, spaces: impl Iterator<Item = VendorS
 
 /// Returns, for each of `spaces`, how important it is that it gets a copy of the next chunk if all usable
 /// space is to be filled. Higher is more urgent. Space that a vendor has in excess of the others would be
-/// stranded at the end, and so would the excess of a zone or an owner that may hold only some copies of each
+/// stranded at the end, and so would the excess of a machine, zone or owner that may hold only some copies of each
 /// chunk.
 #[must_use]
 pub fn urgency(class: &ClassRow, spaces: &[VendorSpace<'_>]) -> Vec<u64> {
@@ -218,7 +218,23 @@ pub fn urgency(class: &ClassRow, spaces: &[VendorSpace<'_>]) -> Vec<u64> {
         let is_limited = copies < u64::from(pool.copies);
         groups[pool.group[at]].checked_div(copies).filter(|_| is_limited)
     };
-    let urgency = |at: usize| of_zone(at).max(of_group(at)).unwrap_or(0).max(pool.bytes[at]);
+    let share = machines::share(&full_chunk_rule(class));
+    let sites: Vec<Site<'_>> = spaces.iter().map(|(site, _)| *site).collect();
+    let has_shares = machines::has_disks(&sites) && machines::spread(&sites, share) >= pool.copies as usize;
+    let of_machine = |at: usize| {
+        let site = spaces[at].0;
+        let beside = spaces
+            .iter()
+            .filter(|(other, _)| other.machine_id() == site.machine_id());
+        has_shares.then(|| beside.fold(0, |sum, (_, bytes)| bytes.saturating_add(sum)) / share as u64)
+    };
+    let urgency = |at: usize| {
+        of_zone(at)
+            .max(of_group(at))
+            .max(of_machine(at))
+            .unwrap_or(0)
+            .max(pool.bytes[at])
+    };
     (0..spaces.len()).map(urgency).collect()
 }
 

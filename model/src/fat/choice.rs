@@ -3,7 +3,7 @@
 //!
 //! Vendors that the class excludes, that are offline, draining or in maintenance, or that are full or near
 //! their traffic limit are filtered out. The rest are ranked by free space, with distrusted vendors last, and
-//! interleaved by zone and owner. A lease lists several vendors for each copy, so that the gateway can avoid
+//! interleaved by machine, zone and owner. A lease lists several vendors for each copy, so that the gateway can avoid
 //! slow or failed ones. If the eligible vendors cannot hold enough copies, the result is a [`Shortage`] that
 //! explains why.
 //!
@@ -13,13 +13,13 @@
 //! The choice is a pure function. Anything that the leader knows beyond the FAT is passed in as a
 //! [`VendorLoad`], and `decide` validates the result again.
 
-use crate::fat::capacity::full_chunk_rule;
+use crate::fat::capacity::{VendorSpace, full_chunk_rule, share_space, space_per_copy};
 use crate::fat::placement::{self, ExclusionReason};
 use crate::fat::rows::{ClassRow, SpaceRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::shortage::{ExcludedVendors, Shortage};
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
-use crate::fat::{query, reservation};
+use crate::fat::{machines, query, reservation};
 use crate::ids::VendorId;
 use crate::limits::{COPIES_MAX, VENDORS_PER_LEASE};
 use crate::store::{Read, StoreError};
@@ -28,6 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A new lease takes at most a vendor's free space divided by this number and by the number of gateways.
 const FREE_SPACE_DIVISOR: u64 = 8;
+/// The largest row of a lease on disks is at least this many times the minimum, so that rows can differ on nearly full disks.
+const ROW_RATIO_MIN: u64 = 4;
 /// The number of vendors per copy in a provisional FAT, if that many exist. It is enough to avoid slow
 /// vendors, and small enough for a lease to close quickly.
 const VENDORS_PER_COPY: usize = 4;
@@ -163,7 +165,7 @@ impl Eligible {
 /// For each vendor it picks the allowed device class with the most free space. Vendors are ranked by free
 /// space minus bytes in flight, and interleaved by zone. Each row gets the desired bytes, capped at free
 /// bytes / (8 × gateways) so that one gateway cannot lock everything. A row never gets less than `min_bytes`,
-/// and a vendor counts as full only if it has less than that.
+/// and a vendor counts as full only if it has less than that. Disks follow [`proportional_sizes`] instead.
 ///
 /// If the cluster has enough vendors to tolerate the loss of any one, so does the result. The same state and
 /// loads always produce the same result.
@@ -224,15 +226,60 @@ fn choose_from(
         Err(shortage) => return Ok(Err(shortage)),
     };
     distrusted_last(rows, class, request, &mut candidates)?;
+    let candidates = machines::interleave(candidates, |it| Site::new(&it.row, it.trust));
     let wanted = (class.copies as usize * VENDORS_PER_COPY).clamp(VENDORS_PER_LEASE_MIN, VENDORS_PER_LEASE);
     let gateways = query::live_sessions(rows)?.max(1);
     let chosen = interleave_by_zone(class, &candidates).into_iter().take(wanted);
+    let chosen: Vec<&Candidate> = chosen.collect();
+    let are_disks = chosen.iter().all(|it| it.row.characteristics.disk().is_some());
+    if are_disks && !request.for_moves && !matches!(view, SpaceView::Reserved(_)) {
+        let spaces: Vec<_> = chosen
+            .iter()
+            .map(|it| (Site::new(&it.row, it.trust), it.free))
+            .collect();
+        let sizes = proportional_sizes(class, request, gateways, &spaces);
+        let row = |(it, bytes): (&Candidate, u64)| (it.row.vendor, it.device_class.clone(), bytes);
+        return Ok(Ok(chosen.into_iter().zip(sizes).map(row).collect()));
+    }
     let row = |candidate: &Candidate| {
         let share = candidate.free / FREE_SPACE_DIVISOR / gateways;
         let bytes = request.bytes.min(share).max(request.required_bytes());
-        (candidate.row.vendor, candidate.device_class.clone(), bytes)
+        (
+            candidate.row.vendor,
+            candidate.device_class.clone(),
+            bytes.min(candidate.free),
+        )
     };
-    Ok(Ok(chosen.map(row).collect()))
+    Ok(Ok(chosen.into_iter().map(row).collect()))
+}
+
+/// Returns the bytes to lease on each disk, in proportion to the part of its free space that `class` can fill. Gateways
+/// use the rows of a lease in proportion too, so unequal disks become full together.
+#[must_use]
+pub fn proportional_sizes(
+    class: &ClassRow,
+    request: &SpaceRequest<'_>,
+    gateways: u64,
+    disks: &[VendorSpace<'_>],
+) -> Vec<u64> {
+    let most_free = disks.iter().map(|(_, free)| *free).max().unwrap_or(0).max(1);
+    // A disk takes one shard of each chunk at most, however large it is.
+    let fillable = match space_per_copy(class, disks.iter().copied()) {
+        0 => most_free,
+        bytes => bytes.min(most_free),
+    };
+    let largest = request.bytes.min(fillable / FREE_SPACE_DIVISOR / gateways);
+    let largest = largest.max(request.required_bytes().saturating_mul(ROW_RATIO_MIN));
+    let shard = share_space(class, class.chunk_bytes);
+    let size = |&(_, free): &VendorSpace<'_>| {
+        let bytes = u128::from(largest) * u128::from(free.min(fillable)) / u128::from(fillable);
+        let bytes = u64::try_from(bytes)
+            .unwrap_or(largest)
+            .max(request.required_bytes());
+        // A remainder that is too small for a shard would stay locked until the lease ends.
+        bytes.div_ceil(shard).saturating_mul(shard).min(free)
+    };
+    disks.iter().map(size).collect()
 }
 
 /// Returns whether the request could be met if only leases of reserved space existed, in which case recalling
@@ -406,11 +453,25 @@ fn eligible(
             all.near_traffic_limit.push(row);
             continue;
         }
+        // Gateways request space for a whole chunk, but a disk is useful as long as a shard fits.
+        let takes_shards = row.characteristics.disk().is_some()
+            && !request.for_moves
+            && !matches!(view, SpaceView::Reserved(_));
+        let required_bytes = match takes_shards {
+            true => request
+                .required_bytes()
+                .min(share_space(class, class.chunk_bytes)),
+            false => request.required_bytes(),
+        };
         match best_devices(class, &row, spaces, &load) {
             // Devices that are empty and have no free space have no space row.
             Err(_) if placement::has_devices_for(class, &row) => all.full.push(row),
+            Err(_) if placement::is_failed_disk(&row) => {
+                left_out.offline += 1;
+                all.offline.push(row);
+            }
             Err(unfit) => left_out.count(&unfit),
-            Ok((free, _)) if free < request.required_bytes() => all.full.push(row),
+            Ok((free, _)) if free < required_bytes => all.full.push(row),
             Ok((free, device_class)) => {
                 let rank = (Reverse(free.saturating_sub(load.in_flight_bytes)), row.vendor);
                 all.candidates.push(Candidate {

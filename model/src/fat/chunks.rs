@@ -17,9 +17,10 @@ use crate::fat::rows::{
     ChunkLocation, ChunkRow, ClassRow, CopyRow, CopyState, DeletionOrderRow, Health, StoredChunk,
     UnhealthyRow, VendorRow, VendorState,
 };
+use crate::fat::site::Site;
 use crate::fat::space::{Holder, SpaceBatch};
 use crate::fat::trust::Limits;
-use crate::fat::{conversion, history, keys, placement, query, stripes};
+use crate::fat::{conversion, history, keys, machines, placement, query, stripes};
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
 use crate::planted::{Defect, is_planted};
@@ -77,6 +78,7 @@ pub(crate) fn write(
         let is_unconverted = class.is_some_and(|class| conversion::is_needed(&class, &chunk));
         conversion::update_queue(step, place, chunk.unconverted, is_unconverted)?;
         chunk.unconverted = is_unconverted;
+        super::margin::update(step, &mut chunk)?;
     }
     step.put(Column::Chunks, keys::chunk(place.blob, place.index), &chunk);
     Ok(())
@@ -156,6 +158,7 @@ fn health_in(rows: &dyn Read, class: Option<&ClassRow>, chunk: &ChunkRow) -> Res
         _ if copies.len() == class.copies as usize
             && copies.iter().all(|copy| copy.state == CopyState::Good)
             && is_unconstrained(&class)
+            && machines::required_spread(rows, &class)? == 0
             && !any_on_probation(rows, copies)? =>
         {
             Health::Full
@@ -212,7 +215,8 @@ fn qualifying_vendors(
 ///
 /// If there are too many copies, those on unresponsive vendors are dropped first, because these vendors may
 /// never return. Next comes `instead_of`, and then the vendor with the least space. The remaining copies are
-/// within the class's [`Limits`]. A stripe may have surplus copies of one shard while it lacks another.
+/// within the class's [`Limits`], and spread over [`machines`] as well as they can be.
+/// A stripe may have surplus copies of one shard while it lacks another.
 pub fn surplus(
     rows: &dyn Read,
     class: &ClassRow,
@@ -264,16 +268,52 @@ pub fn surplus(
         };
         kept = chosen.into_iter().map(|at| preferred[at]).collect();
     }
+    let is_spread = spread_over_machines(rows, class, &qualifying, &mut kept)?;
     let surplus = chunk
         .copies
         .iter()
         .filter(|copy| copy.state != CopyState::Deleting);
     let surplus = surplus.map(|copy| copy.vendor);
-    Ok(Some(
-        surplus
-            .filter(|vendor| kept.iter().all(|row| row.vendor != *vendor))
-            .collect(),
-    ))
+    let surplus: Vec<VendorId> = surplus
+        .filter(|vendor| kept.iter().all(|row| row.vendor != *vendor))
+        .collect();
+    Ok((is_spread || !surplus.is_empty()).then_some(surplus))
+}
+
+/// Exchanges whole copies in `kept` for other `qualifying` ones on healthy vendors, where that covers another machine
+/// and still satisfies `rule`. Returns whether `kept` then covers enough machines.
+fn spread_over_machines<'a>(
+    rows: &dyn Read,
+    rule: &ClassRow,
+    qualifying: &'a [VendorRow],
+    kept: &mut [&'a VendorRow],
+) -> Result<bool, StoreError> {
+    let required = machines::required_spread(rows, rule)?;
+    if required == 0 {
+        return Ok(true);
+    }
+    let (limits, zones) = (Limits::of(rule), placement::required_zones(rule));
+    let mut sites = query::sites(rows, kept.iter().copied())?;
+    for other in qualifying
+        .iter()
+        .rev()
+        .filter(|row| row.state == VendorState::Healthy)
+    {
+        let covered = machines::spread(&sites, 1);
+        if covered >= required {
+            return Ok(true);
+        }
+        let site = Site::new(other, query::vendor_trust(rows, other.vendor)?);
+        let improves = |at: &usize| {
+            let mut sites = sites.clone();
+            sites[*at] = site;
+            machines::spread(&sites, 1) > covered && limits.useful_copies(&sites, zones) == sites.len()
+        };
+        if let Some(at) = (0..kept.len()).find(improves) {
+            (kept[at], sites[at]) = (other, site);
+        }
+    }
+    Ok(machines::spread(&sites, 1) >= required)
 }
 
 /// Sorts `vendors` in the order in which their surplus copies are deleted.

@@ -8,7 +8,7 @@
 
 use crate::fat::legacy::ClassRow3;
 use crate::fat::rows::ClassRow;
-use crate::fat::{cluster, keys, placement_scan, query};
+use crate::fat::{cluster, keys, machines, placement_scan, query};
 use crate::levels::{BOUNDS_LEVEL, ERASURE_LEVEL, REPAIR_LEVEL};
 use crate::limits::{
     CHUNK_BYTES_MAX, CHUNK_BYTES_MIN, CLASSES_MAX, COPIES_MAX, FRAME_BYTES, PIECES_MAX, REGIONS_PER_CLASS,
@@ -65,6 +65,7 @@ pub fn set(step: &mut Step<'_>, class: &ClassRow) -> Result<Reply, TransitionErr
     }
     row.settings_version = cluster::next_settings_version(step, previous)?;
     step.put(Column::Classes, keys::class(&row.name), &row);
+    machines::refresh(step)?;
     if before.is_some() && step.level >= REPAIR_LEVEL {
         placement_scan::begin(step)?;
     }

@@ -10,10 +10,12 @@
 //! so may the copy of a vendor under a forced drain, provided that a write quorum of good copies remains and
 //! no offline vendor may still return. Otherwise the chunk is blocked, and an [`Obstacle`] gives the reason.
 //!
-//! [`shards`] decides which shard of an erasure-coded chunk the step concerns.
+//! [`shards`] decides which shard of an erasure-coded chunk the step concerns, and [`spread`] which machines may
+//! take it.
 
 mod sample;
 mod shards;
+mod spread;
 
 use crate::cluster_time::ClusterTime;
 use crate::fat::rows::{
@@ -22,12 +24,13 @@ use crate::fat::rows::{
 };
 use crate::fat::site::Site;
 use crate::fat::trust::{Limit, Limits};
-use crate::fat::{chunks, ledger, placement, query};
+use crate::fat::{chunks, ledger, machines, placement, query};
 use crate::ids::{CopyId, VendorId};
 use crate::limits::LIST_PAGE_KEYS_MAX;
 use crate::store::{Read, StoreError};
 use crate::traffic::TrafficState;
 use crate::units::max_disk_space;
+use spread::SpreadGoal;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -198,6 +201,8 @@ pub enum Obstacle {
     TooFewShards,
     /// The chunk is only misplaced, and its conversion will place it again.
     Conversion,
+    /// Every vendor that could take the copy now is on a machine that has its share of the chunk.
+    Machine,
 }
 
 impl fmt::Display for Obstacle {
@@ -211,6 +216,7 @@ impl fmt::Display for Obstacle {
             Self::Limit(limit) => limit.fmt(f),
             Self::TooFewShards => f.write_str("too many vendors that have a shard are offline"),
             Self::Conversion => f.write_str("the chunk will be moved when a gateway converts it"),
+            Self::Machine => f.write_str("the machines that should take a copy or shard are offline or full"),
         }
     }
 }
@@ -243,11 +249,16 @@ pub fn next_step(rows: &dyn Read, vendors: &Vendors, chunk: &StoredChunk) -> Res
         MoveReason::Placement
     };
     let sources = sources(vendors, chunk);
+    let required = machines::required_spread(rows, &class)?;
+    if required > 0 && spread::is_only_crowded(vendors, &class, chunk) {
+        return Ok(spread::next_step(vendors, &class, chunk, &sources, required));
+    }
+    let goal = SpreadGoal::new(vendors, &class, chunk, required, reason);
     let need = match chunk.row.shape() {
-        Some(shape) => shards::next_step(vendors, &class, chunk, shape, sources, reason),
+        Some(shape) => shards::next_step(vendors, &class, chunk, shape, sources, reason, goal),
         None if sources.is_empty() => return Ok(Need::Blocked(Obstacle::NoSource)),
         None => {
-            repair_targets(vendors, &class, chunk, Placing::whole(chunk, None)).map(|targets| Need::Copy {
+            repair_targets(vendors, &class, chunk, Placing::whole(chunk, goal)).map(|targets| Need::Copy {
                 sources,
                 targets,
                 reason,
@@ -269,13 +280,15 @@ struct Placing {
     plaintext_bytes: u64,
     /// The vendor whose copy it replaces.
     without: Option<VendorId>,
+    goal: SpreadGoal,
 }
 
 impl Placing {
-    fn whole(chunk: &StoredChunk, without: Option<VendorId>) -> Self {
+    fn whole(chunk: &StoredChunk, goal: SpreadGoal) -> Self {
         Self {
             plaintext_bytes: chunk.row.plaintext_bytes,
-            without,
+            without: None,
+            goal,
         }
     }
 }
@@ -330,11 +343,14 @@ pub fn plan_offload(
     let contents = chunk.row.contents(copy);
     let mut sources = sources(vendors, chunk);
     sources.retain(|(source, _)| source.chunk == contents.chunk);
+    let rule = class.rule_for(chunk.row.shape());
+    let required = machines::required_spread(rows, &rule)?;
     let placing = Placing {
         plaintext_bytes: contents.plaintext_bytes,
         without: Some(from),
+        goal: SpreadGoal::new(vendors, &rule, chunk, required, MoveReason::Balance),
     };
-    let targets = targets(vendors, &class.rule_for(chunk.row.shape()), chunk, placing).unwrap_or_default();
+    let targets = targets(vendors, &rule, chunk, placing).unwrap_or_default();
     Ok((!sources.is_empty() && !targets.is_empty()).then_some((sources, targets)))
 }
 
@@ -414,6 +430,7 @@ fn targets_among<'a>(
     Placing {
         plaintext_bytes,
         without,
+        goal,
     }: Placing,
 ) -> Result<Vec<VendorId>, Obstacle> {
     let has_copy = |vendor: VendorId| chunk.row.copies.iter().any(|copy| copy.vendor == vendor);
@@ -443,8 +460,10 @@ fn targets_among<'a>(
     if fit.is_empty() {
         return Err(Obstacle::NoVendor);
     }
-    let fit = within_limits(class, counted_sites(vendors, class, chunk, without), fit)?;
+    let held = counted_sites(vendors, class, chunk, without);
+    let fit = within_limits(class, held.clone(), fit)?;
     let needed_space = max_disk_space(plaintext_bytes, class.pieces);
+    let fit = goal.filter(class, &held, fit, needed_space)?;
     let mut ranked: Vec<(bool, bool, Reverse<u64>, VendorId)> = Vec::new();
     for view in &fit {
         let free = view.free_for(class);

@@ -36,7 +36,7 @@ use crate::fat::site::Site;
 use crate::fat::trust::Limits;
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
-use crate::limits::{COPIES_MAX, PIECES_MAX};
+use crate::limits::{COPIES_MAX, FORMER_STANDALONE_RACK, PIECES_MAX};
 use crate::rejection::{BadCopyState, ChunkReason, Reason, Rejection, Violation};
 use crate::store::{Read, StoreError};
 use crate::units::frames;
@@ -147,6 +147,20 @@ pub fn has_devices_for(class: &ClassRow, vendor: &VendorRow) -> bool {
     devices.any(|device| check_devices(class, vendor, &device.class).is_ok())
 }
 
+/// Returns whether a vendor's devices, price and region are suitable for a class.
+#[must_use]
+pub fn is_suitable(class: &ClassRow, vendor: &VendorRow) -> bool {
+    check_price_and_region(class, vendor).is_ok() && has_devices_for(class, vendor)
+}
+
+/// Returns whether the vendor is a disk that cannot be written. It is then as good as offline, although its agent
+/// still runs.
+#[must_use]
+pub fn is_failed_disk(vendor: &VendorRow) -> bool {
+    vendor.characteristics.disk().is_some()
+        && vendor.devices.iter().all(|it| it.state != DeviceState::Healthy)
+}
+
 /// Returns the number of writable devices of `device_class`, as last reported by the vendor.
 fn working_devices(vendor: &VendorRow, device_class: &str) -> u32 {
     let working = vendor.devices.iter();
@@ -161,6 +175,18 @@ fn working_devices(vendor: &VendorRow, device_class: &str) -> u32 {
 pub fn zone(vendor: &VendorRow) -> Option<(&str, &str)> {
     let location = &vendor.characteristics;
     (!location.zone.is_empty()).then_some((location.region.as_str(), location.zone.as_str()))
+}
+
+/// Returns the name of the vendor's machine. The vendor for a node's `--device` has the node's name. The vendors of
+/// a former standalone store have only the node's zone, which is that name by default.
+#[must_use]
+pub fn machine(vendor: &VendorRow) -> &str {
+    let location = &vendor.characteristics;
+    match location.disk() {
+        Some(disk) => disk.machine,
+        None if location.rack == FORMER_STANDALONE_RACK => &location.zone,
+        None => &vendor.name,
+    }
 }
 
 /// Returns the number of distinct zones that `vendors` cover.

@@ -3,7 +3,7 @@
 //! The plan determines the effective state of the vendor's good copies: good, leaving during a drain, or
 //! offline once the vendor is declared lost or revoked. A vendor can have far more copies than one command
 //! may change, so a change only starts a *vendor scan*. The scan updates the copies in bounded steps, and
-//! [`super::chunks`] queues the chunks that then need repair. A change of the vendor's region, zone or price
+//! [`super::chunks`] queues the chunks that then need repair. A change of the vendor's region, zone, machine or price
 //! also starts a scan, and a further change during a scan restarts it.
 //!
 //! A vendor that returns after being declared lost has its copies restored by the same scan, and surplus
@@ -14,11 +14,12 @@ use crate::fat::capacity::full_chunk_rule;
 use crate::fat::chunks;
 use crate::fat::copies::check_level;
 use crate::fat::garbage::Referrers;
+use crate::fat::placement::is_suitable;
 use crate::fat::query::{self, DeletionPermit};
 use crate::fat::rows::{ClassRow, CopyState, Maintenance, VendorPlan, VendorRow, VendorScan, VendorState};
 use crate::fat::space::SpaceBatch;
 use crate::fat::trust::Limits;
-use crate::fat::{audit, close, garbage, history, keys, placement, vendor};
+use crate::fat::{audit, close, garbage, history, keys, machines, placement, vendor};
 use crate::ids::VendorId;
 use crate::levels::REPAIR_LEVEL;
 use crate::limits::{CHUNKS_PER_SCAN_STEP, MAINTENANCE_MS_MAX, ROWS_PER_COMMAND, VENDORS_PER_LEASE};
@@ -155,15 +156,6 @@ pub(crate) fn reevaluate_copies(step: &mut Step<'_>, id: VendorId) -> Result<(),
     Ok(())
 }
 
-/// Returns whether a vendor's devices, price and region are suitable for a class.
-fn is_suitable(class: &ClassRow, vendor: &VendorRow) -> bool {
-    let devices = vendor.devices.iter();
-    placement::check_price_and_region(class, vendor).is_ok()
-        && devices
-            .map(|device| &device.class)
-            .any(|name| placement::check_devices(class, vendor, name).is_ok())
-}
-
 /// Starts a maintenance window that lasts `duration_ms` from now. 0 ends it.
 ///
 /// # Errors
@@ -255,7 +247,8 @@ pub(crate) fn on_vendor_change(
     };
     if let Some(before) = before {
         let (was, is) = (previous.copy_state(before), plan.copy_state(now));
-        if location_and_price(before) != location_and_price(now) || was != is {
+        let has_moved = placement::machine(before) != placement::machine(now) && machines::is_in_use(step)?;
+        if has_moved || location_and_price(before) != location_and_price(now) || was != is {
             plan.scan = Some(VendorScan::default());
         }
         history::record_vendor_change(step, now.vendor, was, is)?;
@@ -282,6 +275,9 @@ pub(crate) fn scan_step(
     let Some(at) = plan.scan else {
         return Ok(Reply::Progress { more: false });
     };
+    if at.after.is_none() {
+        machines::refresh(step)?;
+    }
     if row.state == VendorState::Revoked {
         let orders = query::deletion_orders_from(step, id, None, &DeletionPermit::ALL, CHUNKS_PER_SCAN_STEP)?;
         if !orders.is_empty() {

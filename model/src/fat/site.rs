@@ -16,6 +16,10 @@ pub struct Site<'a> {
     pub owner: Option<&'a str>,
     /// Whether the vendor is on probation.
     pub on_probation: bool,
+    /// See [`placement::machine`].
+    pub machine: &'a str,
+    /// Whether the vendor is one disk of a node.
+    pub is_disk: bool,
 }
 
 impl<'a> Site<'a> {
@@ -28,7 +32,15 @@ impl<'a> Site<'a> {
                 .owner_assigned
                 .then_some(vendor.characteristics.owner.as_str()),
             on_probation: trust.probation.is_some(),
+            machine: placement::machine(vendor),
+            is_disk: vendor.characteristics.disk().is_some(),
         }
+    }
+
+    /// Identifies the vendor's machine. A vendor can claim any name, but not one of another owner's machines.
+    #[must_use]
+    pub fn machine_id(&self) -> (Option<&'a str>, &'a str) {
+        (self.owner, self.machine)
     }
 }
 
@@ -47,9 +59,9 @@ impl TrustRules {
     pub fn site<'a>(&self, vendor: &'a VendorRow) -> Site<'a> {
         let is_assigned = self.owner_assigned.binary_search(&vendor.vendor).is_ok();
         Site {
-            zone: placement::zone(vendor),
             owner: is_assigned.then_some(vendor.characteristics.owner.as_str()),
             on_probation: self.on_probation.binary_search(&vendor.vendor).is_ok(),
+            ..Site::new(vendor, TrustRow::default())
         }
     }
 

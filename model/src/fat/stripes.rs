@@ -8,7 +8,7 @@
 use crate::fat::rows::{ChunkRow, ClassRow, CopyRow, CopyState, VendorRow, VendorState};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
-use crate::fat::{placement, query};
+use crate::fat::{machines, placement, query};
 use crate::ids::VendorId;
 use crate::planted::{Defect, is_planted};
 use crate::store::{Read, StoreError};
@@ -46,24 +46,35 @@ pub(super) fn surplus(
         }
         holders.entry(copy.shard()).or_default().push((row.vendor, site));
     }
-    let (kept, well_placed) = best_choice(rule, &holders);
+    let spread = machines::required_spread(rows, rule)?;
+    let (kept, score) = best_choice(rule, &holders, spread);
+    let is_satisfied = score.well_placed == rule.copies as usize && score.spread == spread;
     let is_surplus = |copy: &&CopyRow| {
         let is_replaced = holders.contains_key(&copy.shard()) || is_planted(Defect::LastShardTrimmed);
         is_replaced && !kept.contains(&copy.vendor)
     };
     let surplus: Vec<VendorId> = live().filter(is_surplus).map(|copy| copy.vendor).collect();
-    Ok((!surplus.is_empty() || well_placed == rule.copies as usize).then_some(surplus))
+    Ok((!surplus.is_empty() || is_satisfied).then_some(surplus))
+}
+
+/// The quality of a choice of holders. Zones and limits take precedence over machines.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Score {
+    well_placed: usize,
+    /// At most the required spread, so that a spread which protects nothing does not undo a move.
+    spread: usize,
 }
 
 /// Chooses one holder of each shard, so that as many shards as possible are within the class's zones and
-/// limits. Returns the vendors and that number. Earlier holders are preferred.
+/// limits, and then within their machines' shares. Earlier holders are preferred.
 fn best_choice(
     rule: &ClassRow,
     holders: &BTreeMap<Option<u8>, Vec<(VendorId, Site<'_>)>>,
-) -> (Vec<VendorId>, usize) {
+    required_spread: usize,
+) -> (Vec<VendorId>, Score) {
     let (limits, zones) = (Limits::of(rule), placement::required_zones(rule));
     let choices = holders.values().map(Vec::len).fold(1, usize::saturating_mul);
-    let mut best: Option<(Vec<VendorId>, usize)> = None;
+    let mut best: Option<(Vec<VendorId>, Score)> = None;
     for mut choice in 0..choices.min(CHOICES_MAX) {
         let pick = |of_shard: &Vec<_>| {
             let holder = of_shard[choice % of_shard.len()];
@@ -71,12 +82,18 @@ fn best_choice(
             holder
         };
         let (vendors, sites): (Vec<VendorId>, Vec<Site<'_>>) = holders.values().map(pick).unzip();
-        let well_placed = limits.useful_copies(&sites, zones);
-        if well_placed == holders.len() {
-            return (vendors, well_placed);
+        let score = Score {
+            well_placed: limits.useful_copies(&sites, zones),
+            spread: match required_spread {
+                0 => 0,
+                _ => machines::spread(&sites, machines::share(rule)),
+            },
+        };
+        if score.well_placed == holders.len() && score.spread >= required_spread.min(holders.len()) {
+            return (vendors, score);
         }
-        if best.as_ref().is_none_or(|(_, most)| well_placed > *most) {
-            best = Some((vendors, well_placed));
+        if best.as_ref().is_none_or(|(_, most)| score > *most) {
+            best = Some((vendors, score));
         }
     }
     best.unwrap_or_default()

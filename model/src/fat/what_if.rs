@@ -23,7 +23,7 @@ use crate::fat::rows::{
 };
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
-use crate::fat::{chunks, class, keys, placement, query, selection};
+use crate::fat::{chunks, class, keys, machines, placement, query, selection};
 use crate::ids::{ChunkId, CopyId, LeaseId, VendorId};
 use crate::limits::{COPIES_MAX, WHAT_IF_COPIES_MAX};
 use crate::rejection::Rejection;
@@ -159,7 +159,7 @@ fn apply_scenario(step: &mut Step<'_>, scenario: &WhatIf) -> Result<(), Transiti
         plan.drain = Some(step.at.cluster_time);
         step.put(Column::Vendors, keys::vendor_plan(vendor), &plan);
     }
-    Ok(())
+    Ok(machines::refresh(step)?)
 }
 
 /// `before` is the current definition of the class.

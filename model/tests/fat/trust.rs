@@ -483,6 +483,7 @@ fn site() -> impl Strategy<Value = Site<'static>> {
         zone: zone.map(|zone| ("", zone)),
         owner,
         on_probation,
+        ..Site::default()
     })
 }
 

@@ -198,6 +198,7 @@ impl Cluster {
             Action::Enrol { vendor, invite } => self.membership.enrol(&mut self.world, vendor, invite),
             Action::Revoke { vendor } => self.membership.revoke(&mut self.world, vendor),
             Action::RaiseFormat => self.raise_format(),
+            Action::MoveDisk { vendor, machine } => self.move_disk(vendor, machine),
             Action::PlanVendor { vendor, choice } => self.plan(vendor, choice),
             Action::Scan => {
                 self.scan_step();

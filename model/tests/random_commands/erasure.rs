@@ -89,3 +89,33 @@ fn repair_and_conversion_converge_and_never_lower_protection() {
     );
     assert!(!total.get().contains(&0), "some operation never succeeded");
 }
+
+#[test]
+fn repair_converges_while_disks_move_between_machines() {
+    let config = ProptestConfig {
+        cases: 8,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    };
+    let rule = prop_oneof![coded_rule(), (2..4_u32).prop_map(Rule::plain)];
+    let mut runner = TestRunner::new(proptest::test_runner::contextualize_config(config));
+    let result = runner.run(
+        &(rule, actions(), any::<[(u8, u8); 12]>()),
+        |(rule, actions, moves)| {
+            let mut cluster = Cluster::new(Rule::plain(1));
+            cluster.act(&Action::RaiseFormat);
+            cluster.act(&Action::SetClass { rule });
+            for (actions, (vendor, machine)) in actions.chunks(actions.len().div_ceil(moves.len())).zip(moves)
+            {
+                for action in [Action::MoveDisk { vendor, machine }].iter().chain(actions) {
+                    cluster.act(action);
+                    cluster.check();
+                }
+            }
+            cluster.close_everything();
+            Ok(())
+        },
+    );
+    result.unwrap();
+}

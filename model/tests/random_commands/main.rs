@@ -252,6 +252,11 @@ pub(crate) enum Action {
     },
     /// An operator finalizes an upgrade, which enables repair.
     RaiseFormat,
+    /// A vendor registers again as a disk of a machine.
+    MoveDisk {
+        vendor: u8,
+        machine: u8,
+    },
     /// An operator or the leader starts or cancels a vendor's drain, puts it in maintenance, or declares it
     /// lost.
     PlanVendor {

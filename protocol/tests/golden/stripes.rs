@@ -8,6 +8,7 @@ use ullage_model::cluster_time::{ClusterTime, WallTime};
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::conversion::{ConversionCommand, ConversionPage, ConversionRow, QueuedChunk, Recode};
 use ullage_model::fat::copies::AddCopy;
+use ullage_model::fat::machines::{ClassSpread, SpreadRow};
 use ullage_model::fat::move_controls::MoveControl;
 use ullage_model::fat::rows::{
     ChunkLocation, ChunkNote, ChunkRow, Contents, CopyKind, CopyRow, CopyState, EventRow, Health, MoveReason,
@@ -52,6 +53,11 @@ fn queue() -> ConversionRow {
 fn rows() {
     check("coded", &coded_class(4, 2));
     check("sample", &queue());
+    let spread = ClassSpread {
+        machines: 3,
+        widest_stripes: vec![3, 6],
+    };
+    check("sample", &SpreadRow([("A".to_owned(), spread)].into()));
     let mut row = coded_chunk();
     row.copies[1].state = CopyState::Offline;
     row.copies.push(CopyRow {
@@ -70,7 +76,7 @@ fn rows() {
         salvage: salvage(),
         ..StoredChunk::from(row)
     };
-    check("coded", &chunk);
+    check("coded", &ullage_model::fat::legacy::StoredChunk4::from(&chunk));
     let event = EventRow {
         at: WallTime(1_797_897_600_000),
         time: ClusterTime(300),

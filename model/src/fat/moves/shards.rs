@@ -4,7 +4,9 @@
 //! limit or leave a zone uncovered. A shard that can be read is copied. Any other is rebuilt, which reads as
 //! many bytes as the whole chunk has.
 
-use super::{Need, Obstacle, Placing, Sources, Vendors, counted_site, counted_sites, repair_targets};
+use super::{
+    Need, Obstacle, Placing, Sources, SpreadGoal, Vendors, counted_site, counted_sites, repair_targets,
+};
 use crate::fat::placement;
 use crate::fat::rows::{ClassRow, CopyRow, MoveReason, StoredChunk, StripeShape};
 use crate::fat::trust::Limits;
@@ -19,6 +21,7 @@ pub(super) fn next_step(
     shape: StripeShape,
     mut sources: Sources,
     reason: MoveReason,
+    goal: SpreadGoal,
 ) -> Result<Need, Obstacle> {
     let mut seen: Vec<ChunkId> = Vec::new();
     let mut distinct = sources.clone();
@@ -35,6 +38,7 @@ pub(super) fn next_step(
         let placing = Placing {
             plaintext_bytes: contents.plaintext_bytes,
             without,
+            goal,
         };
         let found = match is_readable || can_rebuild {
             true => repair_targets(vendors, rule, chunk, placing),

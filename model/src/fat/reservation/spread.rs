@@ -5,18 +5,20 @@
 //! space in small increments, each to the vendor that has the most left and still contributes a missing copy
 //! or zone. Space that the reservation already holds is used first. If this greedy pass fails to cover the
 //! zones because of a limit per owner, it starts again from an assignment that covers them. In an
-//! erasure-coded class, a copy means one shard, and a zone takes no more than its limit of shards.
+//! erasure-coded class, a copy means one shard, and a zone takes no more than its limit of shards. A machine
+//! gets more than its share only when the others have no space left.
 //!
 //! The choice is pure and runs on the leader. `decide` validates a new reservation with the same measure,
 //! [`crate::fat::capacity::space_per_copy`].
 
 use super::{HEADROOM_CHUNKS, effective_class, leased_of_all, required_space, state, usable_bytes};
-use crate::fat::capacity::{Pool, chunk_space, share_space};
+use crate::fat::capacity::{Pool, chunk_space, full_chunk_rule, share_space};
 use crate::fat::choice::{SpaceView, VendorLoad};
 use crate::fat::rows::{ClassRow, ReservationRow, TrustRow, VendorReservation, VendorRow};
 use crate::fat::site::Site;
 use crate::fat::trust::Limits;
-use crate::fat::{choice, placement, query};
+use crate::fat::trust::flow::index_of;
+use crate::fat::{choice, machines, placement, query};
 use crate::ids::VendorId;
 use crate::limits::VENDORS_PER_RESERVATION;
 use crate::store::{Read, StoreError};
@@ -195,12 +197,13 @@ fn offers(
     Ok(narrow(class, offers))
 }
 
-/// Limits the offers to the maximum number of vendors per reservation. Zones and owners are interleaved, so
+/// Limits the offers to the maximum number of vendors per reservation. Machines, zones and owners are interleaved, so
 /// that all those needed are included.
 fn narrow(class: &ClassRow, offers: Vec<Offer>) -> Vec<Offer> {
     if offers.len() <= VENDORS_PER_RESERVATION {
         return offers;
     }
+    let offers = machines::interleave(offers, Offer::site);
     let mut zone_counts = std::collections::BTreeMap::new();
     let rounds = Limits::of(class).rounds(&offers.iter().map(Offer::site).collect::<Vec<_>>());
     let mut turns: Vec<(bool, (usize, usize), Offer)> = Vec::with_capacity(offers.len());
@@ -260,8 +263,29 @@ fn assign(class: &ClassRow, pool: &Pool, offers: &mut [Offer], first: &[u64], fi
         offer.assigned = allowance.take(at, first[at]);
     }
     let part = (fits / PARTS).max(share_space(class, class.chunk_bytes));
-    while let Some((at, bytes)) = next_assignment(pool, offers, fits, &|at| allowance.spare(at)) {
-        offers[at].assigned += allowance.take(at, bytes.min(part));
+    let sites: Vec<Site<'_>> = offers.iter().map(Offer::site).collect();
+    let mut known = BTreeMap::new();
+    let machine: Vec<usize> = sites
+        .iter()
+        .map(|site| index_of(&mut known, site.machine_id()))
+        .collect();
+    let share = fits.saturating_mul(machines::share(&full_chunk_rule(class)) as u64);
+    for limit in machines::has_disks(&sites)
+        .then_some(share)
+        .into_iter()
+        .chain([u64::MAX])
+    {
+        let mut spare = vec![limit; offers.len()];
+        for (offer, machine) in offers.iter().zip(&machine) {
+            spare[*machine] = spare[*machine].saturating_sub(offer.assigned);
+        }
+        while let Some((at, bytes)) = next_assignment(pool, offers, fits, &|at| {
+            allowance.spare(at).min(spare[machine[at]])
+        }) {
+            let taken = allowance.take(at, bytes.min(part));
+            offers[at].assigned += taken;
+            spare[machine[at]] -= taken;
+        }
     }
     let assigned = Pool::new(class, offers.iter().map(|offer| (offer.site(), offer.assigned)));
     assigned.space_per_copy() >= fits

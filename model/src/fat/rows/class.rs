@@ -22,6 +22,12 @@ impl ClassRow {
         self.copies.saturating_sub(self.data_shards.unwrap_or(1))
     }
 
+    /// Returns whether this rule divides chunks into shards. See [`Self::rule_for`].
+    #[must_use]
+    pub fn is_stripe(&self) -> bool {
+        self.data_shards.is_some_and(|data| data > 1)
+    }
+
     /// Returns the layout that a chunk of this length should have. `None` means whole copies.
     #[must_use]
     pub fn stripe_shape(&self, plaintext_bytes: u64) -> Option<StripeShape> {

@@ -16,7 +16,7 @@ mod limits;
 pub use limits::{Limit, Limits};
 
 use crate::fat::rows::{AuditOutcome, InviteRow, Probation, Terms, TrustRow, VendorRow};
-use crate::fat::{cluster, keys, ledger, plan, query, vendor};
+use crate::fat::{cluster, keys, ledger, machines, plan, query, vendor};
 use crate::ids::{Digest, VendorId};
 use crate::rejection::{Field, Rejection, VendorReason};
 use crate::reply::Reply;
@@ -81,6 +81,7 @@ pub(crate) fn accept_terms(
             probation: terms.probation_audits.map(new_probation).transpose()?,
         };
         put(step, vendor, row);
+        machines::refresh(step)?;
     }
     Ok(())
 }

@@ -7,7 +7,10 @@ use ullage_model::codec::FORMAT_LEVEL;
 use ullage_model::command::{Command, SessionCommand};
 use ullage_model::fat::copies::AddCopy;
 use ullage_model::fat::moves::{self, Need, Vendors};
-use ullage_model::fat::rows::{ChunkLocation, Health, MoveReason, Selection, StoredChunk, VendorState};
+use ullage_model::fat::rows::{
+    ChunkLocation, DiskLocation, Health, MoveReason, Selection, StoredChunk, VendorState,
+};
+use ullage_model::fat::vendor::RegisterRequest;
 use ullage_model::fat::{chunks, query};
 use ullage_model::ids::{CopyId, SessionId, VendorId};
 use ullage_model::levels::REPAIR_LEVEL;
@@ -29,6 +32,25 @@ impl Cluster {
         self.membership.member(&mut self.world, 0, false);
         let command = Command::RaiseFormat { to: FORMAT_LEVEL };
         assert_eq!(self.world.decide(&command), Reply::Done);
+    }
+
+    /// The machines are named after the first vendors, which share them until they become disks too.
+    pub(super) fn move_disk(&mut self, vendor: u8, machine: u8) {
+        let vendor = self.agents[pick(&self.agents, vendor).unwrap()].vendor;
+        let mut row = query::vendor(&self.world.rows, vendor).unwrap().unwrap();
+        let machine = self.agents[usize::from(machine % 3)].offer.name;
+        row.characteristics.rack = DiskLocation {
+            machine,
+            path: "/mnt",
+        }
+        .in_rack("");
+        let command = Command::RegisterVendor(RegisterRequest {
+            public_key: row.public_key,
+            name: row.name,
+            characteristics: row.characteristics,
+            devices: row.devices,
+        });
+        assert_eq!(self.world.decide(&command), Reply::Vendor(vendor));
     }
 
     pub(super) fn plan(&mut self, vendor: u8, choice: u8) {

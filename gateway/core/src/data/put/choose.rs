@@ -4,7 +4,7 @@
 //! The candidates are the vendors at which the leases have enough space. They are shuffled with weights for
 //! path score, free space and readiness, so that equally good vendors share the load. The first ones that
 //! satisfy the class's placement rule are chosen. If the leases do not suffice, the write requests another
-//! lease and waits for it.
+//! lease and waits for it. Disks are ordered by [`proportional`] instead.
 //!
 //! While vendors are offline, a chunk may be placed with fewer copies, down to the class's write quorum.
 //! Vendors that seem to be offline are tried only if the quorum cannot be reached without them, and dead or
@@ -16,12 +16,13 @@ use crate::cluster::session::ClusterView;
 use crate::data::engine::Engine;
 use crate::data::put::load_weights::LoadWeights;
 use crate::data::put::plan::Plan;
-use crate::data::put::zones;
+use crate::data::put::{machines, proportional, zones};
 use crate::error::Error;
 use crate::limits::SPACE_WAIT_TIMEOUT;
 use std::time::Duration;
 use ullage_model::cluster_time::MonotonicTime;
 use ullage_model::fat::capacity::{self, VendorSpace};
+use ullage_model::fat::machines::has_disks;
 use ullage_model::fat::placement;
 use ullage_model::fat::rows::{ClassRow, VendorState};
 use ullage_model::fat::site::Site;
@@ -55,6 +56,8 @@ pub struct CopiesNeeded<'a> {
     pub write_quorum: usize,
     /// Vendors that have already been tried or have a copy.
     pub tried: &'a [VendorId],
+    /// The tried vendors that failed for another reason than load or space.
+    pub failed: &'a [VendorId],
     /// Vendors that have a copy, which count towards the zone constraint.
     pub holders: &'a [VendorId],
 }
@@ -75,6 +78,7 @@ pub async fn place_chunk(
         copies: plan.class.copies as usize,
         write_quorum: plan.class.write_quorum as usize,
         tried: &[],
+        failed: &[],
         holders: &[],
     };
     for _ in 0..LEASE_REQUESTS_MAX {
@@ -114,6 +118,7 @@ pub(super) async fn online_vendors(engine: &Engine, plan: &Plan) -> Result<u32, 
                 .seems_offline(**vendor, view.state(**vendor), now)
         };
         let online = Limits::of(class).capacity(&[], &view.sites(vendors.iter().filter(is_online)));
+        let online = online.min(machines::width_max(engine, plan, class, &[]));
         let online = u32::try_from(online).unwrap_or(u32::MAX);
         Some((online, now.since(opened) < MORE_VENDORS_RETRY_AFTER))
     };
@@ -157,7 +162,7 @@ pub async fn place(
         // Subscribe before checking, so that a lease that arrives in between is not missed.
         let mut notified = std::pin::pin!(changed.notified());
         notified.as_mut().enable();
-        if let Some(placements) = try_place(engine, plan, space, needed) {
+        if let Some(placements) = try_place(engine, plan, space, needed, Leases::MayGrow) {
             if runs_low(plan, space) {
                 plan.session.request_lease(lease_pool, class);
             }
@@ -167,12 +172,14 @@ pub async fn place(
         let with_space = plan.session.vendors_with_space(lease_pool, class, space);
         let vendors: Vec<VendorId> = with_space.into_iter().map(|(vendor, _)| vendor).collect();
         if engine.keeper.ensure_vendors_known(&vendors).await?
-            && let Some(placements) = try_place(engine, plan, space, needed)
+            && let Some(placements) = try_place(engine, plan, space, needed, Leases::MayGrow)
         {
             return Ok(placements);
         }
         if let Some(error) = lease_pool.cached_rejection(&class.name, engine.context.clock.monotonic()) {
-            return Err(error);
+            let has_disks = has_disks(&plan.session.view().sites(&vendors));
+            let crowded = has_disks.then(|| try_place(engine, plan, space, needed, Leases::Final));
+            return crowded.flatten().ok_or(error);
         }
         if plan.session.has_ended() {
             return Err(Error::SessionLost);
@@ -195,7 +202,7 @@ pub async fn place(
     {
         engine.keeper.refresh().await?;
     }
-    match try_place(engine, plan, space, needed) {
+    match try_place(engine, plan, space, needed, Leases::Final) {
         Some(placements) => Ok(placements),
         None => Err(lease_pool
             .cached_rejection(&class.name, engine.context.clock.monotonic())
@@ -229,11 +236,19 @@ fn runs_low(plan: &Plan, space: u64) -> bool {
         || lease_pool.is_low(&class.name, now)
 }
 
+/// Whether a chunk can still wait for a lease with space on more machines.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Leases {
+    MayGrow,
+    Final,
+}
+
 fn try_place(
     engine: &Engine,
     plan: &Plan,
     space: u64,
     needed: CopiesNeeded<'_>,
+    leases: Leases,
 ) -> Option<(Vec<Placement>, Ranking)> {
     let session = &plan.session;
     let now = session.now();
@@ -252,13 +267,17 @@ fn try_place(
     let random = |_: VendorId| engine.context.random.number();
     let readiness = LoadWeights::of(&engine.context.flows, &ranking, space);
     let mut order = order(&ranking, &with_space, &readiness, random);
+    let is_disk = |vendor: &VendorId| {
+        view.vendors
+            .get(vendor)
+            .is_some_and(|info| info.row.characteristics.disk().is_some())
+    };
     if plan.lease_pool.reserved().is_some() {
         most_urgent_first(&plan.class, &view, &mut order, &with_space);
+    } else if with_space.iter().all(|(vendor, _)| is_disk(vendor)) {
+        proportional::reorder(&mut order, &ranking, &with_space, needed.copies, random);
     }
-    let newest = plan
-        .lease_pool
-        .newest(&plan.class.name)
-        .map_or_else(Vec::new, |(_, vendors)| vendors);
+    let (opened, newest) = plan.lease_pool.newest(&plan.class.name).unwrap_or_default();
     let is_online = |vendor: &&VendorId| {
         !needed.holders.contains(vendor)
             && !needed.tried.contains(vendor)
@@ -284,12 +303,19 @@ fn try_place(
         ..needed
     };
     let chosen = choose(&plan.class, &view, &order, needed)?;
-    if chosen.len() < needed.copies && !zones::is_stripe(&plan.class) {
-        let vendors: Vec<VendorId> = chosen.iter().map(|(vendor, _)| *vendor).collect();
-        // The leases have no space left in a zone that is up, so the chunk waits for the next lease.
-        if !zones::is_safe(engine, plan, &[needed.holders, &vendors].concat(), needed.tried) {
-            return None;
-        }
+    let mut holders = needed.holders.to_vec();
+    holders.extend(chosen.iter().map(|(vendor, _)| *vendor));
+    // If the leases have no space left in a zone or on a machine that is up, the chunk waits for the next lease.
+    if chosen.len() < needed.copies
+        && !plan.class.is_stripe()
+        && !zones::is_safe(engine, plan, &holders, needed.tried)
+    {
+        return None;
+    }
+    let is_current =
+        now.local.since(opened) < MORE_VENDORS_RETRY_AFTER || plan.lease_pool.reserved().is_some();
+    if leases == Leases::MayGrow && machines::new_lease_helps(engine, plan, &holders, needed, is_current) {
+        return None;
     }
     let mut placements = Vec::with_capacity(chosen.len());
     for (vendor, score) in chosen {
@@ -301,11 +327,11 @@ fn try_place(
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Candidate {
-    vendor: VendorId,
-    score: u16,
+pub(super) struct Candidate {
+    pub(super) vendor: VendorId,
+    pub(super) score: u16,
     /// The vendor seems to be offline, and is tried only if the class's rule cannot be met without it.
-    offline: bool,
+    pub(super) offline: bool,
 }
 
 /// Returns the vendors in the order in which to try them. The preferred vendors come first, shuffled by
@@ -408,7 +434,7 @@ fn choose(
 }
 
 /// Returns the first vendors of `order` that can hold all of `needed.copies` under the class's zone rule and
-/// its [`Limits`].
+/// its [`Limits`], spread over machines.
 fn choose_all(
     class: &ClassRow,
     view: &ClusterView,
@@ -430,13 +456,15 @@ fn choose_all(
         _ => required,
     };
     let held = view.sites(needed.holders);
+    let order = machines::order(class, &held, &sites, needed.copies, &view.sites(needed.failed));
+    let sites: Vec<Site<'_>> = order.iter().map(|at| sites[*at]).collect();
     let select = |zones| Limits::of(class).select(&held, &sites, needed.copies, zones);
     let chosen = (required..=preferred).rev().find_map(select)?;
-    Some(chosen.into_iter().map(|at| vendors[at]).collect())
+    Some(chosen.into_iter().map(|at| vendors[order[at]]).collect())
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a weight needs no more than 53 bits")]
-fn ratio(part: u64, whole: u64) -> f64 {
+pub(super) fn ratio(part: u64, whole: u64) -> f64 {
     part as f64 / whole as f64
 }
 
@@ -532,6 +560,7 @@ mod tests {
             copies,
             write_quorum: copies,
             tried: &holders,
+            failed: &[],
             holders: &holders,
         };
         let chosen = choose(class, &view(zones), &order, needed);
@@ -555,6 +584,7 @@ mod tests {
                 copies: class.copies as usize,
                 write_quorum,
                 tried: &[],
+                failed: &[],
                 holders: &[],
             };
             let order = candidates(1..=zones.len() as u64, offline);

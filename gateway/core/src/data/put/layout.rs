@@ -7,7 +7,7 @@
 
 use super::choose::online_vendors;
 use super::plan::Plan;
-use super::zones;
+use super::{machines, zones};
 use crate::data::chunker::SealedChunk;
 use crate::data::engine::Engine;
 use crate::error::Error;
@@ -138,7 +138,8 @@ pub(super) async fn available_shape(
     let is_writable = online >= rule.copies
         || (online >= rule.write_quorum
             && can_be_completed(engine, plan, &rule)
-            && zones::may_be_safe(engine, plan, &rule));
+            && zones::may_be_safe(engine, plan, &rule)
+            && machines::may_be_safe(engine, plan, &rule));
     if is_writable && vendors_max >= rule.copies {
         return Ok(Some(wanted));
     }
@@ -168,8 +169,7 @@ fn can_be_completed(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool {
     let suitable = view.vendors.values().map(|info| &info.row).filter(|row| {
         matches!(row.state, VendorState::Healthy | VendorState::Stale)
             && may_take_data(row.vendor)
-            && placement::check_price_and_region(rule, row).is_ok()
-            && placement::has_devices_for(rule, row)
+            && placement::is_suitable(rule, row)
     });
     Limits::of(rule).capacity(&[], &view.sites(suitable.map(|row| &row.vendor))) >= rule.copies as usize
 }

@@ -11,8 +11,9 @@
 //! placed is skipped only if no online vendor rejected it and at least one copy is at a vendor that is not on
 //! probation. Repair adds the missing copies later.
 //!
-//! The stored copies must also survive the zone losses that the class promises (`zones.rs`). Until they do, slow
-//! copies are waited for. A stripe that cannot get there is sent again with fewer data shards.
+//! The stored copies must also survive the zone losses that the class promises (`zones.rs`), and the loss of a
+//! machine (`machines.rs`). Until they do, slow copies are waited for. A stripe that cannot get there is
+//! sent again with fewer data shards.
 //!
 //! Each shard of an erasure-coded chunk counts as a copy (`layout.rs`).
 
@@ -32,7 +33,7 @@ use crate::data::put::plan::Plan;
 use crate::data::put::selection_record::SelectionInput;
 use crate::data::put::transfer::{Event, Events, WriteTransfer};
 use crate::data::put::validate::{ValidatedChunk, ValidatedCopy, validate};
-use crate::data::put::zones;
+use crate::data::put::{machines, zones};
 use crate::error::Error;
 use crate::limits::{CHUNK_RESTART_DELAY, CHUNK_RESTARTS, RESENDS_PER_CHUNK};
 use futures::StreamExt as _;
@@ -141,7 +142,7 @@ struct ChunkSender<'a> {
     /// The candidate vendors, as ranked for the initial placement.
     ranking: Ranking,
     last_fault: String,
-    /// The number of vendors that took a shard, if they make a write quorum that would not survive a zone loss.
+    /// The width of the next attempt, if this stripe would not survive the loss of a zone or machine.
     narrow_to: Option<u32>,
 }
 
@@ -184,7 +185,7 @@ impl<'a> ChunkSender<'a> {
     async fn run(&mut self, probed: PlacedChunk, direct: bool) -> Result<ValidatedChunk, Error> {
         self.copies = probed.placements.len();
         self.ranking = probed.ranking;
-        self.check_zones(probed.placements.iter().map(|it| it.vendor))?;
+        self.check_domains(probed.placements.iter().map(|it| it.vendor))?;
         let routes = if direct {
             chain::direct(probed.placements)
         } else {
@@ -222,21 +223,35 @@ impl<'a> ChunkSender<'a> {
     }
 
     /// Fails unless the chunk may be acknowledged once `holders` have stored it.
-    fn check_zones(&mut self, holders: impl IntoIterator<Item = VendorId>) -> Result<(), Error> {
-        if self.copies >= self.plan.class.copies as usize {
-            return Ok(());
-        }
+    fn check_domains(&mut self, holders: impl IntoIterator<Item = VendorId>) -> Result<(), Error> {
         let holders: Vec<VendorId> = holders.into_iter().collect();
-        if zones::is_safe(self.engine, self.plan, &holders, &self.failed_vendors()) {
+        let Some(domains) = self.too_few_domains(&holders) else {
             return Ok(());
-        }
-        if zones::is_stripe(&self.plan.class) {
-            self.narrow_to = u32::try_from(holders.len()).ok();
+        };
+        let rule = &self.plan.class;
+        if rule.is_stripe() {
+            let width = machines::width_max(self.engine, self.plan, rule, &self.broken_vendors());
+            self.narrow_to = u32::try_from(width.min(holders.len()).min(rule.copies as usize - 1)).ok();
         }
         Err(Error::NotStored(format!(
-            "the vendors that accepted a chunk are in too few zones for class {}; see `ullage admin status`",
+            "the vendors that accepted a chunk are {domains} for class {}; see `ullage admin status`",
             self.plan.class.name
         )))
+    }
+
+    /// Describes the failure domains that `holders` do not cover well enough, if there are any.
+    fn too_few_domains(&self, holders: &[VendorId]) -> Option<&'static str> {
+        if !zones::is_safe(self.engine, self.plan, holders, &self.failed_vendors()) {
+            return Some("in too few zones");
+        }
+        (!machines::is_safe(
+            self.engine,
+            self.plan,
+            holders,
+            &self.broken_vendors(),
+            &self.rejected_by,
+        ))
+        .then_some("on too few machines or disks")
     }
 
     /// Returns the vendors that have stored a copy or are being sent one.
@@ -256,6 +271,13 @@ impl<'a> ChunkSender<'a> {
             .copied()
             .filter(|vendor| !holders.contains(vendor))
             .collect()
+    }
+
+    /// Returns the failed vendors that were not merely overloaded, full or slow.
+    fn broken_vendors(&self) -> Vec<VendorId> {
+        let mut vendors = self.failed_vendors();
+        vendors.retain(|vendor| !self.rejected_by.contains(vendor) && !self.slow.contains(vendor));
+        vendors
     }
 
     /// Returns the time until the next transfer is overdue or a grace period ends.
@@ -283,7 +305,7 @@ impl<'a> ChunkSender<'a> {
         let now = self.now();
         let stored: Vec<VendorId> = self.validated.iter().map(ValidatedCopy::vendor).collect();
         if !is_quorum(&self.plan.class, &self.plan.session.view(), &stored)
-            || !zones::is_safe(self.engine, self.plan, &stored, &self.failed_vendors())
+            || self.too_few_domains(&stored).is_some()
         {
             return;
         }
@@ -509,7 +531,7 @@ impl<'a> ChunkSender<'a> {
             }
             sent => sent?,
         }
-        self.check_zones(self.holders())
+        self.check_domains(self.holders())
     }
 
     /// Returns whether a copy is stored at, or being sent to, a vendor that is not on probation.
@@ -544,6 +566,7 @@ impl<'a> ChunkSender<'a> {
             copies: missing,
             write_quorum: missing,
             tried: &self.tried,
+            failed: &self.broken_vendors(),
             holders: &kept,
         };
         let (placements, _) = place(self.engine, self.plan, self.chunk.copy_plaintext_bytes(), wanted)

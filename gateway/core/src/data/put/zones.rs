@@ -37,7 +37,8 @@ pub(super) fn may_be_safe(engine: &Engine, plan: &Plan, rule: &ClassRow) -> bool
     Tolerance::of(rule).zones == 0 || keeps_promise(rule, &usable, &usable)
 }
 
-fn usable_vendors(engine: &Engine, plan: &Plan) -> Vec<VendorId> {
+/// Returns the vendors of the newest lease that are online and still suit the class.
+pub(super) fn usable_vendors(engine: &Engine, plan: &Plan) -> Vec<VendorId> {
     let rule = &plan.class;
     let view = plan.session.view();
     let now = plan.session.now().local;
@@ -66,17 +67,13 @@ fn keeps_promise(rule: &ClassRow, held: &[Site<'_>], usable: &[Site<'_>]) -> boo
         Some(data) => held.len() - per_zone.values().max().unwrap_or(&0) >= data as usize,
         None => per_zone.len() >= placement::required_zones(rule),
     };
-    if survives || is_stripe(rule) {
+    if survives || rule.is_stripe() {
         return survives;
     }
     let more_zones = (per_zone.len() + 1).max(2);
     Limits::of(rule)
         .select(&[], usable, held.len().max(more_zones), more_zones)
         .is_none()
-}
-
-pub(super) fn is_stripe(rule: &ClassRow) -> bool {
-    rule.data_shards.is_some_and(|data| data > 1)
 }
 
 #[cfg(test)]
