@@ -335,7 +335,8 @@ pub struct BufferPool {
 
 #[derive(Debug, Default)]
 struct IdleBuffers {
-    buffers: Vec<Vec<u8>>,
+    /// Oldest first.
+    buffers: VecDeque<Vec<u8>>,
     bytes: usize,
 }
 
@@ -364,11 +365,11 @@ impl BufferPool {
             return None;
         }
         let mut idle = self.idle.lock();
-        // Skip buffers that are more than twice as large, because the permit covers only the requested
-        // size.
-        let fits = |buffer: &Vec<u8>| (capacity..=capacity * 2).contains(&buffer.capacity());
+        // Skip buffers that are twice as large, because the permit covers only the requested size. The parity of
+        // 4+2 shards would also take the buffers that whole chunks need.
+        let fits = |buffer: &Vec<u8>| (capacity..capacity * 2).contains(&buffer.capacity());
         let at = idle.buffers.iter().rposition(fits)?;
-        let buffer = idle.buffers.swap_remove(at);
+        let buffer = idle.buffers.remove(at)?;
         idle.bytes -= buffer.capacity();
         Some(buffer)
     }
@@ -379,10 +380,18 @@ impl BufferPool {
         }
         buffer.clear();
         let mut idle = self.idle.lock();
-        if idle.bytes + buffer.capacity() <= POOLED_BYTES {
-            idle.bytes += buffer.capacity();
-            idle.buffers.push(buffer);
+        idle.bytes += buffer.capacity();
+        idle.buffers.push_back(buffer);
+        // Evict the oldest, or buffers of a size that is no longer requested would occupy the pool.
+        let mut evicted = Vec::new();
+        while idle.bytes > POOLED_BYTES
+            && let Some(oldest) = idle.buffers.pop_front()
+        {
+            idle.bytes -= oldest.capacity();
+            evicted.push(oldest);
         }
+        // Freeing them may take system calls, so unlock first.
+        drop(idle);
     }
 }
 
@@ -525,5 +534,18 @@ mod tests {
             at,
             "the buffer is reused"
         );
+    }
+
+    #[test]
+    fn full_pool_makes_space_for_a_new_size() {
+        let pool = Arc::new(BufferPool::default());
+        let read_blocks: Vec<_> = (0..super::POOLED_BYTES >> 20)
+            .map(|_| pool.take(1 << 20, None))
+            .collect();
+        drop(read_blocks);
+        drop(pool.take(4 << 20, None));
+        assert_eq!(pool.idle.lock().bytes, super::POOLED_BYTES);
+        assert!(pool.reuse(2 << 20).is_none());
+        assert!(pool.reuse(4 << 20).is_some());
     }
 }
